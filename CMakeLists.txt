@@ -74,7 +74,7 @@ clusterd_layer(config clusterd/config DEPENDS base model notices domain
   LIBS yaml-cpp PkgConfig::pugixml PkgConfig::gnutls ${CCTZ})
 clusterd_layer(ports clusterd/ports DEPENDS base model)
 clusterd_layer(runtime clusterd/runtime HOT DEPENDS ${edge} engine codec)
-clusterd_layer(web clusterd/web DEPENDS ${edge} LIBS nlohmann_json::nlohmann_json)
+clusterd_layer(web clusterd/web DEPENDS ${edge} codec LIBS nlohmann_json::nlohmann_json)
 clusterd_assets(clusterd_web clusterd/web/assets docs/runbooks)
 
 clusterd_layer(os clusterd/os DEPENDS ${edge} LIBS Threads::Threads)

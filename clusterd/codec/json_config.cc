@@ -4,8 +4,8 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/codec/json_migrations.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/codec/json_object.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/quantity.h"
@@ -218,8 +218,8 @@ std::string review_json(const Configuration& before, const ConfigurationReview& 
                         {"changes", changes_between(before, review.validated.next)},
                         {"through_profile", through},
                         {"consequences", consequences},
-                        {"migrations", SortedJson(migrations_json(review.migrations))},
-                        {"violations", SortedJson(violations_json(review.violations))},
+                        {"migrations", SortedJson::parse(JsonObject::encode(review.migrations))},
+                        {"violations", SortedJson::parse(JsonObject::encode(review.violations))},
                         {"reserve", review.reserve ? SortedJson::parse(to_json(*review.reserve))
                                                    : SortedJson(nullptr)},
                         {"blocked_by", SortedJson(notice_json(review.blocked_by))}});

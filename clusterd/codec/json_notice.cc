@@ -3,6 +3,7 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/codec/json_object.h"
 #include "clusterd/notices/render.h"
 
 namespace clusterd {
@@ -12,10 +13,14 @@ using nlohmann::ordered_json;
 
 ordered_json tree_json(const NoticeTree& tree);
 
-ordered_json notice_object(const NoticeTree& tree) {
+ordered_json arguments_json(const NoticeTree& tree) {
   ordered_json args = ordered_json::object();
   for (const NoticeTree& argument : tree.children) args[argument.name] = tree_json(argument);
-  return {{"code", tree.part->code}, {"args", std::move(args)}, {"message", render(tree)}};
+  return args;
+}
+
+ordered_json notice_object(const NoticeTree& tree) {
+  return {{"code", tree.part->code}, {"args", arguments_json(tree)}, {"message", render(tree)}};
 }
 
 ordered_json tree_json(const NoticeTree& tree) {
@@ -44,6 +49,14 @@ ordered_json tree_json(const NoticeTree& tree) {
 }
 
 }  // namespace
+
+void describe(JsonObject& out, const Notice& notice) {
+  const NoticeTree tree = tree_of(notice);
+  out.component("Notice", "A reason, an alarm or a rejection.");
+  out("code", tree.part->code, "A stable identifier of the condition.");
+  out("args", arguments_json(tree), "The values that the message refers to, by name.");
+  out("message", render(tree), "Text for people. The wording may change.");
+}
 
 ordered_json notice_json(const Notice& notice) {
   return notice_object(tree_of(notice));

@@ -2,286 +2,451 @@
 
 #include <algorithm>
 #include <iterator>
-#include <nlohmann/json.hpp>
 #include <tuple>
 
-#include "clusterd/base/text.h"
-#include "clusterd/codec/json_backups.h"
-#include "clusterd/codec/json_load.h"
-#include "clusterd/codec/json_migrations.h"
-#include "clusterd/codec/json_notice.h"
-#include "clusterd/codec/json_sites.h"
-#include "clusterd/codec/json_tasks.h"
+#include "clusterd/codec/json_object.h"
+#include "clusterd/codec/json_schemas.h"
 #include "clusterd/model/api/failover_phases.h"
-#include "clusterd/model/api/names.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/alarms.h"
 
 namespace clusterd {
+
+// The reserve.
+
+static void describe(JsonObject& out, const LimitReport& limit) {
+  out.component("Limit", "Why the failure of a set of nodes would not be recovered.");
+  out("code", named(limit.cause, [](LimitCause cause) { return names_of(cause).code; }));
+  out("cause", named(limit.cause, [](LimitCause cause) { return names_of(cause).cause; }));
+  out("down", limit.down, "The failed nodes. Empty if the limit applies to any failure.");
+  out("node", or_null(limit.node), "The node that cannot be fenced.");
+  out("reason", limit.reason);
+}
+
+static void describe(JsonObject& out, const ReserveReport::Capacity& capacity) {
+  out("tolerated", capacity.tolerated);
+  out("at_least", capacity.at_least);
+  out("ok", capacity.ok);
+}
+
+static void describe(JsonObject& out, const ReserveReport::Blocking& blocking) {
+  out("down", blocking.down);
+  out("vm", or_null(blocking.vm));
+}
+
+static void describe(JsonObject& out, const ReserveReport::Domain& domain) {
+  out("label", domain.label);
+  out("value", domain.value);
+  out("nodes", domain.nodes);
+  out("ok", !domain.limit, "The loss of these nodes would be recovered.");
+  out("limit", domain.limit);
+  out("vm", or_null(domain.vm));
+}
+
+static void describe(JsonObject& out, const ReserveReport& reserve) {
+  out.component("Reserve");
+  out("required", reserve.required, "The configured number of host failures to tolerate.");
+  out("tolerated", reserve.tolerated,
+      "The number of failures that would be recovered, considering capacity, quorum and fencing.");
+  out("at_least", reserve.at_least, "Larger sets of nodes were too many to evaluate.");
+  out("ok", reserve.ok,
+      "The required number of failures and the loss of each failure domain are proven to be "
+      "tolerated.");
+  out("proof", reserve.proof);
+  out("limit", reserve.limit);
+  out("capacity", reserve.capacity,
+      "The result if only capacity counted. Admission control uses it.");
+  out("blocking", reserve.blocking, "Sets of nodes after whose failure a VM fits on no node.");
+  out("failure_domains", reserve.domains,
+      "One entry for each value of each label in reserve.failure_domains.");
+  out("remedy", reserve.remedy);
+}
+
+// Nodes.
+
+static void describe(JsonObject& out, const Resources& resources) {
+  out("memory", resources.memory);
+  out("vcpus", resources.vcpus);
+}
+
+static void describe(JsonObject& out, const NodeReport::Device& device) {
+  out("name", device.name);
+  out("power", device.power);
+  out("verified", device.verified, "The device has reported \"on\" since the node booted.");
+  out("fence_failed", device.fence_failed,
+      "The last fence with this device did not power the node off.");
+  out("duration_ms", device.duration, "The duration of the last status query, or 0.");
+  out("unreachable_from", device.unreachable_from,
+      "Nodes that cannot reach the device, although others can.");
+}
+
+static void describe(JsonObject& out, const VoteStatus& votes) {
+  out("own", votes.votes);
+  out("quorum", votes.quorum, "The votes that this node needs.");
+  out("device", votes.device_votes, "The votes of a connected quorum device.");
+  out("device_needs_half", votes.device_needs_half, "The device uses ffsplit.");
+}
+
+static void describe(JsonObject& out, const NodeReport::Watchdog& watchdog) {
+  out("armed", watchdog.armed);
+  out("trusted", watchdog.trusted, "The other nodes may rely on it to reset this node.");
+  out("device", watchdog.device);
+  out("problem", watchdog.problem);
+  out("wait_ms", watchdog.wait, "The time from the last contact until the node is confirmed dead.");
+}
+
+static void describe(JsonObject& out, const NodeReport::Storage& storage) {
+  out("name", storage.name);
+  out("lost", storage.lost, "The node cannot use the storage.");
+  out("problem", storage.problem);
+  out("missing_heartbeats", storage.missing_heartbeats);
+}
+
+static void describe(JsonObject& out, const NodeReport& node) {
+  out.component("Node");
+  out("name", node.name);
+  out("id", node.id.value, "The Corosync node id.");
+  out("state", node.state);
+  out("reason", node.reason);
+  out("role", node.role);
+  out("declared", node.declared, "The node is in the configuration.");
+  out("capacity", only_if(node.capacity.memory != 0, node.capacity),
+      "The hardware. Null until the node has reported it.");
+  out("memory_total", node.memory_total, "Bytes available to VMs.");
+  out("memory_used", node.memory_used);
+  out("degraded", node.degraded, "memory_used exceeds memory_total.");
+  out("vcpus_total", node.vcpus_total);
+  out("vcpus_used", node.vcpus_used);
+  out("vms", node.vms, "The number of active VMs.");
+  out("fence_devices", node.fence_devices);
+  out("cpu_vendor", node.cpu_vendor);
+  out("cpu_model", node.cpu_model);
+  out("cpu_pool", or_null(node.cpu_pool), "Live migration is possible within a pool.");
+  out("fenceable", node.fenceable, "The node could be confirmed dead without an operator.");
+  out("quarantined", node.quarantined);
+  out("votes", only_if(node.votes.quorum != 0, node.votes),
+      "Corosync's votes as this node last reported them.");
+  out("watchdog", node.watchdog, "Null if no watchdog is needed.");
+  out("storages", node.storages, "Shared storage with heartbeats that the node provides.");
+  out("version", or_null(node.version), "The version of clusterd.");
+  out("feature_level", or_null(node.feature_level),
+      "The highest level that the daemon supports. Null if it is absent.");
+  out("restart_blocked_by", node.restart_blocked_by);
+}
+
+// VMs.
+
+static void describe(JsonObject& out, const DowntimeReport& downtime) {
+  out("detected", downtime.detected);
+  out("agreed", downtime.agreed);
+  out("fenced", downtime.fenced);
+  out("started", downtime.started);
+  out("locked", downtime.locked);
+  out("total", downtime.total());
+}
+
+static void describe(JsonObject& out, const StartErrorReport& failed) {
+  out.component("StartError", "A failed start on one node.");
+  out("code", failed.error);
+  out("class", named(failed.error, [](StartError error) { return name_of(class_of(error)); }));
+  out("node", failed.node);
+  out("message", failed.message, "The end of libvirt's message. May be empty.");
+  out("at", failed.at);
+}
+
+static void describe(JsonObject& out, const StartBlockedReport& blocked) {
+  out("error", blocked.cause);
+  out("since", blocked.since);
+  out("attempts", blocked.attempts);
+}
+
+static void describe(JsonObject& out, const ReadinessReport::Problem& problem) {
+  out("node", problem.node);
+  out("readiness",
+      named(problem.cause, [](CheckCause cause) { return yaml_value(readiness_of(cause)); }),
+      "Never ready.");
+  out("cause", problem.cause);
+  out("kind", or_null(problem.kind));
+  out("resource", or_null(problem.resource));
+  out("reason", problem.reason);
+}
+
+static void describe(JsonObject& out, const ReadinessReport& readiness) {
+  out("best", readiness.best, "The best result among the nodes on which the VM is not active.");
+  out("ready", readiness.ready);
+  out("problems", readiness.problems);
+}
+
+static void describe(JsonObject& out, const HoldReport& hold) {
+  out("cause", named(hold.cause, [](HoldCause cause) { return code_of(cause); }));
+  out("node", hold.node, "The node that the VM left.");
+  out("since", hold.since);
+}
+
+static void describe(JsonObject& out, const DefinitionReport::Difference& difference) {
+  out.component("DeviceDifference");
+  out("device", difference.device, "Such as disk/vda.");
+  out("declared", difference.declared, "The source; null without the device.");
+  out("running", difference.running);
+}
+
+static void describe(JsonObject& out, const DefinitionReport& definition) {
+  out("drift", definition.drift);
+  out("pending", definition.pending);
+  out("start_blocked_by", definition.start_blocked_by);
+}
+
+static void describe(JsonObject& out, const FirmwareReport& firmware) {
+  out("state", firmware.state);
+  out("size", firmware.size, "Bytes in the cluster state.");
+  out("changed", firmware.changed);
+  out("reason", firmware.reason);
+}
+
+static void describe(JsonObject& out, const VmReport::Disks& disks) {
+  std::vector<Notice> problems = disks.io_problems;
+  problems.insert(problems.end(), disks.lock_problems.begin(), disks.lock_problems.end());
+  out("lock_lease_ms", disks.lock_lease,
+      "How long the locks on the disks would outlive the host; null if they would not expire.");
+  out("problems", problems);
+}
+
+static void describe(JsonObject& out, const VmReport::MigrationProgress& progress) {
+  out("percent", progress.percent);
+  out("remaining", progress.remaining, "Bytes of memory that remain to be copied.");
+}
+
+static void describe(JsonObject& out, const VmReport& vm) {
+  out.component("Vm");
+  out("name", vm.name);
+  out("uuid", vm.uuid);
+  out("desired", vm.desired);
+  out("declared", vm.declared, "The state in the configuration. A command may override it.");
+  out("state", vm.state);
+  out("node", or_null(vm.node), "The node on which the VM is or may be active.");
+  out("health", vm.health);
+  out("priority", vm.priority);
+  describe(out, vm.size);
+  out("preemptible", vm.preemptible);
+  out("group", or_null(vm.group), "The start/stop group.");
+  out("reason", vm.reason);
+  out("rto_ms", vm.rto, "The configured recovery time objective.");
+  out("downtime_ms", vm.downtime, "The predicted downtime if the host lost power now, by phase.");
+  out("measured_downtime_ms", vm.measured_downtime,
+      "The downtime in the last failover, if that was within a day.");
+  out("start_blocked", vm.start_blocked,
+      "Null unless the VM should run and its last start failed.");
+  out("readiness", vm.readiness,
+      "Whether the nodes have the resources of the VM; null if it needs none that is checked.");
+  out("hold", vm.hold, "Null unless the VM is held after a migration that clusterd did not start.");
+  out("definition", vm.definition, "How the running VM differs from its declaration.");
+  out("firmware", vm.firmware,
+      "The replication of UEFI variables and TPM state. Null if the VM has neither.");
+  out("defined_on", vm.defined_on,
+      "The nodes that a persistent libvirt definition excludes for the VM.");
+  out("disks", vm.disks);
+  out("migration_progress", vm.migration_progress,
+      "Null unless a live migration has reported progress.");
+}
+
+// The status.
+
+static void describe_alarm(JsonObject& out, const Notice& alarm) {
+  const AlarmType type = alarm_type(alarm);
+  out.component("Alarm", "A notice with its row of the table of alarms.");
+  describe(out, alarm);
+  out("severity", type.severity);
+  out("runbook", only_if(*type.runbook != 0, std::string("Clusterd") + type.runbook));
+}
+
+static void describe(JsonObject& out, const OperationReport& operation) {
+  out.component("Operation");
+  out("id", operation.id);
+  out("kind", operation.kind);
+  out("vm", or_null(operation.vm), "Null for a power operation.");
+  out("node", operation.node,
+      "The executor of a VM operation, or the target of a power operation.");
+  out("executor", operation.executor);
+  out("since", operation.since);
+  out("unknown", operation.unknown, "The executor could not determine the outcome yet.");
+  out("cause", operation.cause);
+}
+
+void describe(JsonObject& out, const ViolationReport& violation) {
+  out.component("Violation", "A hard placement rule that a running VM violates.");
+  out("vm", violation.vm);
+  out("node", violation.node);
+  out("rule", violation.rule);
+  out("repair", violation.repair);
+  out("reason", violation.reason);
+}
+
+static void describe(JsonObject& out, const UndeclaredReport& vm) {
+  out("name", vm.name);
+  out("uuid", vm.uuid);
+  out("node", vm.node);
+  describe(out, vm.size);
+  out("os", or_null(vm.os));
+}
+
+static void describe(JsonObject& out, const ResourceReport::Holder& holder) {
+  out("node", holder.node);
+  out("state", holder.state, "Never inactive.");
+  out("problem", holder.problem);
+}
+
+static void describe(JsonObject& out, const ResourceReport& resource) {
+  out("name", resource.name);
+  out("agent", resource.agent);
+  out("exclusive", resource.exclusive);
+  out("duplicate", resource.duplicate, "It is exclusive, but active on several nodes.");
+  out("holders", resource.holders, "The nodes on which it may be active.");
+}
+
+static void describe(JsonObject& out, const LoadReport::Node& node) {
+  out("name", node.name);
+  out("cpu", node.use.cpu / 1e6, "The fraction of its processors that domains use.");
+  out("memory", node.use.memory / 1e6, "The fraction of its memory that domains use.");
+  out("cpu_pressure", node.pressure.cpu / 1e6);
+  out("memory_pressure", node.pressure.memory / 1e6);
+  out("overloaded", node.overloaded);
+}
+
+static void describe(JsonObject& out, const LoadReport::Vm& vm) {
+  out("name", vm.name);
+  out("cpus", vm.use.cpu / 1e3, "The number of processors that it keeps busy.");
+  out("memory", std::uint64_t{vm.use.memory} << 20, "Resident bytes.");
+}
+
+static void describe(JsonObject& out, const LoadReport& load) {
+  out("nodes", load.nodes);
+  out("vms", load.vms);
+}
+
+static void describe(JsonObject& out, const CoverageReport& coverage) {
+  out("active", coverage.active);
+  out("recovered", coverage.recovered);
+  out("checked", coverage.checked);
+  out("placed", coverage.placed);
+  out("backed_up", coverage.backed_up);
+  out("replicated", coverage.replicated);
+  out("without_backup", coverage.without_backup);
+}
+
+static void describe(JsonObject& out, const StatusReport& report) {
+  out.component("Status");
+  out("cluster", [&](JsonObject& cluster) {
+    cluster("name", report.name);
+    cluster("uuid", only_if(report.initialized, report.uuid));
+    cluster("initialized", report.initialized);
+    cluster("quorate", report.quorate, "The reporting node has quorum.");
+    cluster("synced", report.synced, "If false, the data of the reporting node may be outdated.");
+    cluster("epoch", report.epoch);
+    cluster("coordinator", or_null(report.coordinator));
+    cluster("members", report.members);
+    cluster("armed", report.armed, "Automatic actions are enabled.");
+    cluster("wait_for_all", report.wait_for_all, "The Corosync option is enabled on every member.");
+    cluster("reserve", report.reserve, "Null until the cluster is initialized.");
+    cluster("blocked_by", report.blocked_by);
+    cluster("config_version", report.config_version);
+    cluster("feature_level", report.feature_level, "The feature level in use.");
+    cluster("time", report.time);
+  });
+  out("alarms", each(report.alarms, describe_alarm), "The most severe first.");
+  out("nodes", report.nodes);
+  out("vms", report.vms);
+  out("operations", report.operations);
+  out("violations", report.scheduling.violations);
+  out("undeclared", report.undeclared, "Running VMs that are not in the configuration.");
+  out("resources", report.resources, "The storage that OCF resource agents activate.");
+  out("backups", report.backups);
+  out("tasks", report.tasks, "The open tasks, and then the five that have ended last.");
+  out("disaster_recovery", report.disaster_recovery);
+  out("load", report.scheduling.load,
+      "The smoothed measured load. Nodes and VMs without a fresh sample are omitted.");
+  out("coverage", report.coverage, "How many of the active VMs are protected.");
+}
+
+static void describe_tasks(JsonObject& out, const std::vector<TaskReport>& tasks, bool synced) {
+  out.component("Tasks");
+  out("synced", synced, "False if the tasks may be outdated.");
+  out("tasks", tasks);
+}
+
+// Forecasts.
+
+void describe(JsonObject& out, const MigrationReport& migration) {
+  out("vm", migration.vm);
+  out("from", migration.from);
+  out("to", migration.to);
+  out("cause", migration.cause);
+}
+
+static void describe(JsonObject& out, const ForecastReport::Place& place) {
+  out("vm", place.vm);
+  out("node", place.node);
+}
+
+static void describe(JsonObject& out, const ForecastReport::Action& action) {
+  out("vm", action.vm);
+  out("action", action.action);
+  out("from", or_null(action.from));
+  out("to", or_null(action.to));
+}
+
+static void describe(JsonObject& out, const ForecastReport::Reason& excluded) {
+  out("node", excluded.node);
+  out("reason", excluded.reason);
+}
+
+static void describe(JsonObject& out, const ForecastReport::Unplaced& unplaced) {
+  out("vm", unplaced.vm);
+  out("guaranteed", unplaced.guaranteed);
+  out("reason", unplaced.reason);
+  out("reasons", unplaced.reasons);
+}
+
+static void describe(JsonObject& out, const ForecastReport::Staying& staying) {
+  out("vm", staying.vm);
+  out("node", staying.node);
+  out("reason", staying.reason);
+}
+
+static void describe(JsonObject& out, const ForecastReport& report) {
+  out.component("Forecast");
+  out("feasible", report.feasible, "Every guaranteed VM would run, and no drain would fail.");
+  out("blocked_by", report.blocked_by);
+  out("unrecovered", report.unrecovered, "VMs that would stay down because of blocked_by.");
+  out("actions", report.actions);
+  out("migrations", report.migrations, "The live migrations among the actions, in order.");
+  out("violations", report.violations);
+  out("unplaced", report.unplaced, "VMs that would fit on no node.");
+  out("staying", report.staying, "VMs that would remain on a drained node.");
+  out("degraded", report.degraded);
+  out("assumed", report.assumed);
+  out("reserve", report.reserve);
+  out("reserve_before", report.reserve_before);
+  out("drain_rejected", report.drain_rejected);
+  out("drain_problems", report.drain_problems, "Why the drain would fail.");
+}
+
+static void describe(JsonObject& out, const RebalanceReport::Move& move) {
+  out("vm", move.vm);
+  out("from", move.from);
+  out("to", move.to);
+  out("reason", move.reason);
+}
+
+static void describe(JsonObject& out, const RebalanceReport& report) {
+  out("blocked_by", report.blocked_by);
+  out("migrations", report.moves);
+  out("imbalance_before", report.spread_before / 1e6);
+  out("imbalance_after", report.spread_after / 1e6);
+}
+
+// The history.
+
 namespace {
-
-// Keys keep their order, because people read the output too.
-using Json = nlohmann::ordered_json;
-
-std::string dump(const Json& json) {
-  return json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-}
-
-Json text_or_null(const std::string& text) {
-  return text.empty() ? Json(nullptr) : Json(text);
-}
-
-Json alarms_json(const std::vector<Notice>& alarms) {
-  Json all = Json::array();
-  for (const Notice& alarm : alarms) {
-    const AlarmType type = alarm_type(alarm);
-    Json& json = all.emplace_back(notice_json(alarm));
-    json["severity"] = name_of(type.severity);
-    json["runbook"] = *type.runbook == 0 ? Json() : Json(std::string("Clusterd") + type.runbook);
-  }
-  return all;
-}
-
-Json ms_or_null(const std::optional<Duration>& span) {
-  return span ? Json(span->count()) : Json(nullptr);
-}
-
-Json json_of(const std::optional<NodeReport::Watchdog>& watchdog) {
-  if (!watchdog) return nullptr;
-  return {{"armed", watchdog->armed},
-          {"trusted", watchdog->trusted},
-          {"device", watchdog->device},
-          {"problem", notice_json(watchdog->problem)},
-          {"wait_ms", watchdog->wait.count()}};
-}
-
-Json json_of(const std::vector<NodeReport::Storage>& storages) {
-  Json json = Json::array();
-  for (const auto& storage : storages) {
-    json.push_back({{"name", storage.name},
-                    {"lost", storage.lost},
-                    {"problem", notice_json(storage.problem)},
-                    {"missing_heartbeats", storage.missing_heartbeats}});
-  }
-  return json;
-}
-
-Json json_of(const std::vector<ResourceReport>& resources) {
-  Json json = Json::array();
-  for (const ResourceReport& resource : resources) {
-    Json holders = Json::array();
-    for (const ResourceReport::Holder& holder : resource.holders) {
-      holders.push_back({{"node", holder.node},
-                         {"state", yaml_value(holder.state)},
-                         {"problem", notice_json(holder.problem)}});
-    }
-    json.push_back({{"name", resource.name},
-                    {"agent", resource.agent},
-                    {"exclusive", resource.exclusive},
-                    {"duplicate", resource.duplicate},
-                    {"holders", holders}});
-  }
-  return json;
-}
-
-Json json_of(const VoteStatus& votes) {
-  if (votes.quorum == 0) return nullptr;
-  return {{"own", votes.votes},
-          {"quorum", votes.quorum},
-          {"device", votes.device_votes},
-          {"device_needs_half", votes.device_needs_half}};
-}
-
-Json json_of(const NodeReport& node) {
-  Json devices = Json::array();
-  for (const auto& device : node.fence_devices) {
-    devices.push_back({{"name", device.name},
-                       {"power", name_of(device.power)},
-                       {"verified", device.verified},
-                       {"fence_failed", device.fence_failed},
-                       {"duration_ms", device.duration.count()},
-                       {"unreachable_from", device.unreachable_from}});
-  }
-  const bool known = node.capacity.memory != 0;
-  return {
-      {"name", node.name},
-      {"id", node.id.value},
-      {"state", name_of(node.state)},
-      {"reason", notice_json(node.reason)},
-      {"role", name_of(node.role)},
-      {"declared", node.declared},
-      {"capacity", known ? Json{{"memory", node.capacity.memory}, {"vcpus", node.capacity.vcpus}}
-                         : Json(nullptr)},
-      {"memory_total", node.memory_total},
-      {"memory_used", node.memory_used},
-      {"degraded", node.degraded},
-      {"vcpus_total", node.vcpus_total},
-      {"vcpus_used", node.vcpus_used},
-      {"vms", node.vms},
-      {"fence_devices", devices},
-      {"cpu_vendor", node.cpu_vendor},
-      {"cpu_model", node.cpu_model},
-      {"cpu_pool", text_or_null(node.cpu_pool)},
-      {"fenceable", node.fenceable},
-      {"quarantined", node.quarantined},
-      {"votes", json_of(node.votes)},
-      {"watchdog", json_of(node.watchdog)},
-      {"storages", json_of(node.storages)},
-      {"version", text_or_null(node.version)},
-      {"feature_level", node.feature_level == 0 ? Json(nullptr) : Json(node.feature_level)},
-      {"restart_blocked_by", notice_json(node.restart_blocked_by)}};
-}
-
-Json json_of(const std::optional<DowntimeReport>& downtime) {
-  if (!downtime) return nullptr;
-  return {{"detected", downtime->detected.count()}, {"agreed", downtime->agreed.count()},
-          {"fenced", downtime->fenced.count()},     {"started", downtime->started.count()},
-          {"locked", downtime->locked.count()},     {"total", downtime->total().count()}};
-}
-
-Json json_of(const std::optional<StartErrorReport>& failed) {
-  if (!failed) return nullptr;
-  return {{"code", name_of(failed->error)},
-          {"class", name_of(class_of(failed->error))},
-          {"node", failed->node},
-          {"message", failed->message},
-          {"at", format_time(failed->at)}};
-}
-
-Json json_of(const std::optional<StartBlockedReport>& blocked) {
-  if (!blocked) return nullptr;
-  return {{"error", json_of(std::optional(blocked->cause))},
-          {"since", format_time(blocked->since)},
-          {"attempts", blocked->attempts}};
-}
-
-Json json_of(const DefinitionReport& definition) {
-  const auto list = [](const std::vector<DefinitionReport::Difference>& differences) {
-    const auto source = [](const auto& text) { return text ? Json(*text) : Json(nullptr); };
-    Json devices = Json::array();
-    for (const auto& one : differences) {
-      devices.push_back({{"device", one.device},
-                         {"declared", source(one.declared)},
-                         {"running", source(one.running)}});
-    }
-    return devices;
-  };
-  return {{"drift", list(definition.drift)},
-          {"pending", list(definition.pending)},
-          {"start_blocked_by", notice_json(definition.start_blocked_by)}};
-}
-
-Json json_of(const std::optional<HoldReport>& hold) {
-  if (!hold) return nullptr;
-  return {
-      {"cause", code_of(hold->cause)}, {"node", hold->node}, {"since", format_time(hold->since)}};
-}
-
-Json json_of(const std::optional<VmReport::MigrationProgress>& progress) {
-  if (!progress) return nullptr;
-  return {{"percent", progress->percent}, {"remaining", progress->remaining}};
-}
-
-Json json_of(const std::optional<ReadinessReport>& readiness) {
-  if (!readiness) return nullptr;
-  Json problems = Json::array();
-  for (const auto& problem : readiness->problems) {
-    problems.push_back({{"node", problem.node},
-                        {"readiness", yaml_value(readiness_of(problem.cause))},
-                        {"cause", yaml_value(problem.cause)},
-                        {"kind", text_or_null(problem.kind)},
-                        {"resource", text_or_null(problem.resource)},
-                        {"reason", notice_json(problem.reason)}});
-  }
-  return {
-      {"best", yaml_value(readiness->best)}, {"ready", readiness->ready}, {"problems", problems}};
-}
-
-Json json_of(const VmReport::Disks& disks) {
-  Json problems = Json::array();
-  for (const Notice& problem : disks.io_problems) problems.push_back(notice_json(problem));
-  for (const Notice& problem : disks.lock_problems) problems.push_back(notice_json(problem));
-  return {{"lock_lease_ms", ms_or_null(disks.lock_lease)}, {"problems", std::move(problems)}};
-}
-
-Json json_of(const std::optional<FirmwareReport>& firmware) {
-  if (!firmware) return nullptr;
-  return {{"state", name_of(firmware->state)},
-          {"size", firmware->size},
-          {"changed", firmware->changed ? Json(format_time(*firmware->changed)) : Json(nullptr)},
-          {"reason", notice_json(firmware->reason)}};
-}
-
-Json json_of(const VmReport& vm) {
-  return {{"name", vm.name},
-          {"uuid", vm.uuid},
-          {"desired", name_of(vm.desired)},
-          {"declared", vm.declared ? Json(name_of(*vm.declared)) : Json(nullptr)},
-          {"state", name_of(vm.state)},
-          {"node", text_or_null(vm.node)},
-          {"health", name_of(vm.health)},
-          {"priority", vm.priority},
-          {"memory", vm.size.memory},
-          {"vcpus", vm.size.vcpus},
-          {"preemptible", vm.preemptible},
-          {"group", text_or_null(vm.group)},
-          {"reason", notice_json(vm.reason)},
-          {"rto_ms", ms_or_null(vm.rto)},
-          {"downtime_ms", json_of(vm.downtime)},
-          {"measured_downtime_ms", ms_or_null(vm.measured_downtime)},
-          {"start_blocked", json_of(vm.start_blocked)},
-          {"readiness", json_of(vm.readiness)},
-          {"hold", json_of(vm.hold)},
-          {"definition", json_of(vm.definition)},
-          {"firmware", json_of(vm.firmware)},
-          {"defined_on", vm.defined_on},
-          {"disks", json_of(vm.disks)},
-          {"migration_progress", json_of(vm.migration_progress)}};
-}
-
-Json json_of(const UndeclaredReport& vm) {
-  return {{"name", vm.name},          {"uuid", vm.uuid},        {"node", vm.node},
-          {"memory", vm.size.memory}, {"vcpus", vm.size.vcpus}, {"os", text_or_null(vm.os)}};
-}
-
-Json json_of(const LimitReport& limit) {
-  const LimitNames names = names_of(limit.cause);
-  return {{"code", names.code},
-          {"cause", names.cause},
-          {"down", limit.down},
-          {"node", text_or_null(limit.node)},
-          {"reason", notice_json(limit.reason)}};
-}
-
-Json json_of(const std::optional<ReserveReport>& reserve) {
-  if (!reserve) return nullptr;
-  Json blocking = Json::array();
-  for (const auto& one : reserve->blocking) {
-    blocking.push_back({{"down", one.down}, {"vm", text_or_null(one.vm)}});
-  }
-  Json domains = Json::array();
-  for (const auto& one : reserve->domains) {
-    domains.push_back({{"label", one.label},
-                       {"value", one.value},
-                       {"nodes", one.nodes},
-                       {"ok", !one.limit},
-                       {"limit", one.limit ? json_of(*one.limit) : Json(nullptr)},
-                       {"vm", text_or_null(one.vm)}});
-  }
-  return {{"required", reserve->required},
-          {"tolerated", reserve->tolerated},
-          {"at_least", reserve->at_least},
-          {"ok", reserve->ok},
-          {"proof", name_of(reserve->proof)},
-          {"limit", json_of(reserve->limit)},
-          {"capacity",
-           {{"tolerated", reserve->capacity.tolerated},
-            {"at_least", reserve->capacity.at_least},
-            {"ok", reserve->capacity.ok}}},
-          {"blocking", blocking},
-          {"failure_domains", domains},
-          {"remedy", notice_json(reserve->remedy)}};
-}
 
 // Returns the name of the event's VM, its UUID if the VM was deleted, or "" if there is none.
 std::string vm_of(const HistoryEvent& event, const ClusterState* state) {
@@ -297,216 +462,170 @@ std::string node_of(const HistoryEvent& event, const ClusterState* state) {
   return node == state->nodes.end() ? "" : node->second.name;
 }
 
-Json json_of(const HistoryEvent& event, const ClusterState* state) {
-  Json json = {{"sequence", event.sequence},
-               {"at", format_time(event.at)},
-               {"at_ms", event.at.ms},
-               {"kind", name_of(event.kind)},
-               {"node", text_or_null(node_of(event, state))},
-               {"vm", text_or_null(vm_of(event, state))}};
-  json.update(notice_json(event.notice));
-  json["by"] = text_or_null(event.by);
-  return json;
+// An event with the names of its node and its VM.
+struct NamedEvent {
+  HistoryEvent event;
+  std::string node;
+  std::string vm;
+};
+
+NamedEvent with_names(const HistoryEvent& event, const ClusterState* state) {
+  return {event, node_of(event, state), vm_of(event, state)};
 }
 
-// Milliseconds from the new ring, or null.
-Json phase(const FailoverRecord& record, const std::optional<ClusterTime>& at) {
-  if (!at) return nullptr;
-  return (*at - record.ring).count();
-}
-
-Json phases_json(const FailoverRecord& record) {
-  Json json;
-  for (const FailoverPhase& phase : phases_of(record)) {
-    json[phase.name] = phase.at ? Json(phase.at->count()) : Json(nullptr);
-  }
-  return json;
-}
-
-Json notice_of(const FlatMap<NodeId, Notice>& notices, NodeId node) {
-  const auto found = notices.find(node);
-  return found == notices.end() ? Json(nullptr) : notice_json(found->second);
-}
-
-Json json_of(const ClusterState& state, const FailoverRecord& record) {
-  Json lost = Json::array();
-  for (const auto& [node, at] : record.fenced) {
-    const auto found_off = record.found_off.find(node);
-    const bool early = found_off != record.found_off.end();
-    lost.push_back({{"node", node_name(state, node)},
-                    {"fenced_ms", phase(record, at)},
-                    {"confirmation", notice_of(record.confirmation, node)},
-                    {"found_off_ms", early ? phase(record, found_off->second) : Json(nullptr)},
-                    {"cut_off", notice_of(record.cut_off, node)}});
-  }
-  Json vms = Json::array();
-  for (const auto& [id, vm] : record.vms) {
-    vms.push_back({{"vm", record.names.at(id)},
-                   {"from", node_name(state, vm.from.node)},
-                   {"to", vm.to ? Json(node_name(state, *vm.to)) : Json(nullptr)},
-                   {"planned_ms", phase(record, vm.planned)},
-                   {"active_ms", phase(record, vm.active)},
-                   {"create_returned_ms", phase(record, vm.create_returned)},
-                   {"agent_ms", phase(record, vm.agent)},
-                   {"room_migrations", vm.migrations}});
-  }
-  return {{"id", record.id},
-          {"epoch", record.epoch.value},
-          {"ring_at", format_time(record.ring)},
-          {"ring_at_ms", record.ring.ms},
-          {"coordinator", node_name(state, record.coordinator)},
-          {"done", record.done},
-          {"lost", lost},
-          {"vms", vms},
-          {"phases_ms", phases_json(record)}};
+// Returns the value of `node`, or nullopt if it has none.
+template <class T>
+std::optional<T> value_for_node(const FlatMap<NodeId, T>& values, NodeId node) {
+  const auto found = values.find(node);
+  return found == values.end() ? std::nullopt : std::optional<T>(found->second);
 }
 
 }  // namespace
 
-std::string to_json(const StatusReport& report) {
-  Json cluster{{"name", report.name},
-               {"uuid", report.initialized ? Json(report.uuid) : Json(nullptr)},
-               {"initialized", report.initialized},
-               {"quorate", report.quorate},
-               {"synced", report.synced},
-               {"epoch", report.epoch},
-               {"coordinator", text_or_null(report.coordinator)},
-               {"members", report.members},
-               {"armed", report.armed},
-               {"wait_for_all", report.wait_for_all},
-               {"reserve", json_of(report.reserve)},
-               {"blocked_by", notice_json(report.blocked_by)},
-               {"config_version", report.config_version},
-               {"feature_level", report.feature_level},
-               {"time", format_time(report.time)}};
-  Json nodes = Json::array();
-  for (const NodeReport& node : report.nodes) nodes.push_back(json_of(node));
-  // A tree for all VMs would take several times the memory of their text.
-  std::string vms;
-  for (const VmReport& vm : report.vms) add_to_list(vms, dump(json_of(vm)), ",");
-  Json operations = Json::array();
-  for (const OperationReport& operation : report.operations) {
-    operations.push_back({{"id", operation.id},
-                          {"kind", name_of(operation.kind)},
-                          {"vm", text_or_null(operation.vm)},
-                          {"node", operation.node},
-                          {"executor", operation.executor},
-                          {"since", format_time(operation.since)},
-                          {"unknown", operation.unknown},
-                          {"cause", notice_json(operation.cause)}});
+static void describe(JsonObject& out, const NamedEvent& line) {
+  out.component("Event");
+  out("sequence", line.event.sequence);
+  out("at", line.event.at);
+  out("at_ms", line.event.at.ms);
+  out("kind", line.event.kind);
+  out("node", or_null(line.node));
+  out("vm", or_null(line.vm));
+  describe(out, line.event.notice);
+  out("by", or_null(line.event.by), "The user and the node of a command.");
+}
+
+static void describe_history(JsonObject& out, const std::vector<EncodedJson<NamedEvent>>& events,
+                             bool more) {
+  out.component("History");
+  out("events", events, "At most 10,000 events, oldest first.");
+  out("more", more, "More events match. Request them with `after` or `until`.");
+}
+
+static void describe(JsonObject& out, const ExplainReport::Candidate& candidate) {
+  out("node", candidate.node);
+  out("fits", candidate.fits, "The VM runs or could run on the node.");
+  out("reason", candidate.reason);
+  out("start_error", candidate.start_error);
+}
+
+void describe(JsonObject& out, const ExplainReport& report) {
+  std::vector<NamedEvent> history;
+  for (const HistoryEvent& event : report.history) history.push_back(with_names(event, nullptr));
+  out("vm", report.vm);
+  out("reasons", report.reasons, "The most important first.");
+  out("nodes", report.nodes);
+  out("history", history);
+}
+
+static void describe(JsonObject& out, const SavedDiagnostics::File& file) {
+  out("name", file.name);
+  out("bytes", file.size);
+  out("path", or_null(file.path));
+}
+
+static void describe(JsonObject& out, const SavedDiagnostics& saved) {
+  out("name", saved.name);
+  out("reason", saved.reason);
+  out("files", saved.files);
+}
+
+static void describe(JsonObject& out, const FailoverPhases& phases) {
+  for (const FailoverPhase& phase : phases) out(phase.name, phase.at);
+}
+
+static void describe_failover(JsonObject& out, const ClusterState& state,
+                              const FailoverRecord& record) {
+  const auto since_ring = [&](const std::optional<ClusterTime>& at) {
+    return only_if(at.has_value(), at.value_or(record.ring) - record.ring);
+  };
+  const auto lost_node = [&](JsonObject& item, const auto& entry) {
+    const auto& [node, fenced] = entry;
+    item("node", node_name(state, node));
+    item("fenced_ms", since_ring(fenced));
+    item("confirmation", value_for_node(record.confirmation, node));
+    item("found_off_ms", since_ring(value_for_node(record.found_off, node)),
+         "When the node was found powered off without a fence. Usually negative.");
+    item("cut_off", value_for_node(record.cut_off, node));
+  };
+  const auto recovered_vm = [&](JsonObject& item, const auto& entry) {
+    const auto& [id, vm] = entry;
+    item("vm", record.names.contains(id) ? record.names.at(id) : id.str());
+    item("from", node_name(state, vm.from.node));
+    item("to", only_if(vm.to.has_value(), node_name(state, vm.to.value_or(NodeId()))));
+    item("planned_ms", since_ring(vm.planned));
+    item("active_ms", since_ring(vm.active));
+    item("create_returned_ms", since_ring(vm.create_returned));
+    item("agent_ms", since_ring(vm.agent));
+    item("room_migrations", vm.migrations);
+  };
+  out.component("Failover",
+                "Except for ring_at_ms, times are in milliseconds from the new Corosync ring, or "
+                "null if not reached.");
+  out("id", record.id);
+  out("epoch", record.epoch.value);
+  out("ring_at", record.ring);
+  out("ring_at_ms", record.ring.ms);
+  out("coordinator", node_name(state, record.coordinator));
+  out("done", record.done);
+  out("lost", each(record.fenced, lost_node));
+  out("vms", each(record.vms, recovered_vm));
+  out("phases_ms", phases_of(record));
+}
+
+static void describe_failovers(JsonObject& out, const ClusterState& state,
+                               std::optional<std::uint64_t> id, Duration detection) {
+  std::vector<FailoverRecord> records;
+  for (const auto& [number, record] : state.failovers) {
+    if (!id || *id == number) records.push_back(record);
   }
-  Json undeclared = Json::array();
-  for (const UndeclaredReport& vm : report.undeclared) undeclared.push_back(json_of(vm));
-  std::string text =
-      dump({{"cluster", cluster}, {"alarms", alarms_json(report.alarms)}, {"nodes", nodes}});
-  text.back() = ',';
-  text.append(R"("vms":[)").append(vms).append("],");
-  const std::string rest =
-      dump({{"operations", operations},
-            {"violations", violations_json(report.scheduling.violations)},
-            {"undeclared", undeclared},
-            {"resources", json_of(report.resources)},
-            {"backups", backups_json(report.backups)},
-            {"tasks", tasks_json(report.tasks)},
-            {"disaster_recovery", disaster_recovery_json(report.disaster_recovery)},
-            {"load", load_json(report.scheduling.load)},
-            {"coverage",
-             {{"active", report.coverage.active},
-              {"recovered", report.coverage.recovered},
-              {"checked", report.coverage.checked},
-              {"placed", report.coverage.placed},
-              {"backed_up", report.coverage.backed_up},
-              {"replicated", report.coverage.replicated},
-              {"without_backup", report.coverage.without_backup}}}});
-  return std::move(text.append(rest, 1));
+  const auto failover = [&](JsonObject& item, const FailoverRecord& record) {
+    describe_failover(item, state, record);
+  };
+  out.component("Failovers");
+  out("failovers", each(records, failover), "Oldest first.");
+  out("detection_ms", or_null(detection),
+      "The longest time that Corosync needs to detect a failed node.");
+}
+
+std::string api_schemas() {
+  JsonObject::Json components;
+  const auto add = [&](const auto& response) { JsonObject::schema_of(response, components); };
+  add(StatusReport{});
+  add(ForecastReport{});
+  add([](JsonObject& out) { describe(out, ExplainReport{}, Configuration{}); });
+  add([](JsonObject& out) { describe_tasks(out, {}, false); });
+  add([](JsonObject& out) { describe_history(out, {}, false); });
+  add([](JsonObject& out) { describe_failovers(out, ClusterState{}, std::nullopt, Duration(0)); });
+  return components.dump();
+}
+
+std::string to_json(const StatusReport& report) {
+  return JsonObject::encode(report);
 }
 
 std::string to_json(const ExplainReport& report) {
-  Json nodes = Json::array();
-  for (const auto& candidate : report.nodes) {
-    nodes.push_back({{"node", candidate.node},
-                     {"fits", candidate.fits},
-                     {"reason", notice_json(candidate.reason)},
-                     {"start_error", json_of(candidate.start_error)}});
-  }
-  Json history = Json::array();
-  for (const HistoryEvent& event : report.history) history.push_back(json_of(event, nullptr));
-  return dump({{"vm", json_of(report.vm)},
-               {"reasons", notice_json(report.reasons)},
-               {"nodes", nodes},
-               {"history", history}});
+  return JsonObject::encode(report);
 }
 
 std::string to_json(const ReserveReport& report) {
-  return dump(json_of(std::optional(report)));
+  return JsonObject::encode(report);
 }
 
 std::string to_json(const std::vector<TaskReport>& tasks, bool synced) {
-  return dump({{"synced", synced}, {"tasks", tasks_json(tasks)}});
+  return JsonObject::encode([&](JsonObject& out) { describe_tasks(out, tasks, synced); });
 }
 
 std::string to_json(const ForecastReport& report) {
-  Json actions = Json::array();
-  for (const auto& action : report.actions) {
-    actions.push_back({{"vm", action.vm},
-                       {"action", name_of(action.action)},
-                       {"from", text_or_null(action.from)},
-                       {"to", text_or_null(action.to)}});
-  }
-  Json assumed = Json::array();
-  for (const auto& place : report.assumed) {
-    assumed.push_back({{"vm", place.vm}, {"node", place.node}});
-  }
-  Json unplaced = Json::array();
-  for (const auto& vm : report.unplaced) {
-    Json reasons = Json::array();
-    for (const auto& node : vm.reasons) {
-      reasons.push_back({{"node", node.node}, {"reason", notice_json(node.reason)}});
-    }
-    unplaced.push_back({{"vm", vm.vm},
-                        {"guaranteed", vm.guaranteed},
-                        {"reason", notice_json(vm.reason)},
-                        {"reasons", std::move(reasons)}});
-  }
-  Json staying = Json::array();
-  for (const auto& vm : report.staying) {
-    staying.push_back({{"vm", vm.vm}, {"node", vm.node}, {"reason", notice_json(vm.reason)}});
-  }
-  Json unrecovered = Json::array();
-  for (const auto& place : report.unrecovered) {
-    unrecovered.push_back({{"vm", place.vm}, {"node", place.node}});
-  }
-  return dump({{"feasible", report.feasible},
-               {"blocked_by", report.blocked_by ? json_of(*report.blocked_by) : Json(nullptr)},
-               {"unrecovered", std::move(unrecovered)},
-               {"actions", std::move(actions)},
-               {"migrations", migrations_json(report.migrations)},
-               {"violations", violations_json(report.violations)},
-               {"unplaced", std::move(unplaced)},
-               {"staying", std::move(staying)},
-               {"degraded", report.degraded},
-               {"assumed", std::move(assumed)},
-               {"reserve", json_of(report.reserve)},
-               {"reserve_before", json_of(report.reserve_before)},
-               {"drain_rejected", notice_json(report.drain_rejected)},
-               {"drain_problems", notice_json(report.drain_problems)}});
+  return JsonObject::encode(report);
 }
 
 std::string to_json(const RebalanceReport& report) {
-  Json moves = Json::array();
-  for (const auto& move : report.moves) {
-    moves.push_back(
-        {{"vm", move.vm}, {"from", move.from}, {"to", move.to}, {"reason", name_of(move.reason)}});
-  }
-  return dump({{"blocked_by", notice_json(report.blocked_by)},
-               {"migrations", std::move(moves)},
-               {"imbalance_before", report.spread_before / 1e6},
-               {"imbalance_after", report.spread_after / 1e6}});
+  return JsonObject::encode(report);
 }
 
 HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
-  return {event.sequence, event.at, vm_of(event, &state), node_of(event, &state),
-          dump(json_of(event, &state))};
+  const NamedEvent line = with_names(event, &state);
+  return {event.sequence, event.at, line.vm, line.node, JsonObject::encode(line)};
 }
 
 std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHistory& wanted) {
@@ -536,43 +655,30 @@ std::string history_json(const GetHistory& wanted, const std::vector<HistoryLine
   const std::size_t all = old.size() + recent.size();
   const std::size_t count = std::min<std::size_t>(all, wanted.limit());
   const std::size_t first = wanted.newest == 0 ? 0 : all - count;
-  std::string text = R"({"events":[)";
+  std::vector<EncodedJson<NamedEvent>> events;
   for (std::size_t i = first; i < first + count; ++i) {
-    if (i != first) text += ',';
-    text += i < old.size() ? old[i].json : recent[i - old.size()].json;
+    events.push_back({i < old.size() ? old[i].json : recent[i - old.size()].json});
   }
-  return text + (all > count ? R"(],"more":true})" : R"(],"more":false})");
+  return JsonObject::encode([&](JsonObject& out) { describe_history(out, events, all > count); });
 }
 
 std::string diagnostics_json(const ClusterState& state, const VmId& vm, NodeId here,
                              const std::vector<SavedDiagnostics>& kept) {
-  Json diagnostics = Json::array();
-  for (const SavedDiagnostics& one : kept) {
-    Json files = Json::array();
-    for (const auto& file : one.files) {
-      files.push_back(
-          {{"name", file.name}, {"bytes", file.size}, {"path", text_or_null(file.path)}});
-    }
-    diagnostics.push_back({{"name", one.name}, {"reason", one.reason}, {"files", files}});
-  }
-  Json elsewhere = Json::array();
+  std::vector<NamedEvent> elsewhere;
   for (const auto& [sequence, event] : state.history) {
     if (event.kind != EventKind::vm_diagnostics || event.vm != vm || event.node == here) continue;
-    elsewhere.push_back(json_of(event, &state));
+    elsewhere.push_back(with_names(event, &state));
   }
-  return dump({{"diagnostics", diagnostics}, {"elsewhere", elsewhere}});
+  return JsonObject::encode([&](JsonObject& out) {
+    out("diagnostics", kept);
+    out("elsewhere", elsewhere);
+  });
 }
 
 std::string failovers_json(const ClusterState& state, std::optional<std::uint64_t> id,
                            Duration detection) {
-  Json failovers = Json::array();
-  for (const auto& [number, record] : state.failovers) {
-    if (id && *id != number) continue;
-    failovers.push_back(json_of(state, record));
-  }
-  return dump(
-      {{"failovers", failovers},
-       {"detection_ms", detection == Duration(0) ? Json(nullptr) : Json(detection.count())}});
+  return JsonObject::encode(
+      [&](JsonObject& out) { describe_failovers(out, state, id, detection); });
 }
 
 }  // namespace clusterd

@@ -1,106 +1,100 @@
 #include "clusterd/codec/json_sites.h"
 
-#include <nlohmann/json.hpp>
-
-#include "clusterd/codec/json_notice.h"
-#include "clusterd/codec/json_nullable.h"
+#include "clusterd/codec/json_object.h"
 
 namespace clusterd {
-namespace {
 
-using nlohmann::ordered_json;
-
-ordered_json replica_json(const ReplicaReport& replica) {
-  return {{"name", replica.vm},
-          {"state", yaml_value(replica.state)},
-          {"reason", notice_json(replica.reason)},
-          {"point_time", nullable(replica.newest)},
-          {"age_ms", nullable(replica.age)},
-          {"oldest_point_time", nullable(replica.oldest)},
-          {"bytes_sent", replica.bytes},
-          {"transfer", {{"done", replica.transfer.done}, {"total", replica.transfer.total}}}};
+static void describe(JsonObject& out, const ReplicaReport& replica) {
+  out.component("Replica", "The replica of one VM at the standby site.");
+  out("name", replica.vm);
+  out("state", replica.state, "Never not_ready or disconnected, which apply only to a plan.");
+  out("reason", replica.reason);
+  out("point_time", replica.newest);
+  out("age_ms", replica.age);
+  out("oldest_point_time", replica.oldest);
+  out("bytes_sent", replica.bytes);
+  out("transfer", replica.transfer);
 }
 
-ordered_json site_operation_json(const std::optional<SiteOperationReport>& operation) {
-  if (!operation) return nullptr;
-  return {{"id", operation->id},
-          {"kind", yaml_value(operation->kind)},
-          {"phase", yaml_value(operation->phase)},
-          {"since", format_time(operation->since)},
-          {"errors", notice_json(operation->errors)}};
+static void describe(JsonObject& out, const SiteOperationReport& operation) {
+  out("id", operation.id);
+  out("kind", operation.kind);
+  out("phase", operation.phase);
+  out("since", operation.since);
+  out("errors", operation.errors);
 }
 
-ordered_json site_operation_json(const std::optional<EndedSiteOperation>& operation) {
-  if (!operation) return nullptr;
-  return {{"id", operation->id.str()},
-          {"kind", yaml_value(operation->kind)},
-          {"since", format_time(operation->since)},
-          {"ended", format_time(operation->ended)},
-          {"failure", notice_json(operation->failure)}};
+static void describe(JsonObject& out, const EndedSiteOperation& operation) {
+  out("id", operation.id.str());
+  out("kind", operation.kind);
+  out("since", operation.since);
+  out("ended", operation.ended);
+  out("failure", operation.failure);
 }
 
-ordered_json recovery_plan_json(const RecoveryPlanReport& plan) {
-  ordered_json vms = ordered_json::array();
-  for (const ReplicaReport& replica : plan.vms) vms.push_back(replica_json(replica));
-  return {{"name", plan.name},
-          {"peer", plan.peer},
-          {"peer_reachable", plan.peer_reachable},
-          {"home", plan.home},
-          {"role", plan.owner ? "owner" : "standby"},
-          {"generation", plan.generation},
-          {"cleared", plan.cleared},
-          {"blocked_by", notice_json(plan.blocked_by)},
-          {"rpo_ms", plan.rpo.count()},
-          {"state", yaml_value(plan.state)},
-          {"reason", notice_json(plan.reason)},
-          {"protected", plan.state == ReplicaCondition::ok},
-          {"receiving_node", nullable(plan.receiving_node)},
-          {"operation", site_operation_json(plan.operation)},
-          {"last_operation", site_operation_json(plan.last_operation)},
-          {"problems", notice_json(plan.problems)},
-          {"after_start_errors", notice_json(plan.after_start_errors)},
-          {"test_state", nullable(plan.test_state)},
-          {"test_reason", notice_json(plan.test_reason)},
-          {"test_since", nullable(plan.test_since)},
-          {"last_test", plan.last_test ? site_test_json(*plan.last_test) : ordered_json()},
-          {"vms", std::move(vms)}};
+static void describe(JsonObject& out, const FinishedSiteTest& test) {
+  const auto tested_vm = [&](JsonObject& item, const TestedVm& vm) {
+    item("name", vm.name);
+    item("outcome", vm.outcome);
+    item("copy", or_null(vm.copy));
+    item("point_time", vm.point);
+    item("age_ms", data_age(test, vm));
+    item("started_after_ms", vm.started_after);
+    item("healthy_after_ms", vm.healthy_after);
+    item("detail", or_null(vm.detail));
+  };
+  out.component("PlanTest", "A finished test of a recovery plan.");
+  out("id", test.id.str());
+  out("outcome", test.result.outcome);
+  out("started", test.started);
+  out("ended", test.ended);
+  out("detail", or_null(test.result.detail));
+  out("vms", each(test.result.vms, tested_vm));
 }
 
-}  // namespace
-
-ordered_json site_test_json(const FinishedSiteTest& test) {
-  ordered_json vms = ordered_json::array();
-  for (const TestedVm& vm : test.result.vms) {
-    vms.push_back({{"name", vm.name},
-                   {"outcome", yaml_value(vm.outcome)},
-                   {"copy", nullable(vm.copy)},
-                   {"point_time", nullable(vm.point)},
-                   {"age_ms", nullable(data_age(test, vm))},
-                   {"started_after_ms", nullable(vm.started_after)},
-                   {"healthy_after_ms", nullable(vm.healthy_after)},
-                   {"detail", nullable(vm.detail)}});
-  }
-  return {{"id", test.id.str()},
-          {"outcome", yaml_value(test.result.outcome)},
-          {"started", format_time(test.started)},
-          {"ended", format_time(test.ended)},
-          {"detail", nullable(test.result.detail)},
-          {"vms", std::move(vms)}};
+static void describe(JsonObject& out, const RecoveryPlanReport& plan) {
+  out.component("RecoveryPlan", "A recovery plan, as this site knows it.");
+  out("name", plan.name);
+  out("peer", plan.peer);
+  out("peer_reachable", plan.peer_reachable);
+  out("home", plan.home);
+  out("role", named(plan.owner, [](bool owner) { return owner ? "owner" : "standby"; }));
+  out("generation", plan.generation);
+  out("cleared", plan.cleared);
+  out("blocked_by", plan.blocked_by);
+  out("rpo_ms", plan.rpo);
+  out("state", plan.state);
+  out("reason", plan.reason);
+  out("protected", plan.state == ReplicaCondition::ok);
+  out("receiving_node", or_null(plan.receiving_node));
+  out("operation", plan.operation);
+  out("last_operation", plan.last_operation);
+  out("problems", plan.problems);
+  out("after_start_errors", plan.after_start_errors);
+  out("test_state", plan.test_state, "Never no_policy.");
+  out("test_reason", plan.test_reason);
+  out("test_since", plan.test_since);
+  out("last_test", plan.last_test);
+  out("vms", plan.vms);
 }
 
-ordered_json disaster_recovery_json(const DisasterRecoveryReport& report) {
-  ordered_json sites = ordered_json::array();
-  for (const PeerSiteReport& site : report.sites) {
-    sites.push_back({{"name", site.name},
-                     {"reachable", site.reachable},
-                     {"last_contact", nullable(site.last_contact)},
-                     {"certificate_expires", nullable(site.certificate_expires)},
-                     {"reason", notice_json(site.reason)},
-                     {"refused_plans", notice_json(site.refused_plans)}});
-  }
-  ordered_json plans = ordered_json::array();
-  for (const RecoveryPlanReport& plan : report.plans) plans.push_back(recovery_plan_json(plan));
-  return {{"sites", std::move(sites)}, {"plans", std::move(plans)}};
+static void describe(JsonObject& out, const PeerSiteReport& site) {
+  out("name", site.name);
+  out("reachable", site.reachable);
+  out("last_contact", site.last_contact);
+  out("certificate_expires", site.certificate_expires);
+  out("reason", site.reason);
+  out("refused_plans", site.refused_plans);
+}
+
+void describe(JsonObject& out, const DisasterRecoveryReport& report) {
+  out.component("DisasterRecovery", "The other sites and the recovery plans.");
+  out("sites", report.sites);
+  out("plans", report.plans);
+}
+
+nlohmann::ordered_json site_test_json(const FinishedSiteTest& test) {
+  return nlohmann::ordered_json::parse(JsonObject::encode(test));
 }
 
 }  // namespace clusterd

@@ -7,8 +7,6 @@
 
 namespace clusterd {
 
-[[nodiscard]] nlohmann::ordered_json disaster_recovery_json(const DisasterRecoveryReport& report);
-
 [[nodiscard]] nlohmann::ordered_json site_test_json(const FinishedSiteTest& test);
 
 }  // namespace clusterd

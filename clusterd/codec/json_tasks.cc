@@ -1,38 +1,34 @@
-#include "clusterd/codec/json_tasks.h"
-
-#include <nlohmann/json.hpp>
-
-#include "clusterd/codec/json_notice.h"
-#include "clusterd/codec/json_nullable.h"
+// Describes a task.
+#include "clusterd/codec/json_object.h"
 
 namespace clusterd {
 
-nlohmann::ordered_json tasks_json(const std::vector<TaskReport>& tasks) {
-  nlohmann::ordered_json all = nlohmann::ordered_json::array();
-  for (const TaskReport& report : tasks) {
-    const Task& task = report.task;
-    const TaskStatus& status = *task.status;
-    const auto outcome = task.result ? std::optional(task.result->outcome) : std::nullopt;
-    all.push_back(
-        {{"id", task.id.str()},
-         {"kind", yaml_value(task.kind)},
-         {"subject", task.subject},
-         {"state", task.ended ? "ended" : yaml_value(status.activity)},
-         {"phase", nullable(task.ended ? "" : status.phase)},
-         {"node", nullable(report.node)},
-         {"progress",
-          {{"done", status.done},
-           {"total", status.total},
-           {"unit", report.counts_vms ? "vms" : "bytes"}}},
-         {"detail", notice_json(report.detail)},
-         {"since", format_time(task.since)},
-         {"deadline", nullable(task.deadline)},
-         {"overdue", task.overdue},
-         {"ended", nullable(task.ended)},
-         {"result", nullable(outcome)},
-         {"notices", notice_json(task.result ? task.result->notices : std::vector<Notice>())}});
-  }
-  return all;
+void describe(JsonObject& out, const TaskReport& report) {
+  const Task& task = report.task;
+  const TaskStatus status = task.status.value_or(TaskStatus{});
+  const TaskResult result = task.result.value_or(TaskResult{});
+  const auto state_name = [](std::optional<TaskActivity> activity) {
+    return activity ? yaml_value(*activity) : "ended";
+  };
+  out.component("Task");
+  out("id", task.id.str());
+  out("kind", task.kind);
+  out("subject", task.subject, "The name of its VM, repository, plan or node.");
+  out("state", named(only_if(!task.ended, status.activity), state_name));
+  out("phase", only_if(!task.ended && !status.phase.empty(), status.phase));
+  out("node", or_null(report.node));
+  out("progress", [&](JsonObject& progress) {
+    progress("done", status.done);
+    progress("total", status.total);
+    progress("unit", named(report.counts_vms, [](bool vms) { return vms ? "vms" : "bytes"; }));
+  });
+  out("detail", report.detail);
+  out("since", task.since);
+  out("deadline", task.deadline);
+  out("overdue", task.overdue);
+  out("ended", task.ended);
+  out("result", only_if(task.result.has_value(), result.outcome));
+  out("notices", result.notices);
 }
 
 }  // namespace clusterd

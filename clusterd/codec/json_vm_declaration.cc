@@ -1,82 +1,106 @@
 #include "clusterd/codec/json_vm_declaration.h"
 
-#include <nlohmann/json.hpp>
-
-#include "clusterd/codec/json_nullable.h"
-#include "clusterd/codec/json_report.h"
+#include "clusterd/codec/json_object.h"
 #include "clusterd/model/config/resolve.h"
 
 namespace clusterd {
 namespace {
 
-using nlohmann::ordered_json;
+struct DeclaredDevice {
+  std::string name;  // its key without the prefix
+  DeviceFacts facts;
+};
 
-ordered_json declared_disk_json(const std::string& target, const DeviceFacts& disk) {
-  const bool read_only = disk.writes.empty();
-  const std::string source = read_only && !disk.reads.empty() ? disk.reads.front() : disk.writes;
-  // The query of a URL may contain an access token.
-  return {{"target", target},
-          {"source", nullable(source.substr(0, source.find('?')))},
-          {"read_only", read_only},
-          {"shareable", disk.shareable}};
+struct DeclaredCheck {
+  std::string name;
+  std::string kind;
+  std::uint16_t port = 0;
+  Duration interval{0};
+  std::uint32_t failure_threshold = 0;
+};
+
+struct DeclaredVm {
+  DomainFacts domain;
+  ResolvedVm resolved;
+};
+
+std::vector<DeclaredDevice> declared_devices(const DomainFacts& domain, std::string_view prefix) {
+  std::vector<DeclaredDevice> devices;
+  for (const auto& [key, device] : domain.devices) {
+    if (key.starts_with(prefix)) devices.push_back({key.substr(prefix.size()), device});
+  }
+  return devices;
 }
 
-ordered_json declared_interface_json(const std::string& mac, const DeviceFacts& interface) {
+std::vector<DeclaredCheck> declared_checks(const HealthPolicy& health) {
+  std::vector<DeclaredCheck> checks;
+  if (const auto& agent = health.guest_agent) {
+    checks.push_back({"guest_agent", "guest_agent", 0, agent->interval, agent->failure_threshold});
+  }
+  for (const Probe& probe : health.probes) {
+    checks.push_back({probe.name, std::string(yaml_value(probe.kind)), probe.port, probe.interval,
+                      probe.failure_threshold});
+  }
+  return checks;
+}
+
+void describe_disk(JsonObject& out, const DeclaredDevice& device) {
+  const DeviceFacts& disk = device.facts;
+  const bool read_only = disk.writes.empty();
+  const std::string source = read_only && !disk.reads.empty() ? disk.reads.front() : disk.writes;
+  out("target", device.name);
+  // The query of a URL may contain an access token.
+  out("source", or_null(source.substr(0, source.find('?'))));
+  out("read_only", read_only);
+  out("shareable", disk.shareable);
+}
+
+void describe_interface(JsonObject& out, const DeclaredDevice& device) {
   std::string network;
-  for (const Need& need : interface.needs) {
+  for (const Need& need : device.facts.needs) {
     if (need.kind == NeedKind::bridge || need.kind == NeedKind::host_interface ||
         need.kind == NeedKind::network) {
       network = need.name;
     }
   }
-  return {{"mac", mac}, {"network", nullable(network)}};
-}
-
-ordered_json declared_checks_json(const HealthPolicy& health) {
-  ordered_json checks = ordered_json::array();
-  const auto add = [&](const auto& check, std::string_view name, std::string_view kind,
-                       std::uint16_t port) {
-    checks.push_back({{"name", name},
-                      {"kind", kind},
-                      {"port", port == 0 ? ordered_json() : ordered_json(port)},
-                      {"interval_ms", check.interval.count()},
-                      {"failure_threshold", check.failure_threshold}});
-  };
-  if (health.guest_agent) add(*health.guest_agent, "guest_agent", "guest_agent", 0);
-  for (const Probe& probe : health.probes)
-    add(probe, probe.name, yaml_value(probe.kind), probe.port);
-  return checks;
-}
-
-ordered_json vm_declaration_json(const Configuration& config, const VmDeclaration& vm) {
-  ordered_json disks = ordered_json::array();
-  ordered_json interfaces = ordered_json::array();
-  for (const auto& [key, device] : vm.domain.devices) {
-    if (key.starts_with(kDiskKey)) {
-      disks.push_back(declared_disk_json(key.substr(kDiskKey.size()), device));
-    } else if (key.starts_with(kInterfaceKey)) {
-      interfaces.push_back(declared_interface_json(key.substr(kInterfaceKey.size()), device));
-    }
-  }
-  const ResolvedVm resolved = resolve(config, vm);
-  const HealthPolicy& health = resolved.health;
-  return {{"disks", disks},
-          {"interfaces", interfaces},
-          {"address", nullable(health.address)},
-          {"checks", declared_checks_json(health)},
-          {"on_unhealthy", yaml_value(health.on_unhealthy)},
-          {"description", nullable(resolved.description.value_or(""))},
-          {"labels", resolved.labels}};
+  out("mac", device.name);
+  out("network", or_null(network));
 }
 
 }  // namespace
 
+static void describe(JsonObject& out, const DeclaredCheck& check) {
+  out("name", check.name);
+  out("kind", check.kind);
+  out("port", or_null(check.port));
+  out("interval_ms", check.interval);
+  out("failure_threshold", check.failure_threshold);
+}
+
+static void describe(JsonObject& out, const DeclaredVm& vm) {
+  const HealthPolicy& health = vm.resolved.health;
+  out.component("VmDeclaration", "The declared devices and health checks.");
+  out("disks", each(declared_devices(vm.domain, kDiskKey), describe_disk));
+  out("interfaces", each(declared_devices(vm.domain, kInterfaceKey), describe_interface));
+  out("address", or_null(health.address), "The value of health.address.");
+  out("checks", declared_checks(health));
+  out("on_unhealthy", health.on_unhealthy);
+  out("description", or_null(vm.resolved.description.value_or("")));
+  out("labels", vm.resolved.labels);
+}
+
+void describe(JsonObject& out, const ExplainReport& report, const Configuration& config) {
+  std::optional<DeclaredVm> declared;
+  if (const auto vm = config.vms.find(report.vm.name); vm != config.vms.end()) {
+    declared = DeclaredVm{vm->second.domain, resolve(config, vm->second)};
+  }
+  out.component("Explanation");
+  describe(out, report);
+  out("declaration", declared, "Null for a VM that was deleted.");
+}
+
 std::string explanation_json(const ExplainReport& report, const Configuration& config) {
-  ordered_json json = ordered_json::parse(to_json(report));
-  const auto vm = config.vms.find(report.vm.name);
-  json["declaration"] =
-      vm == config.vms.end() ? ordered_json() : vm_declaration_json(config, vm->second);
-  return json.dump(-1, ' ', false, ordered_json::error_handler_t::replace);
+  return JsonObject::encode([&](JsonObject& out) { describe(out, report, config); });
 }
 
 }  // namespace clusterd

@@ -12,6 +12,9 @@ namespace clusterd {
 
 // `critical` pages the on-call operator, and `warning` can wait for the next working day.
 enum class AlarmSeverity : std::uint8_t { warning, critical };
+constexpr AlarmSeverity enum_last(AlarmSeverity) {
+  return AlarmSeverity::critical;
+}
 
 // Returns the stable name.
 [[nodiscard]] std::string_view name_of(AlarmSeverity severity);

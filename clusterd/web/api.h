@@ -1,5 +1,6 @@
 // The routes of the HTTP API. Each route maps to a read-only request that clusterctl also sends,
-// and returns the same JSON. assets/openapi.json describes them.
+// and returns the same JSON. assets/openapi.json describes the routes, and the codec derives the
+// schemas of their responses.
 #pragma once
 
 #include <set>

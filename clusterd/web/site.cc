@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/codec/json_schemas.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 
@@ -17,9 +18,14 @@ struct File {
 };
 constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/page.js", "text/javascript; charset=utf-8"},
-                           {"/icon.svg", "image/svg+xml"},
-                           {"/api/v1/openapi.json", "application/json"}};
+                           {"/icon.svg", "image/svg+xml"}};
 constexpr const char* kStream = "/api/v1/events";
+
+std::string openapi_document() {
+  auto document = nlohmann::ordered_json::parse(asset("openapi.json"));
+  document.at("components").at("schemas").update(nlohmann::ordered_json::parse(api_schemas()));
+  return document.dump(2);
+}
 
 HttpResponse response_of(ControlReply reply) {
   // An infeasible what-if is rejected but has a payload, and counts as a successful query.
@@ -39,6 +45,10 @@ HttpResponse Site::get(const HttpRequest& request) {
   for (const File& file : kFiles) {
     if (request.path != file.path) continue;
     return {200, file.type, std::string(asset(file.path.substr(file.path.rfind('/') + 1)))};
+  }
+  if (request.path == "/api/v1/openapi.json") {
+    static const std::string kDocument = openapi_document();
+    return {200, "application/json", kDocument};
   }
   if (request.path == kStream) return open_stream(request);
   if (!request.path.starts_with("/api/")) {

@@ -67,7 +67,7 @@ LAYERS = {
                              ["cctz/", "gnutls/", "yaml-cpp/", "pugixml.hpp"], system=True),
     "clusterd/ports": Layer(PURE, forbidden=IO | THREADS),
     "clusterd/runtime": Layer(PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports"]),
-    "clusterd/web": Layer(EDGE, ["kainjow/", "nlohmann/"]),
+    "clusterd/web": Layer(EDGE + ["clusterd/codec/json_schemas.h"], ["kainjow/", "nlohmann/"]),
     "clusterd/os": Layer(EDGE, system=True),
     "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),
     "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),

@@ -9,7 +9,6 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/runtime/read_requests.h"
 #include "clusterd/web/api.h"
-#include "clusterd/web/assets.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/plan_records.h"
@@ -76,11 +75,12 @@ class SiteFixture {
 };
 
 Json description() {
-  return Json::parse(web::asset("openapi.json"));
+  return Json::parse(SiteFixture().get("/api/v1/openapi.json").body);
 }
 
 // Checks that `value` has exactly the keys and the types of `schema`.
 void check_shape(const Json& document, Json schema, const Json& value, const std::string& path) {
+  if (schema.contains("allOf")) schema = Json(schema.at("allOf").at(0));
   if (schema.contains("$ref")) {
     const std::string name = schema.at("$ref").get<std::string>().substr(1);
     schema = document.at(Json::json_pointer(name));
