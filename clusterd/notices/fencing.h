@@ -55,6 +55,10 @@ CLUSTERD_NOTICE(fence_wait_after_failure, (node, wait, last_failure),
                 "{wait}; last failure: {last_failure}; if you have verified that the node is "
                 "off, run `clusterctl node confirm-dead {node}`");
 CLUSTERD_NOTICE(fence_wait_with_watchdog, (fence, watchdog), "{fence}; otherwise {watchdog}");
+CLUSTERD_NOTICE(fence_wait_blocks_others, (wait, node, others),
+                "{wait}; the fence of {others} may have powered off {node} instead, so the VMs of "
+                "{others} wait too; unless a fence device of {node} confirms its death, also "
+                "verify that {others} is off, and run `clusterctl node confirm-dead` for it");
 CLUSTERD_NOTICE(fence_wait_node_isolated, (heartbeat, wait),
                 "isolated but alive: {heartbeat}; {wait}");
 

@@ -45,6 +45,18 @@ bool is_shutdown_complete(const ClusterState& state) {
          });
 }
 
+// Returns the names of the nodes whose fence counts only after this lost node is confirmed dead
+// (R17).
+std::vector<std::string> fences_awaiting(const ClusterState& state, NodeId id) {
+  std::vector<std::string> names;
+  for (const auto& [other, node] : state.nodes) {
+    if (node.loss && may_be_off_instead(state, id, *node.loss)) {
+      names.push_back(node_name(state, other));
+    }
+  }
+  return names;
+}
+
 // Returns whether anything waits for this lost node to be confirmed dead.
 bool needs_confirmation(const ClusterState& state, NodeId id) {
   const Loss& loss = *state.nodes.at(id).loss;
@@ -58,10 +70,7 @@ bool needs_confirmation(const ClusterState& state, NodeId id) {
                        std::ranges::any_of(state.vms.in(VmSet::awaiting), [&](const auto& vm) {
                          return should_run(vm.second) && vm.second.awaiting.contains(id);
                        });
-  const bool blocks_other_fence =
-      std::any_of(state.nodes.begin(), state.nodes.end(), [&](const auto& other) {
-        return other.second.loss && may_be_off_instead(state, id, *other.second.loss);
-      });
+  const bool blocks_other_fence = !fences_awaiting(state, id).empty();
   const bool has_stale_target = std::ranges::any_of(state.vms.in(VmSet::busy), [&](const auto& vm) {
     return vm.second.stale_target && vm.second.stale_target->executor == host;
   });
@@ -201,6 +210,9 @@ Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now
     const NodeDeclaration* declaration = node_declaration(state, id);
     const bool has_devices = declaration != nullptr && !declaration->fencing.empty();
     wait = has_devices ? notice::fence_wait_with_watchdog(wait, *watchdog) : *watchdog;
+  }
+  if (const auto others = fences_awaiting(state, id); !others.empty()) {
+    wait = notice::fence_wait_blocks_others(wait, node_name(state, id), others);
   }
   const auto heartbeat = sign_of_life(state, id);
   return heartbeat ? notice::fence_wait_node_isolated(*heartbeat, wait) : wait;
