@@ -118,8 +118,7 @@ CLUSTERD_NOTICE(manual_fence_node_replaced, (node),
                 "confirm the state of the old one");
 CLUSTERD_NOTICE(manual_fence_clean_shutdown, (node),
                 "{node} shut down cleanly and may rejoin within cluster.timers.rejoin_timeout. "
-                "If you have verified that it is off, run `clusterctl node confirm-dead {node} "
-                "--force`");
+                "Use --force to power it off anyway");
 CLUSTERD_NOTICE(confirm_dead_accepted, (node),
                 "{node} is confirmed dead. Run `clusterctl status` to follow the recovery");
 CLUSTERD_NOTICE(confirm_dead_in_ring, (node), "{node} is alive: it is in the Corosync membership");

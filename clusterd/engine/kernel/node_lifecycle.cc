@@ -40,18 +40,21 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
          cold_start ? notice::node_absent_at_cold_start(name) : notice::node_lost(name));
 }
 
+void end_rejoin_wait(ClusterState& state, const FlatSet<NodeId>& nodes) {
+  for (const NodeId id : nodes) mark_lost(state, id, false);
+  update_authority(state);  // these nodes no longer count as shut down cleanly
+  if (const auto planner = coordinator(state)) open_failover(state, nodes, state.time, *planner);
+}
+
 void expire_clean_shutdowns(ClusterState& state) {
   FlatSet<NodeId> lost;
-  for (auto& [id, node] : state.nodes) {
+  for (const auto& [id, node] : state.nodes) {
     if (!node.clean_shutdown || node.loss || !is_absent_and_unconfirmed(state, id)) continue;
     if (state.time < node.clean_shutdown->deadline) continue;
     if (is_fully_drained(state, id)) continue;
-    mark_lost(state, id, false);
     lost.insert(id);
   }
-  if (lost.empty()) return;
-  update_authority(state);  // these nodes no longer count as shut down cleanly
-  if (const auto planner = coordinator(state)) open_failover(state, lost, state.time, *planner);
+  if (!lost.empty()) end_rejoin_wait(state, lost);
 }
 
 void restart_startup_wait(ClusterState& state) {

@@ -16,6 +16,10 @@ namespace clusterd {
 // Declares the node's current boot lost. `cold_start` means that it was absent at a cold start.
 void mark_lost(ClusterState& state, NodeId id, bool cold_start);
 
+// Declares these nodes lost, and opens their failover. Each must have stopped cleanly, and must be
+// absent and unconfirmed.
+void end_rejoin_wait(ClusterState& state, const FlatSet<NodeId>& nodes);
+
 // Declares the nodes lost that stopped cleanly and have not rejoined within rejoin_timeout.
 void expire_clean_shutdowns(ClusterState& state);
 

@@ -24,11 +24,14 @@ bool declares_fencing(const ClusterState& state, NodeId node) {
   return declaration != nullptr && !declaration->fencing.empty();
 }
 
-// Checks a fence of a node that is still in the ring.
-std::optional<Notice> check_fence_alive(const ClusterState& state, const NodeCommandEntry& body) {
+// Checks a fence of a node that is not lost. It is either `alive` in the ring, or has left the ring
+// after a clean shutdown.
+std::optional<Notice> check_forced_fence(const ClusterState& state, const NodeCommandEntry& body,
+                                         bool alive) {
   const NodeId id = body.host.node;
   const std::string name = node_name(state, id);
   if (!body.force) {
+    if (!alive) return notice::manual_fence_clean_shutdown(name);
     const auto vms = std::ranges::count_if(state.vms, [&](const auto& vm) {
       const auto holder = vm.second.holders.find(body.host);
       return holder != vm.second.holders.end() && is_active(holder->second.state);
@@ -52,10 +55,11 @@ std::optional<Notice> request_fence(ApplyContext& entry, const NodeCommandEntry&
   if (is_replaced(state, id)) return notice::manual_fence_node_replaced(name);
   const bool alive = in_view(state, body.host) || state.view.daemon_down.contains(id);
   if (alive) {
-    if (auto rejection = check_fence_alive(state, body)) return rejection;
+    if (auto rejection = check_forced_fence(state, body, alive)) return rejection;
     node.fence_requested = body.host.boot;
-  } else if (node.clean_shutdown) {
-    return notice::manual_fence_clean_shutdown(name);
+  } else if (node.clean_shutdown && is_absent_and_unconfirmed(state, id)) {
+    if (auto rejection = check_forced_fence(state, body, alive)) return rejection;
+    end_rejoin_wait(state, {id});
   } else if (!node.loss || node.loss->boot != body.host.boot) {
     return notice::command_node_not_lost(name);
   }
