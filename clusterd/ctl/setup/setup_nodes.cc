@@ -269,9 +269,9 @@ Plan plan_removal(const Options& options, const std::string& name) {
     plan.add(notice::setup_step_delete(name), members.front(),
              {"clusterctl", "delete", "node", name});
   }
-  // The cluster state takes over Corosync's nodelist only with a new view (protocol rule R8).
-  // Until then, the reserve would count the removed node as a missing vote.
-  if (!entry.is_null()) {
+  // two_node implies wait_for_all, which the daemons report only when one of them joins or leaves.
+  // Until then, a single survivor could not act (protocol rule R8).
+  if (!entry.is_null() && members.size() <= 2) {
     plan.add(notice::setup_step_restart(members.back().node.name), members.back(),
              {"restart_daemon"});
   }

@@ -321,7 +321,7 @@ void ViewProtocol::propose_in_turn(StepContext& context) const {
 
 // A further InstallView admits members whose Hello arrived after the view was installed. It also
 // raises the feature level when the last old daemon is removed from corosync.conf, and records the
-// names that a reload of that file has changed.
+// nodes, votes and names that a reload of that file has changed.
 void ViewProtocol::admit_late_members(StepContext& context) const {
   if (!context.is_coordinator()) return;
   const ClusterState& state = context.state();
@@ -331,8 +331,10 @@ void ViewProtocol::admit_late_members(StepContext& context) const {
   const bool level_rises = state.feature_level < context.self().feature_level &&
                            common_level(*view_, hellos_, state.feature_level) > state.feature_level;
   const auto& members = state.view.members;
-  const bool renamed = view_->quorum.quorate && has_new_names(state, view_->quorum.names);
-  if (!level_rises && !renamed && std::none_of(members.begin(), members.end(), is_late)) return;
+  const QuorumFacts& quorum = view_->quorum;
+  const bool reloaded =
+      quorum.quorate && (quorum.votes != state.view.votes || has_new_names(state, quorum.names));
+  if (!level_rises && !reloaded && std::none_of(members.begin(), members.end(), is_late)) return;
   InstallView install = build(context);
   install.epoch = next_epoch(hellos_, context.self().node, epoch_);
   install.members = members;
