@@ -8,12 +8,12 @@
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
-#include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/adapters/host/virtual_machine.h"
 #include "clusterd/adapters/store/replay_guard.h"
 #include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/os/child_process.h"
+#include "clusterd/os/settings_file.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd {

@@ -6,13 +6,12 @@
 #include <string>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::libvirt {
 namespace {
 
-// The defaults of migration_port_min and migration_port_max in libvirt's qemu.conf.
-constexpr const char* kMigrationPorts = "dport >= :49152 and dport <= :49215";
 constexpr Duration kSocketToolTimeout{5000};
 
 // Runs ss(8) with `option` on the established TCP connections that match `filter`. Each line of the
@@ -28,8 +27,21 @@ Result<std::string> run_ss(const char* option, const std::string& filter) {
 
 }  // namespace
 
+MigrationPorts read_migration_ports(const std::string& qemu_conf) {
+  auto keys = read_keys(qemu_conf);
+  const auto port = [&](const char* key, std::uint16_t otherwise) {
+    std::uint16_t value = 0;
+    return std::istringstream(keys[key]) >> value ? value : otherwise;
+  };
+  return {port("migration_port_min", 49152), port("migration_port_max", 49215)};
+}
+
 Result<bool> close_migration_connections(pid_t qemu) {
-  const auto listed = run_ss("--processes", kMigrationPorts);
+  // The target chooses the port, and is assumed to have the same range. Without a range, QEMU's
+  // connections to its storage would be closed too.
+  const MigrationPorts range = read_migration_ports("/etc/libvirt/qemu.conf");
+  const std::string ports = fmt::format("dport >= :{} and dport <= :{}", range.min, range.max);
+  const auto listed = run_ss("--processes", ports);
   if (!listed) return listed.error();
   const std::string owner = fmt::format("\",pid={},", qemu);
   bool found = false;
@@ -42,7 +54,7 @@ Result<bool> close_migration_connections(pid_t qemu) {
     if (!(std::istringstream(line) >> unread >> unacknowledged >> local >> peer)) continue;
     if (unacknowledged == 0 || line.find(owner) == std::string::npos) continue;
     const auto closed =
-        run_ss("--kill", fmt::format("{} and src {} and dst {}", kMigrationPorts, local, peer));
+        run_ss("--kill", fmt::format("{} and src {} and dst {}", ports, local, peer));
     if (!closed) return closed.error();
     // ss succeeds even if it has closed nothing, but it lists only the closed connections.
     if (trimmed(closed.value()).empty()) {

@@ -10,7 +10,7 @@
 
 #include "clusterd/adapters/host/libvirt_port.h"
 #include "clusterd/adapters/host/migration_check.h"
-#include "clusterd/adapters/host/settings_file.h"
+#include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd {

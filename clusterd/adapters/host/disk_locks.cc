@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/notices/host.h"
+#include "clusterd/os/settings_file.h"
 
 namespace clusterd {
 namespace {

@@ -6,8 +6,8 @@
 #include <fstream>
 #include <sstream>
 
-#include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/base/text.h"
+#include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd {

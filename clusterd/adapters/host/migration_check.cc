@@ -8,10 +8,10 @@
 #include <map>
 #include <system_error>
 
-#include "clusterd/adapters/host/settings_file.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd {

@@ -1,4 +1,4 @@
-#include "clusterd/adapters/host/settings_file.h"
+#include "clusterd/os/settings_file.h"
 
 #include <fstream>
 
