@@ -33,6 +33,9 @@ CLUSTERD_NOTICE(remote_program_failed, (host, error),
 CLUSTERD_NOTICE(remote_shell_prints, (host),
                 "The output from {host} does not come from clusterctl alone. Remove the commands "
                 "that print text from the startup files of the login shell there");
+CLUSTERD_NOTICE(remote_extraction_rejected, (host),
+                "--to cannot be used with --host, because the files would be written on {host}. "
+                "Run the command there, and then copy the files");
 CLUSTERD_NOTICE(remote_path_on_host, (option, host), "The path of {option} refers to {host}");
 
 }  // namespace clusterd::notice

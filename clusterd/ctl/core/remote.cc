@@ -11,7 +11,6 @@
 #include <cstdlib>
 #include <cstring>
 #include <iostream>
-#include <map>
 #include <sstream>
 
 #include "clusterd/adapters/control/protocol.h"
@@ -27,10 +26,19 @@ namespace clusterd::ctl {
 namespace {
 
 constexpr const char* kRelayCall = "--ssh-request";      // followed by RUN_DIR and MILLISECONDS
+constexpr const char* kFollowCall = "--ssh-follow";  // the same, but progress restarts the timeout
 constexpr const char* kMetadataCall = "--ssh-metadata";  // followed by AGENT
 constexpr const char* kProbeCall = "--ssh-probe";
 constexpr Duration kSshAllowance{20'000};  // for the login, in addition to the remote work
+// The host enforces the timeout of a followed request, and ssh detects a lost connection.
+constexpr Duration kLongestFollow = std::chrono::hours(24);
 constexpr int kShellCommandNotFound = 127;
+
+// Returns whether the user has given the command's option `name`, which takes a path.
+bool is_path_given(const Command& command, const std::string& name) {
+  const auto option = std::ranges::find(command.arguments, name, &Argument::name);
+  return option != command.arguments.end() && !std::get<std::string*>(option->target)->empty();
+}
 
 // Returns whether the command runs on this host. `health` does, to report a failure of ssh in the
 // form of a plugin. None of these commands may inspect the host on which it runs.
@@ -38,22 +46,8 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
   static const std::set<std::string> kLocal{"config export", "discover",  "edit",
                                             "health",        "help",      "import pacemaker",
                                             "site join",     "site pair", "vm diagnostics"};
-  return kLocal.contains(path) ||
+  return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
-}
-
-// These commands need the host's storage or show progress, so their output files are on the host.
-void announce_remote_output(const Options& options, const Command& command,
-                            const std::string& path) {
-  static const std::map<std::string, std::string> kOutputs{
-      {"backup files", "--to"}, {"site test", "--report"}, {"support-bundle", "-o,--output"}};
-  const auto output = kOutputs.find(path);
-  if (output == kOutputs.end()) return;
-  for (const Argument& argument : command.arguments) {
-    if (argument.name == output->second && !std::get<std::string*>(argument.target)->empty()) {
-      print_error(render(notice::remote_path_on_host(argument.name, options.host)));
-    }
-  }
 }
 
 Notice remote_failure(const Options& options, const SshResult& result) {
@@ -94,7 +88,8 @@ Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
   return WEXITSTATUS(status);
 }
 
-int serve_relayed_request(const std::string& run_dir, const std::string& milliseconds) {
+int serve_relayed_request(const std::string& run_dir, const std::string& milliseconds,
+                          bool follow) {
   const Options options{run_dir, Duration(std::strtoll(milliseconds.c_str(), nullptr, 10))};
   const auto body = read_relayed_message(std::cin);
   const auto request = body ? control::decode_request(*body) : std::nullopt;
@@ -102,7 +97,9 @@ int serve_relayed_request(const std::string& run_dir, const std::string& millise
     print_error("the request is too large, or is from another version");
     return exit_code(ReplyCode::usage);
   }
-  print_text(control::encode(send_request(options, *request)));
+  const auto ignore_progress = [](const ControlReply&) {};
+  print_text(control::encode(follow ? send_request(options, *request, ignore_progress)
+                                    : send_request(options, *request)));
   return 0;
 }
 
@@ -123,6 +120,10 @@ std::optional<ControlReply> check_host_reachable(const Options& options) {
 int run_against_host(const Options& options, const Command& command, const std::string& path,
                      std::vector<std::string> arguments) {
   if (runs_on_this_host(command, path)) return command.run(options);
+  // The extraction needs the host's access to the repository, so it cannot run here.
+  if (path == "backup files" && is_path_given(command, "--to")) {
+    return finish(options, {ReplyCode::usage, {notice::remote_extraction_rejected(options.host)}});
+  }
   // A remote terminal merges standard error into the output, so scripts never get one.
   const bool interactive = options.terminal && !options.json && ::isatty(STDIN_FILENO) == 1;
   arguments.insert(arguments.begin(), {"clusterctl", kOnHostOption});
@@ -135,7 +136,9 @@ int run_against_host(const Options& options, const Command& command, const std::
 
   // ssh has one exit status for a failed login and for a connection that is lost later.
   if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
-  announce_remote_output(options, command, path);
+  if (path == "support-bundle" && is_path_given(command, "-o,--output")) {
+    print_error(render(notice::remote_path_on_host("-o,--output", options.host)));
+  }
   // Without a remote terminal, a secret that is typed here would be echoed.
   const bool pipes_secret = path == "cluster set-secret" && ::isatty(STDIN_FILENO) != 1;
   const Result<int> status = run_attached_ssh(line.value(), interactive || pipes_secret);
@@ -144,16 +147,17 @@ int run_against_host(const Options& options, const Command& command, const std::
                 {ReplyCode::unknown, {notice::ctl_connection_lost(status.error().message)}});
 }
 
-ControlReply relay_request(const Options& options, const ControlRequest& request) {
+ControlReply relay_request(const Options& options, const ControlRequest& request, bool follow) {
   const bool is_change = classify(request).kind == RequestKind::change;
   const auto lost = [&](const std::string& cause) {
     return is_change ? ControlReply{ReplyCode::unknown, {notice::ctl_connection_lost(cause)}}
                      : ControlReply{ReplyCode::unavailable, {notice::ctl_connection_failed(cause)}};
   };
-  const auto ran = run_over_ssh(
-      options.host,
-      {"clusterctl", kRelayCall, options.run_dir, std::to_string(options.timeout.count())},
-      options.timeout + kSshAllowance, control::encode(request));
+  const auto ran = run_over_ssh(options.host,
+                                {"clusterctl", follow ? kFollowCall : kRelayCall, options.run_dir,
+                                 std::to_string(options.timeout.count())},
+                                (follow ? kLongestFollow : options.timeout) + kSshAllowance,
+                                control::encode(request));
   if (!ran) return lost(ran.error().message);
   const SshResult& result = ran.value();
   if (result.status == kShellCommandNotFound || result.status == exit_code(ReplyCode::usage)) {
@@ -181,7 +185,8 @@ std::optional<int> serve_remote_call(const std::vector<std::string>& arguments) 
     return arguments.size() == size && arguments.front() == name;
   };
   if (is_call(kProbeCall, 1)) return 0;
-  if (is_call(kRelayCall, 3)) return serve_relayed_request(arguments[1], arguments[2]);
+  if (is_call(kRelayCall, 3)) return serve_relayed_request(arguments[1], arguments[2], false);
+  if (is_call(kFollowCall, 3)) return serve_relayed_request(arguments[1], arguments[2], true);
   if (!is_call(kMetadataCall, 2)) return std::nullopt;
   const auto metadata = agent_metadata(arguments[1]);
   metadata ? print_text(metadata.value()) : print_error(metadata.error().message);

@@ -23,9 +23,10 @@ inline constexpr const char* kOnHostOption = "--ssh-command";
 [[nodiscard]] int run_against_host(const Options& options, const Command& command,
                                    const std::string& path, std::vector<std::string> arguments);
 
-// Sends the request to the daemon on options.host, and returns its final reply. Fails in the same
-// way as send_request().
-[[nodiscard]] ControlReply relay_request(const Options& options, const ControlRequest& request);
+// Sends the request to the daemon on options.host, and returns its final reply. With `follow`,
+// each progress reply restarts the timeout. Fails in the same way as send_request().
+[[nodiscard]] ControlReply relay_request(const Options& options, const ControlRequest& request,
+                                         bool follow);
 
 // Calls agent_metadata() on options.host, or on this host if that is empty. Also fails if ssh does.
 [[nodiscard]] Result<std::string> cluster_agent_metadata(const Options& options,

@@ -102,8 +102,9 @@ void print_error(std::string_view line) {
 
 ControlReply send_request(const Options& options, const ControlRequest& request,
                           const std::function<void(const ControlReply&)>& on_progress) {
-  ControlReply reply = options.host.empty() ? send_to_local_daemon(options, request, on_progress)
-                                            : relay_request(options, request);
+  ControlReply reply = options.host.empty()
+                           ? send_to_local_daemon(options, request, on_progress)
+                           : relay_request(options, request, on_progress != nullptr);
   if (is_already_reached(options, request, reply)) reply.code = ReplyCode::done;
   return reply;
 }

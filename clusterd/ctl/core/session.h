@@ -38,7 +38,7 @@ void print_error(std::string_view line);
 // timeout becomes ReplyCode::unknown if the request may have changed something, and
 // ReplyCode::unavailable otherwise. If `on_progress` is set, it shows the progress replies in place
 // of their text, and each of them restarts the timeout. A change whose goal is already reached is
-// returned as ReplyCode::done (reached.h). With options.host, there are no progress replies.
+// returned as ReplyCode::done (reached.h). With options.host, progress is not shown.
 [[nodiscard]] ControlReply send_request(
     const Options& options, const ControlRequest& request,
     const std::function<void(const ControlReply&)>& on_progress = {});

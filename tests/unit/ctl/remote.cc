@@ -1,0 +1,53 @@
+#include "clusterd/ctl/core/remote.h"
+
+#include <cstdlib>
+#include <fstream>
+
+#include "tests/support/temporary_folder.h"
+
+namespace remote_test {
+
+using namespace clusterd;
+using namespace clusterd::ctl;
+
+// Replaces ssh with a shell script.
+class FakeSsh {
+ public:
+  explicit FakeSsh(const std::string& script) {
+    std::ofstream(file("ssh")) << "#!/bin/sh\ncd " << folder_.path << "\n" << script << "\n";
+    std::filesystem::permissions(file("ssh"), std::filesystem::perms::owner_all);
+    ::setenv("PATH", (folder_.path + ":" + path_).c_str(), 1);
+  }
+  ~FakeSsh() { ::setenv("PATH", path_.c_str(), 1); }
+  [[nodiscard]] std::string file(const std::string& name) const {
+    return folder_.path + "/" + name;
+  }
+
+ private:
+  test::TemporaryFolder folder_;
+  std::string path_ = std::getenv("PATH");
+};
+
+TEST_CASE("remote: a command does not write its output file on the host") {
+  const FakeSsh ssh("touch called");
+  std::string output = GENERATE(true, false) ? "out" : "";
+  bool ran_here = false;
+  const auto run = [&](const std::string& path, const std::string& option) {
+    const Command command{"", "", {{option, &output, ""}}, [&](const Options&) {
+                            ran_here = true;
+                            return 0;
+                          }};
+    return run_against_host(Options{.host = "n1"}, command, path, {});
+  };
+  SECTION("a report is written here") {
+    CHECK(run("site test", "--report") == 0);
+    CHECK(ran_here == !output.empty());
+  }
+  SECTION("an extraction is rejected") {
+    CHECK(run("backup files", "--to") == (output.empty() ? 0 : exit_code(ReplyCode::usage)));
+    CHECK_FALSE(ran_here);
+  }
+  CHECK(std::filesystem::exists(ssh.file("called")) == output.empty());
+}
+
+}  // namespace remote_test
