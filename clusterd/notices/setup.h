@@ -13,6 +13,7 @@ CLUSTERD_NOTICE(setup_invalid_host, (argument),
                 "Invalid host \"{argument}\": expected HOST, or HOST=ADDRESS,ADDRESS with one IP "
                 "address for each of at most 8 Corosync links");
 CLUSTERD_NOTICE(setup_host_unusable, (host, error), "Cannot check {host}: {error}");
+CLUSTERD_NOTICE(setup_lock_failed, (host, error), "Cannot lock {host} for this command: {error}");
 CLUSTERD_NOTICE(setup_wrong_host, (node, name),
                 "SSH to {node} reaches the host {name}, which does not have that node's address");
 CLUSTERD_NOTICE(setup_same_host, (first, second),

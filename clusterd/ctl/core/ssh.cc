@@ -1,14 +1,15 @@
 #include "clusterd/ctl/core/ssh.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cctype>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
-#include "clusterd/os/child_process.h"
 #include "clusterd/os/memory_file.h"
 
 namespace clusterd::ctl {
@@ -32,6 +33,28 @@ std::string quote_for_remote_shell(std::string_view word) {
   std::string quoted = "'";
   for (const char c : word) quoted += c == '\'' ? std::string("'\\''") : std::string(1, c);
   return quoted + "'";
+}
+
+Error ssh_failure(const std::string& host, std::string_view cause) {
+  return Error{fmt::format("ssh to {} failed: {}", host, cause)};
+}
+
+Result<ChildProcess> spawn_ssh(const std::string& host, const std::vector<std::string>& command,
+                               const Descriptor& input, const Descriptor& errors) {
+  auto line = ssh_command_line(host, command);
+  if (!line) return line.error();
+  if (!input || !errors) return ssh_failure(host, "out of memory or descriptors");
+  SpawnRequest request{
+      .command = std::move(line).value(), .input_fd = input.get(), .error_fd = errors.get()};
+  request.command.insert(request.command.begin(), "/usr/bin/env");  // searches PATH
+  for (char** variable = environ; *variable != nullptr; ++variable) {
+    request.environment.emplace_back(*variable);
+  }
+  auto spawned = ChildProcess::spawn(request);
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) {
+    return ssh_failure(host, failed->problem);
+  }
+  return std::get<ChildProcess>(std::move(spawned));
 }
 
 }  // namespace
@@ -60,36 +83,50 @@ Result<std::vector<std::string>> ssh_command_line(const std::string& host,
 
 Result<SshResult> run_over_ssh(const std::string& host, const std::vector<std::string>& command,
                                Duration timeout, std::string_view input) {
-  auto line = ssh_command_line(host, command);
-  if (!line) return line.error();
-  const auto failure = [&](std::string_view cause) {
-    return Error{fmt::format("ssh to {} failed: {}", host, cause)};
-  };
-  const Descriptor input_file = file_in_memory(input);
   const Descriptor error_file = file_in_memory("");
-  if (!input_file || !error_file) return failure("out of memory or descriptors");
-  SpawnRequest request{.command = std::move(line).value(),
-                       .input_fd = input_file.get(),
-                       .error_fd = error_file.get()};
-  request.command.insert(request.command.begin(), "/usr/bin/env");  // searches PATH
-  for (char** variable = environ; *variable != nullptr; ++variable) {
-    request.environment.emplace_back(*variable);
-  }
-  auto spawned = ChildProcess::spawn(request);
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return failure(failed->problem);
+  auto spawned = spawn_ssh(host, command, file_in_memory(input), error_file);
+  if (!spawned) return spawned.error();
+  ChildProcess ssh = std::move(spawned).value();
   SshResult result;
-  const auto ended = std::get<ChildProcess>(spawned).wait(timeout, [&](std::string_view more) {
+  const auto ended = ssh.wait(timeout, [&](std::string_view more) {
     if (result.output.size() <= kMaxSshOutput) result.output += more;
   });
-  if (!ended) return failure("no result after " + format_duration(timeout));
-  if (result.output.size() > kMaxSshOutput) return failure("the output is too large");
+  if (!ended) return ssh_failure(host, "no result after " + format_duration(timeout));
+  if (result.output.size() > kMaxSshOutput) return ssh_failure(host, "the output is too large");
   result.errors.resize(kMaxSshErrors);
   const ssize_t size = ::pread(error_file.get(), result.errors.data(), kMaxSshErrors, 0);
   result.errors.resize(static_cast<std::size_t>(std::max<ssize_t>(size, 0)));
-  if (ended->by_signal) return failure(fmt::format("it was ended by signal {}", ended->code));
-  if (ended->code == kSshFailed) return failure(last_lines(result.errors, 500));
+  if (ended->by_signal)
+    return ssh_failure(host, fmt::format("it was ended by signal {}", ended->code));
+  if (ended->code == kSshFailed) return ssh_failure(host, last_lines(result.errors, 500));
   result.status = ended->code;
   return result;
+}
+
+Result<SshSession> open_ssh_session(const std::string& host,
+                                    const std::vector<std::string>& command, Duration timeout,
+                                    std::string_view input, std::string_view ready) {
+  constexpr Duration kPollInterval{50};
+  std::array<int, 2> ends{};
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return ssh_failure(host, "out of descriptors");
+  const Descriptor read_end{ends[0]};
+  Descriptor write_end{ends[1]};
+  if (::write(write_end.get(), input.data(), input.size()) != std::ssize(input)) {
+    return ssh_failure(host, "cannot write its input");
+  }
+  const Descriptor error_file = file_in_memory("");
+  auto spawned = spawn_ssh(host, command, read_end, error_file);
+  if (!spawned) return spawned.error();
+  SshSession session{std::move(spawned).value(), std::move(write_end)};
+  std::string output;
+  for (Duration waited{0}; waited < timeout; waited += kPollInterval) {
+    const auto ended = session.ssh.wait(kPollInterval, [&](std::string_view more) {
+      if (output.size() <= kMaxSshOutput) output += more;
+    });
+    if (ended) return Error{last_lines(end_of_file(error_file, kMaxSshErrors), 500)};
+    if (output.find(ready) != output.npos) return session;
+  }
+  return ssh_failure(host, "no result after " + format_duration(timeout));
 }
 
 }  // namespace clusterd::ctl

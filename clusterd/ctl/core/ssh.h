@@ -7,6 +7,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/child_process.h"
 
 namespace clusterd::ctl {
 
@@ -31,5 +32,20 @@ struct SshResult {
 [[nodiscard]] Result<SshResult> run_over_ssh(const std::string& host,
                                              const std::vector<std::string>& command,
                                              Duration timeout, std::string_view input = {});
+
+// A remote program whose standard input stays open until this object is destroyed, or this process
+// ends.
+struct SshSession {
+  ChildProcess ssh;
+  Descriptor input;
+};
+
+// Starts `command` on `host`, sends it `input`, which must fit into a pipe, and waits until it has
+// printed `ready`. Fails if `host` is invalid or `timeout` expires, and with the text of standard
+// error if ssh or the program ends first.
+[[nodiscard]] Result<SshSession> open_ssh_session(const std::string& host,
+                                                  const std::vector<std::string>& command,
+                                                  Duration timeout, std::string_view input,
+                                                  std::string_view ready);
 
 }  // namespace clusterd::ctl

@@ -39,6 +39,15 @@ Result<SshResult> call_script(const Target& host, std::vector<std::string> actio
   return Error{"the package clusterd is not installed, or is too old"};
 }
 
+// Keeps other commands from changing the host while the session exists. Fails if one is already
+// running, or has changed corosync.conf since the inspection.
+Result<SshSession> lock_host(const Target& host) {
+  std::vector<std::string> action = host.script;
+  action.insert(action.end(), {"lock", host.conf_digest});
+  return open_ssh_session("root@" + host.destination, action, kActionTimeout, "0\n",
+                          std::string(kOutputMarker) + "locked\n");
+}
+
 // Returns the address as `ip` prints it, or an empty string if the text is not an IP address.
 std::string canonical_address(const std::string& text) {
   const int family = text.find(':') == text.npos ? AF_INET : AF_INET6;
@@ -151,6 +160,16 @@ int Plan::run(const Options& options, bool dry_run) const {
     reply.notices.push_back(notice::setup_nothing_changed());
     if (!options.json) print_text(conf_);
     return finish(options, reply, {{"corosync_conf", conf_.empty() ? Json() : Json(conf_)}});
+  }
+  std::vector<SshSession> locks;
+  for (const Target& host : examined_) {
+    auto lock = lock_host(host);
+    if (!lock) {
+      return finish(options, {ReplyCode::rejected,
+                              {notice::setup_lock_failed(host.node.name, lock.error().message),
+                               notice::setup_nothing_changed()}});
+    }
+    locks.push_back(std::move(lock).value());
   }
   for (const auto& [description, step] : steps_) {
     if (options.json) {

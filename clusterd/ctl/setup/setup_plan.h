@@ -52,7 +52,8 @@ class Plan {
   void add(Notice description, std::function<Status()> step);
   void add(Notice description, const Target& host, const std::vector<std::string>& action,
            const std::string& input = "");
-  // Sets the corosync.conf that a dry run shows, and the hosts on which doctor runs at the end.
+  // Sets the corosync.conf that a dry run shows, and the hosts that will have it. These hosts are
+  // locked against other commands while the steps run, and doctor runs on them at the end.
   void set_outcome(const CorosyncConf& conf, const Targets& hosts);
 
   // Runs the steps in order until one fails, or only prints them. Returns the exit code.

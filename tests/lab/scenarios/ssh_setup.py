@@ -25,6 +25,7 @@ from clusterlab.view import events, node_state, status, wait_online  # noqa: E40
 from clusterlab.wait import wait_until  # noqa: E402
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
+COMMAND_LOCK = "/run/clusterd-setup-command.lock"
 SECRET = "/etc/clusterd/secrets/bmc"
 
 # Runs the real ssh and records its arguments. While /root/interrupt exists, it reports a lost
@@ -147,6 +148,14 @@ def expect_admitted(cluster, members):
 def add_and_remove(scenario):
     cluster = scenario.cluster
     before = cluster.qemu_pids()
+    scenario.step("no host changes while another command has locked one of them")
+    n2, files = cluster.node("n2"), fingerprint(cluster)
+    n2.shell(f"systemd-run --collect --unit=other-command flock {COMMAND_LOCK} sleep infinity")
+    wait_until(lambda: n2.run(["flock", "-n", COMMAND_LOCK, "true"], check=False).returncode != 0,
+               30.0, "n2 is locked")
+    rejected(cluster, "setup_lock_failed", "node", "add", linked(cluster, "n4"))
+    expect(fingerprint(cluster) == files, "no file has changed")
+    n2.shell("systemctl stop other-command")
     interrupt(scenario, "node", "add", linked(cluster, "n4"))
     expect_votes(cluster, 4)
     expect_admitted(cluster, ["n1", "n2", "n3", "n4"])

@@ -3,6 +3,7 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "clusterd/ctl/core/ssh.h"
 #include "tests/support/temporary_folder.h"
 
 namespace remote_test {
@@ -48,6 +49,19 @@ TEST_CASE("remote: a command does not write its output file on the host") {
     CHECK_FALSE(ran_here);
   }
   CHECK(std::filesystem::exists(ssh.file("called")) == output.empty());
+}
+
+TEST_CASE("remote: a session keeps its program running until it is destroyed") {
+  const FakeSsh ssh("exec 9>lock; flock -w $(head -n 1) 9 || exit 1; echo locked; cat");
+  const auto lock = [](const char* seconds) {
+    return open_ssh_session("n1", {"lock"}, Duration(60'000), seconds, "locked\n");
+  };
+  {
+    const auto first = lock("0\n");
+    REQUIRE(first);
+    CHECK_FALSE(lock("0\n"));
+  }
+  CHECK(lock("30\n"));
 }
 
 }  // namespace remote_test
