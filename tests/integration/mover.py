@@ -300,6 +300,20 @@ def test_newest(binaries, folder):
     expect(copy.ids() == ["p1"], "the readable point was not copied")
 
 
+def test_two_clusters(binaries, folder):
+    """A prune removes only the snapshots of its own cluster, and counts only its own points."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = random_image(folder, 1)
+    for point in ("a1", "b1", "b2", "a2"):
+        store.back_up(point, [disk], cluster=point[0])
+    unsealed = store.back_up("a3", [disk], cluster="a", seal=False)["point"]
+    pruned = store.require("prune", keep={VM: {"last": 1}}, cluster="b")
+    expect(pruned["points"] == ["b1"], f"the prune has removed {pruned['points']}")
+    store.require("seal", point=unsealed)
+    expect(sorted(store.ids()) == ["a1", "a2", "a3", "b2"], f"the points are {store.ids()}")
+
+
 def test_deaths(binaries, folder):
     """An interrupted backup leaves no point, no process and no lasting lock."""
     store = Store(binaries, folder, "vault")

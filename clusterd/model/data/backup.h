@@ -220,12 +220,13 @@ struct RunBackupJob {
   UtcOffsets utc_offsets{};  // prune: of the cluster's time zone
   std::set<std::string> kept_points;  // prune: the ids of points that stay in any case
   std::optional<CopyMark> copied;     // copy: from the last successful one
+  ClusterId cluster{};  // a backup marks its point with this, and a prune removes no other points
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
       s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
-      s.date, s.utc_offsets, s.kept_points, s.copied);
+      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster);
   }
 };
 

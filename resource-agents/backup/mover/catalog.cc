@@ -82,8 +82,10 @@ std::vector<ListedSnapshot> listed_snapshots(std::string_view text) {
 std::vector<std::string> common_labels(const Point& point, const char* kind) {
   return {"--host=" + point.vm,
           fmt::format("--time={:%Y-%m-%d %H:%M:%S}", fmt::gmtime(point.time_ms / 1000)),
-          fmt::format("--tag={}", kind), tag_argument("point", point.id),
-          tag_argument("vm", point.vm_name)};
+          fmt::format("--tag={}", kind),
+          tag_argument("point", point.id),
+          tag_argument("vm", point.vm_name),
+          tag_argument("cluster", point.cluster)};
 }
 
 }  // namespace
@@ -121,8 +123,9 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
   std::multimap<PointKey, std::size_t> data;
   Catalog catalog;
   for (const ListedSnapshot& snapshot : listed) {
-    const Snapshot& entry = catalog.snapshots.emplace_back(Snapshot{
-        snapshot.id, snapshot.host, snapshot.text("point"), snapshot.tags.contains(kSealTag)});
+    const Snapshot& entry = catalog.snapshots.emplace_back(
+        Snapshot{snapshot.id, snapshot.host, snapshot.text("point"), snapshot.text("cluster"),
+                 snapshot.tags.contains(kSealTag)});
     if (!entry.is_seal) data.emplace(PointKey{entry.vm, entry.point}, catalog.snapshots.size() - 1);
   }
   std::map<PointKey, Point> points;
@@ -145,7 +148,8 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
                      .bytes_read = seal.number("read"),
                      .bytes_added = seal.number("added"),
                      .snapshot = listed[at->second].id,
-                     .order = static_cast<std::int64_t>(seal.number("order"))};
+                     .order = static_cast<std::int64_t>(seal.number("order")),
+                     .cluster = seal.text("cluster")};
     }
   }
   for (auto& entry : points) catalog.points.push_back(std::move(entry.second));

@@ -19,6 +19,7 @@ struct Snapshot {
   std::string id;
   std::string vm;
   std::string point;
+  std::string cluster;
   bool is_seal = false;
   bool sealed = false;  // it belongs to an entry of Catalog::points
 };

@@ -151,7 +151,9 @@ Reply perform(const Restic& restic, const Prune& request) {
   Removed reply;
   PointSet expired;
   std::vector<Point> past = catalog.points;
-  std::erase_if(past, [&](const Point& point) { return point.time_ms > request.now_ms; });
+  std::erase_if(past, [&](const Point& point) {
+    return point.cluster != request.cluster || point.time_ms > request.now_ms;
+  });
   for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
     if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     expired.emplace(point.vm, point.id);
@@ -159,7 +161,8 @@ Reply perform(const Restic& restic, const Prune& request) {
   }
   std::vector<std::string> ids;
   for (const Snapshot& snapshot : catalog.snapshots) {
-    // The unsealed snapshot of another VM may belong to a running backup of another cluster.
+    // Even an unsealed snapshot of another cluster stays, because its backup may be running.
+    if (snapshot.cluster != request.cluster) continue;
     if (snapshot.sealed ? expired.contains({snapshot.vm, snapshot.point})
                         : request.keep.contains(snapshot.vm)) {
       ids.push_back(snapshot.id);

@@ -13,6 +13,7 @@ Action repository_action(const RunBackupJob& job) {
     prune.now_ms = job.date.ms;
     prune.utc_offsets = job.utc_offsets;
     prune.kept_points.assign(job.kept_points.begin(), job.kept_points.end());
+    prune.cluster = job.cluster.str();
     return prune;
   }
   if (job.kind == BackupJobKind::check) {

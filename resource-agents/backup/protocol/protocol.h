@@ -81,6 +81,7 @@ struct Point {
   // if the clocks were set back in between. With 0, time_ms is used instead. A Backup raises it
   // above that of the VM's other points.
   std::int64_t order = 0;
+  std::string cluster = {};  // the id of the cluster that has made it
 };
 
 // --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
@@ -111,7 +112,7 @@ struct BackedUp {
 struct Backup {
   static constexpr const char* kKind = "backup";
   using Reply = BackedUp;
-  Point point;  // the members up to `consistency`; the id must be new
+  Point point;  // `cluster` and the members up to `consistency`; the id must be new
   std::vector<SourceDisk> disks;
   std::map<std::string, std::string> files;  // see Manifest
   bool seal = true;                          // otherwise the point does not exist before Seal
@@ -159,7 +160,8 @@ struct Delete {
 };
 
 // Applies retention, removes unsealed snapshots and frees space. Named points, the newest point of
-// each VM and the points of other VMs stay. Needs the repository exclusively.
+// each VM, and the points of other VMs and of other clusters stay. Needs the repository
+// exclusively.
 struct Prune {
   static constexpr const char* kKind = "prune";
   using Reply = Removed;
@@ -169,6 +171,7 @@ struct Prune {
   std::int64_t now_ms = INT64_MAX;
   UtcOffsets utc_offsets = {};           // of the time zone in which days and longer periods begin
   std::vector<std::string> kept_points;  // ids of points that stay even if they have expired
+  std::string cluster = {};  // as in Point; the points of other clusters count for no rule
 };
 
 // Verifies the repository's structure and part of its data. Needs the repository exclusively.

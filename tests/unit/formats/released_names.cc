@@ -78,7 +78,8 @@ TEST_CASE("formats: restore points keep their tags in restic") {
                            .size = 1,
                            .bytes_read = 2,
                            .bytes_added = 3,
-                           .snapshot = "0123abcd"};
+                           .snapshot = "0123abcd",
+                           .cluster = "c1"};
   SampleLines lines;
   for (const std::string& label : mover::data_labels(point)) lines.insert("data " + label);
   for (const std::string& label : mover::seal_labels(point)) lines.insert("seal " + label);

@@ -63,10 +63,6 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
       rules[vm.domain.uuid] = policy->keep;
     }
   }
-  // While a restored VM is held, the cluster of its original may still own its points (D8).
-  for (const auto& [id, vm] : state.vms) {
-    if (vm.hold && vm.hold->cause == HoldCause::restored) rules.erase(id);
-  }
   return rules;
 }
 
@@ -95,6 +91,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   const BackupJob& job = state.backups.jobs.at(id);
   const BackupTask& task = job.task;
   RunBackupJob request{id, task.kind, access_to(state, task.repository, task.kind)};
+  request.cluster = state.cluster;
   request.point = task.point;
   request.point_name = task.point_name;
   request.time = job.run->since;

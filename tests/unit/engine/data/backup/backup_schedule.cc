@@ -199,15 +199,14 @@ TEST_CASE("Each new point is copied, and the policy's target overrides the repos
   CHECK(job_request(bench.state(), bench.begin_job()).retention.at(bench.web).last == 3);
 }
 
-TEST_CASE("A prune keeps the points of a restored VM whose original may still run") {
+TEST_CASE("Backups and prunes name their cluster") {
   BackupBench bench;
-  bench.policy().keep.last = 3;
-  bench.end_job(bench.begin_job());
-  bench.request({prune, std::nullopt, "vault"});
+  bench.cluster.state().cluster = ClusterId{bench.web.uuid};
   const OpId job = bench.begin_job();
-  CHECK(job_request(bench.state(), job).retention.size() == 1);
-  bench.web_state().hold = Hold{.cause = HoldCause::restored};
-  CHECK(job_request(bench.state(), job).retention.empty());
+  CHECK(job_request(bench.state(), job).cluster == bench.state().cluster);
+  bench.end_job(job);
+  bench.request({prune, std::nullopt, "vault"});
+  CHECK(job_request(bench.state(), bench.begin_job()).cluster == bench.state().cluster);
 }
 
 TEST_CASE("A VM whose newest point is out of reach counts as not backed up") {
