@@ -107,7 +107,8 @@ Status DiskClaims::follow(const ReplicaDisks& declared) const {
 // Makes `disk` an image of `size` bytes with any content. Calls `claim` before it writes to a file.
 Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
                            const std::function<Status()>& claim) const {
-  if (Status made = provide_parent(plan_, disk.identity.location); !made) return made;
+  if (Status made = provide_parent(context_.session, plan_, disk.identity.location); !made)
+    return made;
   if (const auto fits = block::check_destination(disk.destination(true), size); !fits) {
     return fits.error();
   }
@@ -143,7 +144,7 @@ Result<ReplicaDisk> DiskClaims::open(const DiskClaim& claim) const {
   if (!image) return image.error();
   // The operator may have removed the former location from allow_paths.
   if (plan_.declaration.received && allows_path(plan_.site, claim.location)) {
-    const Status allowed = check_allowed(plan_.site, claim.location, false);
+    const Status allowed = check_allowed(context_.session, plan_.site, claim.location, false);
     if (!allowed) return allowed.error();
   }
   ReplicaDisk disk{image.value(), claim};
@@ -165,7 +166,9 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
   const bool is_overlay = from.lists_backing_chain();
   if (plan_.declaration.received && !is_overlay && from.identity.format == to.identity.format &&
       from.destination(true).is_file() && to.destination(true).is_file()) {
-    if (Status made = check_allowed(plan_.site, to.identity.location, true); !made) return made;
+    if (Status made = check_allowed(context_.session, plan_.site, to.identity.location, true);
+        !made)
+      return made;
     const auto linked = link_disk(from.image, to.image.path);
     if (!linked) return linked.error();
     if (linked.value()) return assign(target, to.identity);

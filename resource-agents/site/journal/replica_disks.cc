@@ -11,6 +11,7 @@
 
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/trusted_path.h"
+#include "resource-agents/block/image/overlay.h"
 #include "resource-agents/block/image/restored_devices.h"
 
 namespace clusterd::site {
@@ -58,11 +59,33 @@ Status check_file_missing(const block::DiskImage& image) {
   return errno == ENOENT ? ok_status() : system_error("cannot examine " + image.path, errno);
 }
 
+// A user who can write to a directory above `path` could put a symbolic link there at any time.
+Status check_replica_directories(libvirt::Session& session, const std::string& path) {
+  // The file itself may have any owner and mode, so a missing file beside it is examined.
+  const std::string beside = std::filesystem::path(path).replace_filename(".clusterd-unused");
+  auto untrusted = check_path(beside, ::geteuid());
+  // Only this case needs libvirt. On NFS with root_squash, the directory belongs to QEMU's user.
+  if (untrusted && untrusted->cause == UntrustedPath::Cause::owner) {
+    const Status connected = session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
+    const auto user = connected ? block::qemu_uid(session, "<domain/>") : connected.error();
+    if (!user) return user.error().in("cannot check the directories of " + path);
+    untrusted = check_path(beside, user.value());
+  }
+  if (!untrusted) return ok_status();
+  untrusted->path = path;
+  if (untrusted->component == beside) {  // the directory has the sticky bit
+    untrusted = {path, std::filesystem::path(path).parent_path(), UntrustedPath::Cause::writable};
+  }
+  return Error{untrusted->message()};
+}
+
 }  // namespace
 
-Status check_allowed(const Site& site, const std::string& path, bool create) {
+Status check_allowed(libvirt::Session& session, const Site& site, const std::string& path,
+                     bool create) {
   if (!allows_path(site, path)) return Error{path + " is outside of the site's allow_paths"};
   if (!path.starts_with('/')) return ok_status();
+  if (Status safe = check_replica_directories(session, path); !safe) return safe;
   // The directories of the prefix are the operator's own, and may be symbolic links.
   std::size_t trusted = 0;
   for (const std::string& prefix : site.allow_paths) {
@@ -91,8 +114,9 @@ Status check_allowed(const Site& site, const std::string& path, bool create) {
   return ok_status();
 }
 
-Status provide_parent(const KeptPlan& plan, const std::string& location) {
-  if (plan.declaration.received) return check_allowed(plan.site, location, true);
+Status provide_parent(libvirt::Session& session, const KeptPlan& plan,
+                      const std::string& location) {
+  if (plan.declaration.received) return check_allowed(session, plan.site, location, true);
   if (!location.starts_with('/') || location.starts_with("/dev/")) return ok_status();
   return block::provide_directory(std::filesystem::path(location).parent_path());
 }
@@ -108,8 +132,9 @@ Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPla
     const auto image = block::find_disk_image(session, xml.value(), disk.target);
     if (!image) return connected ? image.error() : connected.error();
     const std::string location = location_of(image.value());
-    const Status allowed =
-        plan.declaration.received ? check_allowed(plan.site, location, false) : ok_status();
+    const Status allowed = plan.declaration.received
+                               ? check_allowed(session, plan.site, location, false)
+                               : ok_status();
     if (!allowed) return allowed.error();
     // The standby VM declares any other path as a file, and so could not start.
     if (plan.declaration.received && !location.starts_with("/dev/") &&

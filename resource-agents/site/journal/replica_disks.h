@@ -28,7 +28,8 @@ struct ReplicaDisk {
 using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
 
 // Returns the writable disks that the VM declares. If the other site has declared it, this fails
-// for a disk outside of `allow_paths`, and for a symbolic link below them except to a device.
+// for a disk outside of `allow_paths`, for a symbolic link below them except to a device, and for a
+// directory that a user other than root or QEMU's can write to.
 [[nodiscard]] Result<ReplicaDisks> find_replica_disks(libvirt::Session& session,
                                                       const KeptPlan& plan, const KeptVm& vm);
 
@@ -39,11 +40,13 @@ void drop_backing_chain(ReplicaDisk& disk);
 
 // Fails unless the other site may write the file or device `path`, as find_replica_disks() does.
 // With `create`, this also creates the missing directories below the allowed path.
-[[nodiscard]] Status check_allowed(const Site& site, const std::string& path, bool create);
+[[nodiscard]] Status check_allowed(libvirt::Session& session, const Site& site,
+                                   const std::string& path, bool create);
 
 // Creates the missing directories above `location` if it is a file. If the other site has declared
 // the plan, this fails as check_allowed() does.
-[[nodiscard]] Status provide_parent(const KeptPlan& plan, const std::string& location);
+[[nodiscard]] Status provide_parent(libvirt::Session& session, const KeptPlan& plan,
+                                    const std::string& location);
 
 // Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.
 // Fails if it exists, unless it is a block device that begins with 1 MiB of zeros.

@@ -247,7 +247,7 @@ class VmReplica::Jobs {
         [this](const JournalContent&) { return replica_.prepared_ == orders_.definition; });
     if (is_prepared && orders_.tasks.empty()) return;
     for (const std::string& file : block::log_files_of(vm_.vm.xml)) {
-      if (const Status made = provide_parent(plan_, file); !made)
+      if (const Status made = provide_parent(context_.session, plan_, file); !made)
         context_.log(made.error().message);
     }
   }
@@ -514,7 +514,8 @@ class VmReplica::Jobs {
       const auto content = unpack_firmware(packed.at(kind));
       if (!content) return content.error();
       if (plan_.declaration.received && allows_path(plan_.site, path)) {
-        if (const Status made = check_allowed(plan_.site, path, true); !made) return made.error();
+        if (const Status made = check_allowed(context_.session, plan_.site, path, true); !made)
+          return made.error();
       }
       files[kind] = content.value();
       installed.paths[kind] = path;

@@ -329,6 +329,12 @@ TEST_CASE("A replica is never created over a foreign file, or outside of the all
     fs::create_symlink(bench.folder.path + "/other", bench.path("link"));
     bench.prefix = "link/new-";
   }
+  SECTION("a directory in which other users could place a link") {
+    fs::permissions(bench.folder.path + "/replicas", fs::perms::group_write, fs::perm_options::add);
+  }
+  SECTION("such a directory with the sticky bit") {
+    fs::permissions(bench.folder.path + "/replicas", fs::perms::all | fs::perms::sticky_bit);
+  }
   SECTION("a path that leaves") {
     bench.prefix = "../other/new-";
   }
