@@ -151,6 +151,9 @@ CLUSTERD_NOTICE(ctl_restore_other_name, (vm, name),
 CLUSTERD_NOTICE(ctl_restore_domain_exists, (vm, node),
                 "{node} has an undeclared domain with the UUID of {vm}, which the restore would "
                 "stop. Remove that domain, or restore a copy with --as");
+CLUSTERD_NOTICE(ctl_restore_keeps_firmware, (vm),
+                "{vm} keeps its UEFI variables and its TPM state, because a disk is skipped. To "
+                "restore them too, add --with-firmware");
 CLUSTERD_NOTICE(ctl_restore_would_write, (target, disk),
                 "The disk {target} would be written to {disk}");
 CLUSTERD_NOTICE(ctl_restore_dry_run, (vm, point),

@@ -120,6 +120,10 @@ class RestoreJob {
     return point_.manifest.find_disk(disk.image.target)->size;
   }
 
+  [[nodiscard]] block::FirmwareContents restored_firmware() const {
+    return task_.order.keep_firmware ? block::FirmwareContents() : firmware_of(point_.manifest);
+  }
+
   // Finds what would stop the restore later, while the guest and its disks are still unharmed.
   Failed check_destinations() {
     const auto exists = [](const std::string& what) {
@@ -142,7 +146,7 @@ class RestoreJob {
                                       disk.image.target));
       }
     }
-    const block::FirmwareContents files = firmware_of(point_.manifest);
+    const block::FirmwareContents files = restored_firmware();
     for (const auto& [kind, path] : firmware_.paths(vm_.id, vm_.name, xml_)) {
       const bool replaces = files.contains(kind) && ::access(path.c_str(), F_OK) == 0;
       if (replaces && !task_.order.overwrite_firmware) return exists(path);
@@ -342,7 +346,7 @@ class RestoreJob {
   }
 
   Status write_firmware() {
-    const block::FirmwareContents files = firmware_of(point_.manifest);
+    const block::FirmwareContents files = restored_firmware();
     FirmwareFiles replicated = task_.firmware;
     std::erase_if(replicated, [&](const auto& file) { return files.contains(file.first); });
     Status done = libvirt::restore_tpm_state(context_.options.firmware.swtpm_dir, vm_.id.uuid);

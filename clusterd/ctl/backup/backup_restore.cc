@@ -34,6 +34,7 @@ struct RestoreArguments {
   std::string copy;
   std::set<std::string> disks;  // each is TARGET=SOURCE
   std::set<std::string> skip;
+  bool with_firmware = false;
   bool instant = false;
   bool overwrite = false;
   bool original_is_off = false;
@@ -123,7 +124,9 @@ bool confirm_overwrite(const Options& options, const std::string& vm, const move
       fmt::format("This replaces the following data of {} with the point {} of {}:\n", vm, point.id,
                   format_time(ClusterTime{point.time_ms}));
   for (const auto& [target, disk] : order.disks) text += fmt::format("  {}\n", disk.source);
-  if (domain.firmware_state) text += "  its UEFI variables and its TPM state\n";
+  if (domain.firmware_state && !order.keep_firmware) {
+    text += "  its UEFI variables and its TPM state\n";
+  }
   text += "Everything written since then is lost, and a running guest is powered off.\n";
   return prompt(options, text + "Enter the name of the VM to continue: ") == vm;
 }
@@ -171,15 +174,23 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   if (auto problem = check_same_disks(content.manifest, order.disks, named, vm, domain)) {
     return refusal(*problem);
   }
-  if (arguments.dry_run) return describe_order(vm, order);
+  // A skipped disk may be the system disk, whose keys and boot entries are in the firmware state.
+  order.keep_firmware = !arguments.skip.empty() && !arguments.with_firmware;
+  std::vector<Notice> kept;
+  if (order.keep_firmware && domain.firmware_state) {
+    kept.push_back(notice::ctl_restore_keeps_firmware(vm));
+  }
+  if (arguments.dry_run) return describe_order(vm, order, kept);
   if (!arguments.overwrite && !confirm_overwrite(options, vm, content.point, order, domain)) {
     return refusal(notice::ctl_restore_not_confirmed(vm));
   }
   for (auto& [target, disk] : order.disks) disk.overwrite = true;
-  order.overwrite_firmware = true;
+  order.overwrite_firmware = !order.keep_firmware;
   ControlReply reply =
       follow_backup_job(options, RestoreRequest{vm, order, false, arguments.discard_writes});
-  if (reply.code == ReplyCode::done) await_readiness(options, reply);
+  if (reply.code != ReplyCode::done) return reply;
+  reply.notices.insert(reply.notices.end(), kept.begin(), kept.end());
+  await_readiness(options, reply);
   return reply;
 }
 
@@ -343,6 +354,8 @@ Command backup_restore_command() {
        {"--overwrite", &given.overwrite, "Confirm that the existing disks may be overwritten"},
        {"--disk", &given.disks, "TARGET=SOURCE: the disk to write for this target (repeatable)"},
        {"--skip", &given.skip, "Do not restore the disk with this target (repeatable)"},
+       {"--with-firmware", &given.with_firmware,
+        "Replace the UEFI variables and the TPM state even if a disk is skipped"},
        {.name = "--original-is-off",
         .target = &given.original_is_off,
         .help = "Confirm that the VM does not run outside this cluster, so that it is not held",

@@ -46,10 +46,11 @@ struct RestoreOrder {
   std::map<std::string, RestoreDestination> disks;  // by target, such as "vda"
   bool overwrite_firmware = false;                  // existing UEFI and TPM files may be replaced
   bool instant = false;  // the guest boots from the repository during the copy
+  bool keep_firmware = false;  // the VM keeps its UEFI and TPM state, and the point's is not used
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant);
+    f(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant, s.keep_firmware);
   }
   friend bool operator==(const RestoreOrder&, const RestoreOrder&) = default;
 };

@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import backups, firmware, view  # noqa: E402
 from clusterlab.cluster import Cluster  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
-from clusterlab.guests import Guest  # noqa: E402
+from clusterlab.guests import Guest, disk_element, make_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -85,7 +85,9 @@ def body(scenario):
     policy = vault.policy(quiesce="never")
     backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
                        vm_capacity=CAPACITY, keys={"vm1": policy})
-    win = firmware.FirmwareGuest("win", 1, cluster.topology.shared_directory)
+    shared = cluster.topology.shared_directory
+    data = make_image(os.path.join(shared, "win-data.raw"), "raw")
+    win = firmware.FirmwareGuest("win", 1, shared, devices=disk_element(data, "vdb"))
     firmware.declare(cluster, "n1", win, f", {policy}")
     saved = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
     backups.require(cluster, "n1", "now", "vm1")
@@ -121,6 +123,13 @@ def body(scenario):
     expect(payload(cluster, "vm1") == saved, "vm1 has its data")
     found = firmware.read(cluster, "win")
     expect(found == ({"saved"}, "saved"), f"win reads its UEFI variable and its TPM: {found}")
+
+    scenario.step("a restore that skips a disk keeps the UEFI variables and the TPM state")
+    firmware.write(cluster, "win", "later")
+    backups.require(cluster, "n1", "restore", "win", "--skip", "vda", "--overwrite")
+    wait_booted(cluster, "win")
+    found = firmware.read(cluster, "win")
+    expect(found == ({"saved", "later"}, "later"), f"win has kept its firmware state: {found}")
     backups.wait_clean(cluster)
 
 
