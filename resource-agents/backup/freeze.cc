@@ -25,12 +25,17 @@ Status status_of(const AgentReply<std::string>& reply) {
   return failure != nullptr ? Status(Error{failure->detail}) : ok_status();
 }
 
+// Precondition: the reply is not a failure.
+bool agent_returned(const AgentReply<std::string>& reply, const nlohmann::json& expected) {
+  const auto parsed = nlohmann::json::parse(std::get<std::string>(reply), nullptr, false);
+  const auto value = parsed.find("return");
+  return value != parsed.end() && *value == expected;
+}
+
 Status require_thawed(libvirt::Session& session, VmId vm) {
   const auto reply = ask_agent(session, vm, "guest-fsfreeze-status", kAgentStatusTimeout);
   if (Status answered = status_of(reply); !answered) return answered;
-  const auto parsed = nlohmann::json::parse(std::get<std::string>(reply), nullptr, false);
-  const auto value = parsed.find("return");
-  if (value != parsed.end() && *value == "thawed") return ok_status();
+  if (agent_returned(reply, "thawed")) return ok_status();
   return Error{"the guest's file systems are frozen"};
 }
 
@@ -77,7 +82,11 @@ Status GuestFreeze::freeze() {
   // program has frozen, which is then not thawed either.
   if (Status ready = require_thawed(session_, vm_); !ready) return ready;
   may_be_frozen_ = true;
-  return status_of(ask_agent(session_, vm_, "guest-fsfreeze-freeze", kFreezeTimeout));
+  const auto reply = ask_agent(session_, vm_, "guest-fsfreeze-freeze", kFreezeTimeout);
+  if (Status answered = status_of(reply); !answered) return answered;
+  // The agent returns the number of file systems that it has frozen.
+  if (agent_returned(reply, 0)) return Error{"the guest agent has found no file system to freeze"};
+  return ok_status();
 }
 
 Status GuestFreeze::thaw() {

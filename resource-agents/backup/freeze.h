@@ -32,7 +32,7 @@ class GuestFreeze {
   GuestFreeze(const GuestFreeze&) = delete;
   GuestFreeze& operator=(const GuestFreeze&) = delete;
 
-  // Fails if the guest has not confirmed the freeze. It may still freeze later.
+  // Fails if the guest has not confirmed the freeze of a file system. It may still freeze later.
   [[nodiscard]] Status freeze();
   // Fails unless the guest was frozen until this call. If the agent does not report `thawed`, a
   // thread keeps trying.

@@ -72,7 +72,7 @@ def body(scenario):
     vault.create()
     cluster.initialize(workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
                        vm_capacity=VM_CAPACITY, sections=backups.section([vault]),
-                       keys={"vm1": vault.policy(every="24h")},
+                       keys={"vm1": vault.policy(every="24h", quiesce="never")},
                        fence_timeout="8s", timers="{ fence_monitor_interval: 10s }")
     wait_online(cluster)
     wait_vms(cluster, "n1", HOMES)

@@ -54,7 +54,9 @@ def body(scenario):
         acks = records.acks("vm1")
         reply = backups.require(cluster, "n2", "now", "vm1", "--name", "before-patch")
         result = reply.final["job"]["result"]
-        expect(result["full_read"] is None and result["quiesced"], f"the backup: {result}")
+        expect(result["full_read"] is None, f"the backup: {result}")
+        expect(not result["quiesced"] and reply.has("backup_not_quiesced"),
+               f"a guest without a mounted file system is not quiesced: {reply}")
         points = vault.points("vm1", "n2")
         expect([point["name"] for point in points] == [None, "before-patch"], f"points: {points}")
         disks = vault.read_disks(points[-1])

@@ -19,7 +19,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, declarations, guests, view  # noqa: E402
+from clusterlab import backups, declarations, guests, system, view  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
@@ -96,12 +96,19 @@ def kill_during(cluster, words, pattern, victim, ready=lambda: True):
     backups.wait_clean(cluster, DEADLINE)
 
 
+def mount_file_system(cluster):
+    """Gives the agent something to freeze. The disk is read-only, so no point includes it."""
+    in_guest(cluster, "vm1", "[ -d /mnt/lost+found ] ||"
+             " { mkdir -p /mnt && mount -t ext4 -o ro /dev/vdc /mnt; }")
+
+
 def wait_guest(cluster, records):
     wait_until(lambda: view.vms(cluster, VIA)["vm1"]["state"] == "running", DEADLINE,
                "vm1 runs", 0.5)
     view.wait_agents(cluster, {"vm1": view.vms(cluster, VIA)["vm1"]["node"]}, DEADLINE)
     wait_until(lambda: not backups.is_frozen(cluster, "vm1"), DEADLINE, "vm1 is thawed", 0.5)
     records.wait_write("vm1")
+    mount_file_system(cluster)
 
 
 def kill_backup(cluster, vault, records, pattern, victim):
@@ -181,10 +188,13 @@ def body(scenario):
     bulk = os.urandom(BULK_MIB * MIB)
     with open(bulk_path(cluster), "wb") as file:
         file.write(bytes(backups.PAYLOAD_MIB * MIB) + bulk)
+    files = os.path.join(cluster.topology.shared_directory, "files.raw")
+    system.run(["mkfs.ext4", "-q", files, "4M"])
+    disks = (guests.disk_element(bulk_path(cluster), "vdb")
+             + guests.disk_element(files, "vdc", extra="<readonly/>"))
     backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], backup="n2", vms_per_node=1,
                        vm_capacity={"n1": 2, "n2": 2, VIA: 0},
-                       hardware={"vm1": {
-                           "devices": guests.disk_element(bulk_path(cluster), "vdb")}},
+                       hardware={"vm1": {"devices": disks}},
                        keys={"vm1": vault.policy(quiesce="require")})
     # A file with a second link is overwritten in place, so a failure leaves it partly written.
     for path in (declarations.plan_guests(cluster.topology, ["n1"], 1)[0][1].disk,
@@ -192,6 +202,7 @@ def body(scenario):
         os.link(path, path + ".link")
     with Records.of(cluster) as records:
         records.wait_write("vm1")
+        mount_file_system(cluster)
         saved = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
         backups.require(cluster, VIA, "now", "vm1", "--name", "saved")
         for pattern, victim in cases(scenario, "backup", BACKUP_MOMENTS):
@@ -207,4 +218,5 @@ def body(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000, programs={"restic": "restic"})
+    run(body, node_count=3, token_ms=3000,
+        programs={"restic": "restic", "mkfs.ext4": "e2fsprogs"})
