@@ -19,6 +19,10 @@ bool may_have_forgotten(const DaemonView& view) {
   return view.known && view.state->untrusted_since != ClusterTime{};
 }
 
+bool copies_from(const RunBackupJob& job, const std::string& repository) {
+  return job.copy_to && job.repository.name == repository;
+}
+
 bool uses(const RunBackupJob& job, const std::string& repository) {
   return job.repository.name == repository || (job.copy_to && job.copy_to->name == repository);
 }
@@ -45,6 +49,7 @@ void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
 
 // Counts only the jobs that the cluster can know and has not cancelled: those on hosts whose daemon
 // has been responsive in this host's group since the job began. Restores need no other job's slot.
+// On its node and in its source, a copy counts only against other copies.
 void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request,
                                 const RepositoryAccess& repository) {
   std::uint32_t on_host = 1;
@@ -60,8 +65,13 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
       fail("J1", subject + " beside job " + job.request.job.str() + ", but one is exclusive");
     }
     if (request.restore || job.request.restore) continue;
-    if (job.host == host.id) ++on_host;
-    if (shares) ++in_repository;
+    if (job.host == host.id && job.request.copy_to.has_value() == request.copy_to.has_value()) {
+      ++on_host;
+    }
+    if (shares &&
+        copies_from(job.request, repository.name) == copies_from(request, repository.name)) {
+      ++in_repository;
+    }
   }
   if (rules_.jobs_per_node != 0 && on_host > rules_.jobs_per_node) {
     fail("J1", fmt::format("{} as one of {} on that node", subject, on_host));

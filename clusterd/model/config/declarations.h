@@ -215,7 +215,7 @@ struct ClusterSettings {
   // Maps a shared storage, by its name in `provides`, to the device or file for its heartbeats.
   std::map<std::string, std::string> storage_heartbeats;
   BalanceSettings balance;
-  std::uint32_t parallel_backups_per_node = 1;  // jobs of all kinds (model/data/backup.h)
+  std::uint32_t parallel_backups_per_node = 1;  // copies count separately (J1)
   // Node labels. The reserve also covers the loss of all nodes that share a value of one of them.
   std::set<std::string> reserve_failure_domains;
   std::string description{};

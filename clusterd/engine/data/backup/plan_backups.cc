@@ -127,7 +127,7 @@ class BackupPlanner {
     }
     if (exclusive && has_turn) slots_.drain(task.repository);
     if (full) return full;
-    if (!exclusive) slots_.keep_for(hosts.front().node, task.repository);
+    if (!exclusive) slots_.keep_for(hosts.front().node, task);
     return notice::backup_node_busy(node_name(state_, hosts.front().node));
   }
 

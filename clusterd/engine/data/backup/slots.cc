@@ -20,10 +20,16 @@ Slots::Slots(const ClusterState& state) : state_(state) {
   }
 }
 
-bool Slots::has_room(const Use& use, const BackupTask& task, std::uint32_t limit) const {
+bool Slots::has_room(const Use& use, const BackupTask& task, std::uint32_t limit,
+                     bool is_target) const {
   if (use.exclusive) return false;
-  if (task.kind != BackupJobKind::restore) return !use.draining && use.jobs < limit;
-  return is_instant_restore(state_, task) || use.restores < limit;
+  if (task.kind == BackupJobKind::restore) {
+    return is_instant_restore(state_, task) || use.restores < limit;
+  }
+  if (task.kind == BackupJobKind::copy) {
+    return !use.draining && (is_target ? use.jobs : use.copies) < limit;
+  }
+  return (!use.draining || use.copies > 0) && use.jobs < limit;
 }
 
 std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
@@ -32,7 +38,10 @@ std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
     if (use == repositories_.end()) continue;
     const std::uint32_t limit =
         is_exclusive(task.kind) ? 1 : state_.config.repositories.at(*name).parallel_jobs;
-    if (!has_room(use->second, task, limit)) return notice::backup_repository_busy(*name);
+    if (!has_room(use->second, task, limit, name == &task.copy_to) ||
+        (is_exclusive(task.kind) && use->second.copies > 0)) {
+      return notice::backup_repository_busy(*name);
+    }
   }
   return std::nullopt;
 }
@@ -48,21 +57,26 @@ void Slots::take(const BackupTask& task, NodeId node) {
     ++use.jobs;
     if (task.kind == BackupJobKind::restore && !is_instant_restore(state_, task)) ++use.restores;
   };
-  count(nodes_[node]);
-  for (const std::string* name : {&task.repository, &task.copy_to}) {
-    if (name->empty()) continue;
-    count(repositories_[*name]);
-    if (is_exclusive(task.kind)) repositories_[*name].exclusive = true;
-    pairs_.emplace(node, *name);
+  const bool is_copy = task.kind == BackupJobKind::copy;
+  if (is_copy) {
+    ++nodes_[node].copies;
+    ++repositories_[task.repository].copies;
+  } else {
+    count(nodes_[node]);
   }
+  const std::string& name = is_copy ? task.copy_to : task.repository;
+  count(repositories_[name]);
+  if (is_exclusive(task.kind)) repositories_[name].exclusive = true;
+  pairs_.emplace(node, name);
 }
 
 void Slots::drain(const std::string& repository) {
   repositories_[repository].draining = true;
 }
 
-void Slots::keep_for(NodeId node, const std::string& repository) {
-  if (pairs_.emplace(node, repository).second) ++repositories_[repository].jobs;
+void Slots::keep_for(NodeId node, const BackupTask& task) {
+  if (task.kind == BackupJobKind::copy) return;
+  if (pairs_.emplace(node, task.repository).second) ++repositories_[task.repository].jobs;
 }
 
 }  // namespace clusterd

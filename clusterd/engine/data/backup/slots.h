@@ -1,7 +1,8 @@
 // The limits on concurrent jobs (J1). The planner and `apply` use the same checks.
 //
 // A job takes a slot on its node, and one in each of its repositories. A restore is urgent, so only
-// other restores count against it, and an instant restore takes no slot at all.
+// other restores count against it, and an instant restore takes no slot at all. A copy runs at the
+// speed of its target, so on its node and in its source it counts only against other copies.
 #pragma once
 
 #include <cstdint>
@@ -27,20 +28,23 @@ class Slots {
   void take(const BackupTask& task, NodeId node);
 
   // These keep room for a job that has to wait, so that later jobs cannot starve it.
-  // Admits no further job to the repository, except for restores.
+  // Admits no further job to the repository, except for restores. While copies from it are still
+  // running, this holds back only further copies.
   void drain(const std::string& repository);
-  // Keeps a slot of the repository for the next job on a busy node, unless a job on that node is
-  // going to free one.
-  void keep_for(NodeId node, const std::string& repository);
+  // Keeps a slot of the task's repository for the next job on a busy node, unless a job on that
+  // node is going to free one. A copy needs no such slot.
+  void keep_for(NodeId node, const BackupTask& task);
 
  private:
   struct Use {
     std::uint32_t jobs = 0;
     std::uint32_t restores = 0;
+    std::uint32_t copies = 0;  // on a node or from a repository; they are not among `jobs`
     bool exclusive = false;
     bool draining = false;
   };
-  [[nodiscard]] bool has_room(const Use& use, const BackupTask& task, std::uint32_t limit) const;
+  [[nodiscard]] bool has_room(const Use& use, const BackupTask& task, std::uint32_t limit,
+                              bool is_target = false) const;
 
   const ClusterState& state_;
   std::map<NodeId, Use> nodes_;

@@ -199,6 +199,26 @@ TEST_CASE("Each new point is copied, and the policy's target overrides the repos
   CHECK(job_request(bench.state(), bench.begin_job()).retention.at(bench.web).last == 3);
 }
 
+TEST_CASE("A copy that does not end delays other copies and a prune, but no backup") {
+  BackupBench bench;
+  bench.add_repository("offsite");
+  bench.vault().copy_to = "offsite";
+  bench.vault().parallel_jobs = 1;
+  bench.end_job(bench.begin_job());
+  const OpId copying = bench.begin_job();
+  REQUIRE(bench.backups().jobs.at(copying).task.kind == BackupJobKind::copy);
+  const bool prunes = GENERATE(false, true);
+  if (prunes) bench.request({prune, std::nullopt, "vault"});
+  const VmId beside = bench.add_vm("beside", "n1");
+  const OpId job = bench.begin_job();
+  CHECK(bench.backups().jobs.at(job).task.vm == beside);
+  bench.end_job(job);
+  CHECK(bench.planned().empty());
+  bench.end_job(copying);
+  CHECK(bench.backups().jobs.at(bench.begin_job()).task.kind ==
+        (prunes ? prune : BackupJobKind::copy));
+}
+
 TEST_CASE("Backups and prunes name their cluster") {
   BackupBench bench;
   bench.cluster.state().cluster = ClusterId{bench.web.uuid};
