@@ -3,10 +3,10 @@
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <filesystem>
 #include <utility>
 
 #include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/journal/journal_notes.h"
 #include "resource-agents/site/journal/vm_replica.h"
 
 namespace clusterd::site {
@@ -20,7 +20,14 @@ Error not_received_here(const VmId& vm) {
 
 ReceivingNode::ReceivingNode(std::shared_ptr<block::JobRunner> runner,
                              std::function<void(ReplicationEvent)> post, block::SeedDisks seed)
-    : runner_(std::move(runner)), post_(std::move(post)), seed_(std::move(seed)) {}
+    : runner_(std::move(runner)), post_(std::move(post)), seed_(std::move(seed)) {
+  const auto journals = noted_journals(runner_->options().state_dir);
+  if (!journals) {
+    runner_->options().log(journals.error().in("Unused journals may remain").message);
+    return;
+  }
+  for (const auto& [vm, path] : journals.value()) writers_[vm].journal = path;
+}
 
 ReceivingNode::~ReceivingNode() {
   for (const auto& replica : replicas_) replica.second->retire(nullptr);
@@ -63,12 +70,14 @@ void ReceivingNode::remove_journals(const std::map<VmId, std::string>& members,
   for (auto& [vm, writer] : writers_) {
     if (writer.journal.empty() || members.contains(vm) || replicas_.contains(vm)) continue;
     const auto last = std::make_shared<const Writer>(writer);
-    const Status started = runner_->start([runner = runner_, last, hold](libvirt::Session&) {
-      if (!await_end(last->object, *runner)) return;
-      std::error_code error;
-      std::filesystem::remove_all(last->journal, error);
-      if (error) runner->options().log("Cannot remove " + last->journal + ": " + error.message());
-    });
+    const Status started =
+        runner_->start([runner = runner_, id = vm, last, hold](libvirt::Session&) {
+          if (!await_end(last->object, *runner)) return;
+          const Status removed =
+              remove_noted_journal(runner->options().state_dir, id, last->journal);
+          if (!removed)
+            runner->options().log(removed.error().in("An unused journal remains").message);
+        });
     if (started) writer = {std::const_pointer_cast<Writer>(last), ""};
     if (!started) runner_->options().log(started.error().message);
   }

@@ -24,7 +24,7 @@ class VmReplica;
 class ReceivingNode {
  public:
   // `post` is called on any thread, also after the destructor. `seed` is called for the plans
-  // that name a repository to seed from.
+  // that name a repository to seed from. Reads the notes of earlier daemons (journal_notes.h).
   ReceivingNode(std::shared_ptr<block::JobRunner> runner,
                 std::function<void(ReplicationEvent)> post, block::SeedDisks seed);
   // Cancels all work without waiting for it.
@@ -48,7 +48,8 @@ class ReceivingNode {
                                         const std::function<bool()>& cancelled);
 
  private:
-  // The last object that this daemon has allowed to write a VM's journal.
+  // The last object that this daemon has allowed to write a VM's journal. There is none for a
+  // journal that only an earlier daemon has opened.
   struct Writer {
     std::weak_ptr<void> object;
     std::string journal;  // empty: it is being removed

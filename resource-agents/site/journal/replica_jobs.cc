@@ -13,6 +13,7 @@
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/tpm_state.h"
 #include "resource-agents/site/journal/disk_claims.h"
+#include "resource-agents/site/journal/journal_notes.h"
 #include "resource-agents/site/journal/vm_replica.h"
 
 namespace clusterd::site {
@@ -149,6 +150,10 @@ class VmReplica::Jobs {
       return Error{journal_path(plan_.site.journal_dir, replica_.vm_) +
                    " is the journal of another plan or generation. Remove it"};
     }
+    // A full local disk must not prevent a failover.
+    const Status noted =
+        note_journal(context_.options.state_dir, replica_.vm_, plan_.site.journal_dir);
+    if (!noted) context_.log(noted.error().in("The journal may remain after a restart").message);
     replica_.log_.emplace(std::move(opened).value());
     was_opened_ = true;
     return ok_status();

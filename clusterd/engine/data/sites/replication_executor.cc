@@ -75,7 +75,8 @@ void ReplicationExecutor::on_applied(StepContext& context, const Body& body) {
 
 void ReplicationExecutor::reconcile(StepContext& context, bool fenced) {
   const ClusterState& state = context.state();
-  if (state.sites.plans.empty() && revision_ == 0) return;
+  // An earlier daemon may have left the journals of a plan that was deleted since.
+  if (state.config.sites.empty() && state.sites.plans.empty() && revision_ == 0) return;
   if (std::exchange(assigned_at_, state.position) != state.position) {
     assigned_ = assignment_of(state, context.self_boot());
     board_.forget_outdated(state);

@@ -590,6 +590,9 @@ TEST_CASE("The journal is removed only when its VM has left the plan, and the di
     bench.configure(std::exchange(hold, nullptr));
     Bench::await([&] { return held.expired(); });
   };
+  const std::string foreign = bench.plan.site.journal_dir + "/00000000-0000-4000-8000-000000000002";
+  fs::create_directory(foreign);
+  if (GENERATE(false, true)) bench.stop();
   bench.plan.vms.clear();
   bench.members = {{bench.vm, "shop"}};
   let_go();
@@ -599,6 +602,7 @@ TEST_CASE("The journal is removed only when its VM has left the plan, and the di
   bench.members->clear();
   let_go();
   CHECK_FALSE(fs::exists(bench.journal()));
+  CHECK(fs::exists(foreign));
   CHECK(history.matches(bench, 0));
 }
 

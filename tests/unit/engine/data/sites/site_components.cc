@@ -90,6 +90,14 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
   CHECK(daemon.none<ConfigureReplication>());
 }
 
+TEST_CASE_METHOD(TwoSites, "replication executor: a new daemon reports that no plan is left") {
+  south.state().config.recovery_plans.clear();
+  south.state().sites.plans.clear();
+  Daemon daemon(south);
+  daemon.step();
+  CHECK(daemon.only<ConfigureReplication>().members.value().empty());
+}
+
 TEST_CASE_METHOD(TwoSites, "replication executor: a failing task is retried and logged once") {
   south.lose_contact();
   south.must(south.order(SiteOpKind::failover));
