@@ -280,6 +280,7 @@ class Validator {
   void rules(const NeedProblem& p) { text(p.detail, kNeedDetail); }
   void rules(const ReportReadiness::Vm& r) {
     at_most(r.problems.size(), kMaxNeedProblems, "problems");
+    at_most(r.aliases.size(), kMaxDiskAliases, "aliases");
   }
   void rules(const ShareLoad& l) {
     at_most(std::max(l.pressure.cpu, l.pressure.memory), kWholeShare, "pressure");

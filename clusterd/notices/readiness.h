@@ -30,6 +30,11 @@ CLUSTERD_NOTICE(need_different_storage, (name, vm),
                 "run `clusterctl vm accept-storage {vm} --node NODE` if the disk was moved");
 CLUSTERD_NOTICE(need_not_checked, (), "the node has not checked the resources of the VM yet");
 
+// Why a start, a restore or a replica is blocked.
+CLUSTERD_NOTICE(disk_has_alias, (disk, other, node),
+                "on {node}, {disk} or one of its backing files is also a disk or a backing file of "
+                "{other}, and one of the VMs writes to it. Give each VM its own disk");
+
 CLUSTERD_NOTICE(excluded_not_ready, (problems), "{problems:*; }");
 CLUSTERD_NOTICE(explain_not_verified, (problems), "not verified, so it ranks last: {problems:*; }");
 CLUSTERD_NOTICE(start_waits_for_checks, (node), "waiting for {node} to check the VM's resources");

@@ -132,6 +132,43 @@ void identify_device(const struct statx& status, ResourceResult& result) {
   result.identity->place = result.identity->name;
 }
 
+// Returns the number of the device, or that of the multipath device of which it is one path.
+std::string device_number(const struct statx& status) {
+  const std::string own = fmt::format("{}:{}", status.stx_rdev_major, status.stx_rdev_minor);
+  std::error_code unreadable;
+  const fs::directory_iterator holder("/sys/dev/block/" + own + "/holders", unreadable);
+  const bool is_path = holder != fs::directory_iterator() &&
+                       read_attribute(holder->path() / "dm/uuid").starts_with("mpath-");
+  return is_path ? read_attribute(holder->path() / "dev") : own;
+}
+
+// Returns a value that is equal for all names of one file or block device on this host. Where inode
+// numbers are unreliable, only symbolic links are recognized.
+Digest local_identity(const std::optional<QemuUser>& user, const std::string& real,
+                      const struct statx& status) {
+  if (S_ISBLK(status.stx_mode)) return digest_of(device_number(status));
+  struct statfs file_system {};
+  if (!call_as_either(user, [&] { return ::statfs(real.c_str(), &file_system) == 0; }) ||
+      !has_stable_inodes(file_system)) {
+    return digest_of(real);
+  }
+  // Btrfs subvolumes in one NFS export repeat their inode numbers, but not their file handles.
+  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> buffer{};
+  const bool has_handle = call_as_either(user, [&] {
+    auto* const handle = reinterpret_cast<file_handle*>(buffer.data());
+    handle->handle_bytes = MAX_HANDLE_SZ;
+    int mount = 0;
+    return ::name_to_handle_at(AT_FDCWD, real.c_str(), handle, &mount, 0) == 0;
+  });
+  return digest_of(
+      fmt::format("{}:{} {} ", status.stx_dev_major, status.stx_dev_minor, status.stx_ino) +
+      std::string(buffer.data(), has_handle ? buffer.size() : 0));
+}
+
+bool is_image(const std::string& real, const struct statx& status) {
+  return !real.empty() && (S_ISREG(status.stx_mode) || S_ISBLK(status.stx_mode));
+}
+
 // Finds the file, and checks that QEMU could open it.
 ResourceResult check_access(const PathRequest& request, std::string& real, struct statx& status) {
   const char* const path = request.path.c_str();
@@ -217,7 +254,8 @@ std::optional<PathRequest> backing_file(const PathRequest& image, int& error) {
   return backing;
 }
 
-ResourceResult check_backing_chain(PathRequest image) {
+// Adds each backing file that it finds to `reads`.
+ResourceResult check_backing_chain(PathRequest image, std::set<Digest>& reads) {
   for (int depth = 0; image.qcow2 && depth < kMaxChain; ++depth) {
     int error = 0;
     const auto backing = backing_file(image, error);
@@ -230,7 +268,10 @@ ResourceResult check_backing_chain(PathRequest image) {
     std::string real;
     struct statx status {};
     ResourceResult result = check_access(image, real, status);
-    if (result.cause == CheckCause::none) continue;
+    if (result.cause == CheckCause::none) {
+      if (is_image(real, status)) reads.insert(local_identity(image.user, real, status));
+      continue;
+    }
     add_to_list(result.detail, "this concerns its backing file " + image.path);
     return result;
   }
@@ -260,10 +301,16 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   std::string real;
   struct statx status {};
   ResourceResult result = check_access(request, real, status);
-  const bool is_image = !real.empty() && (S_ISREG(status.stx_mode) || S_ISBLK(status.stx_mode));
-  if (!is_image) return result;
-  if (result.cause == CheckCause::none) result = check_backing_chain(request);
-  if (!request.writable) return result;
+  if (!is_image(real, status)) return result;
+  std::set<Digest> reads;
+  if (result.cause == CheckCause::none) result = check_backing_chain(request, reads);
+  result.reads = std::move(reads);
+  const Digest disk = local_identity(request.user, real, status);
+  if (!request.writable) {
+    result.reads.insert(disk);
+    return result;
+  }
+  result.writes = disk;
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
     identify_device(status, storage);
@@ -276,7 +323,10 @@ ResourceResult PathChecks::check(const PathRequest& request) {
           fmt::format("{} {} {}", storage.identity->place.value, status.stx_ino, birth_of(status)));
     }
   }
-  if (result.cause == CheckCause::none) return storage;
+  if (result.cause == CheckCause::none) {
+    result.cause = storage.cause;
+    result.detail = storage.detail;
+  }
   result.identity = storage.identity;
   return result;
 }

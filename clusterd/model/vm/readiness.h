@@ -22,6 +22,7 @@ namespace clusterd {
 inline constexpr Duration kResourceCheckTimeout{3000};
 inline constexpr Duration kResourceCheckInterval{30000};
 inline constexpr std::size_t kMaxNeedProblems = 3;  // that a node reports for one VM
+inline constexpr std::size_t kMaxDiskAliases = 8;   // that a node reports for one VM
 inline constexpr std::size_t kNeedDetail = 200;     // bytes
 
 // Whether a node could start a VM, from the best to the worst.
@@ -109,6 +110,21 @@ struct NeedProblem {
 };
 using NeedProblems = std::vector<NeedProblem>;  // the worst first; empty if the node is ready
 
+// On one node, a need of a VM leads to a file or device that another VM uses under another name. At
+// least one of them writes to it without <shareable/>.
+struct DiskAlias {
+  Digest need;
+  VmId other;
+  bool written = false;  // by this VM; otherwise it is a read-only disk or a backing file
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.need, s.other, s.written);
+  }
+  friend bool operator==(const DiskAlias&, const DiskAlias&) = default;
+};
+using DiskAliases = std::vector<DiskAlias>;
+
 // The storage on which a VM last ran. It remains when the VM stops and when its node dies.
 struct StorageReference {
   // The node that keeps the identities current. The boot is nil until that node has recorded them
@@ -131,10 +147,11 @@ struct VmReadiness {
   bool accepted = false;  // by `vm accept-storage`: the recorder is to record its present storage
   FlatSet<NodeId> ready;
   FlatMap<NodeId, NeedProblems> unready;
+  FlatMap<NodeId, DiskAliases> aliases{};  // only of the nodes that have found some
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready);
+    f(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases);
   }
   friend bool operator==(const VmReadiness&, const VmReadiness&) = default;
 };
@@ -158,10 +175,11 @@ struct ReportReadiness {
     std::uint32_t version = 0;  // VmReadiness::version; an outdated conclusion is ignored
     NeedProblems problems{};
     std::optional<StorageReference> storage{};  // set if the sender changes the reference
+    DiskAliases aliases{};
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
-      f(s.version, s.problems, s.storage);
+      f(s.version, s.problems, s.storage, s.aliases);
     }
   };
   std::map<VmId, Vm> vms;
@@ -178,10 +196,14 @@ struct ResourceResult {
   std::string detail{};
   std::optional<StorageIdentity> identity{};  // see needs_same_storage
   std::uint64_t available = 0;                // bytes of free huge pages
+  // The file or device that the guest writes, and those that it only reads, such as backing files.
+  // These values can be compared only on one node, and may be reused after a disk is deleted.
+  std::optional<Digest> writes{};
+  std::set<Digest> reads{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.cause, s.detail, s.identity, s.available);
+    f(s.cause, s.detail, s.identity, s.available, s.writes, s.reads);
   }
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };

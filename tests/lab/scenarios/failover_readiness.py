@@ -3,7 +3,8 @@
 
 vm1 runs on n1. The backup node n2 has only a copy of one disk, including the marker file. n3 lacks
 a bridge and an ISO at first, and then has a hung mount. The stopped VM `picky` needs huge pages, a
-secret and a libvirt network. When n1 loses power, vm1 must start on n3 at the first attempt.
+secret and a libvirt network. The disk of the stopped VM `twin` is a symbolic link to that of vm1,
+which raises an alarm. When n1 loses power, vm1 must start on n3 at the first attempt.
 """
 
 import os
@@ -28,6 +29,9 @@ PICKY = f"""<domain type='qemu'><name>picky</name><uuid>5d3c1a00-0000-4000-8000-
 <interface type='network'><source network='tenant'/><mac address='52:54:00:00:31:02'/></interface>
 <tpm><backend type='emulator' version='2.0'><encryption secret='{SECRET}'/></backend></tpm>
 </devices></domain>"""
+TWIN = """<domain type='qemu'><name>twin</name><uuid>5d3c1a00-0000-4000-8000-000000000002</uuid>
+<memory unit='MiB'>64</memory><os><type arch='x86_64'>hvm</type></os><devices>{}</devices>
+</domain>"""
 # Mounts a FUSE file system whose server never responds, for as long as its input is open.
 HUNG_MOUNT = """
 import os, subprocess, sys
@@ -76,6 +80,7 @@ def body(scenario):
         cluster.ctl_json("n1", "doctor")  # no event announces the ISO
         expect(not problems(cluster, "vm1", "n3"), "doctor has had n3 check again")
         check_hung_mount(scenario, directory)
+        check_alias(scenario, directory)
 
         scenario.step("n1 loses power")
         witness.records.wait_write("vm1", disk="vdb")
@@ -105,16 +110,32 @@ def check_copy(scenario, directory):
                                                  resource=ISO), 10.0, "a metric names the ISO")
 
 
+def declare(cluster, name, xml, settings):
+    folder = os.path.join(cluster.topology.directory, "declarations")
+    files = {f"{name}.xml": xml,
+             f"{name}.yaml": f"vms:\n  {name}: {{domain: {name}.xml, {settings}}}\n"}
+    for file_name, text in files.items():
+        with open(os.path.join(folder, file_name), "w", encoding="ascii") as file:
+            file.write(text)
+    cluster.ctl("n1", "apply", "-f", os.path.join(folder, f"{name}.yaml"))
+
+
+def check_alias(scenario, directory):
+    scenario.step("another VM is declared with a symbolic link to the disk of vm1")
+    cluster = scenario.cluster
+    link = os.path.join(cluster.topology.shared_directory, "link")
+    os.symlink(os.path.join(directory, "disk"), link)
+    declare(cluster, "twin", TWIN.format(guests.disk_element(link)), "state: stopped")
+    wait_until(lambda: notices.has(status(cluster, "n1")["alarms"], "disk_has_alias", disk=link,
+                                   other="vm1"), 15.0, "an alarm names the link")
+    expect(not vms(cluster, "n1")["vm1"]["definition"]["start_blocked_by"],
+           "vm1 can still be recovered")
+
+
 def check_libvirt_objects(scenario):
     scenario.step("a VM needs huge pages, a secret and a libvirt network")
     cluster = scenario.cluster
-    folder = os.path.join(cluster.topology.directory, "declarations")
-    files = {"picky.xml": PICKY,
-             "picky.yaml": "vms:\n  picky: {domain: picky.xml, state: stopped, memory: 64MiB}\n"}
-    for name, text in files.items():
-        with open(os.path.join(folder, name), "w", encoding="ascii") as file:
-            file.write(text)
-    cluster.ctl("n1", "apply", "-f", os.path.join(folder, "picky.yaml"))
+    declare(cluster, "picky", PICKY, "state: stopped, memory: 64MiB")
     pages = ("huge_pages", "insufficient")
     wait_problems(cluster, "picky", "n3", pages, ("secret", "missing"), ("network", "missing"))
     node = cluster.node("n3")

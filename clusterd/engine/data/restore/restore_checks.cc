@@ -10,6 +10,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/core.h"
@@ -32,7 +33,7 @@ std::optional<Notice> check_other_users(const ClusterState& state, const VmId& i
       return notice::restore_disk_of_other_vm(disk, other.name);
     }
   }
-  return std::nullopt;
+  return alias_write_blocker(state, state.vms.at(id));
 }
 
 // Returns why the restore cannot begin on any node now.
@@ -83,6 +84,8 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
     return blocker;
   }
   if (!vm.holders.empty()) return std::nullopt;
+  // Only its check reveals that a newly declared disk belongs to another VM.
+  if (is_check_pending(vm, executor.node)) return notice::need_not_checked();
   const auto violated = check_constraints(state, id, executor.node, now);
   if (!violated || lacks_only_room(*violated)) return std::nullopt;
   // No other node may have the overlays, and their merge starts no guest.

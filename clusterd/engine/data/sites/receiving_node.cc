@@ -6,6 +6,7 @@
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 
@@ -64,6 +65,9 @@ bool should_receive(const ClusterState& state, const PlanState& plan, NodeId nod
 
 std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState& plan,
                                       const VmId& id) {
+  if (const auto vm = state.vms.find(id); vm != state.vms.end() && is_kept(plan, plan.vms.at(id))) {
+    if (auto alias = alias_write_blocker(state, vm->second)) return alias;
+  }
   // A replica without a point is compared and written in full, and its storage then becomes the
   // reference. Otherwise a site could not be protected again after the loss of its storage.
   const PlanMember& member = plan.vms.at(id);

@@ -11,6 +11,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -195,6 +196,7 @@ std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId
   if (request.relocation.cause == Cause::io_error ||
       request.rules.migration == MigrationPolicy::restart) {
     if (auto unsafe = disk_blocker(cluster, id, vm)) return unsafe;
+    if (auto alias = alias_write_blocker(cluster, vm)) return alias;
   }
   if (request.relocation.cause == Cause::io_error)
     return std::nullopt;  // a paused VM can still be stopped

@@ -5,6 +5,7 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/definition.h"
 
@@ -142,6 +143,7 @@ std::optional<Notice> disk_blocker(const ClusterState& state, const VmId& id, co
       return notice::disk_written_by_other_vm(disk, other->second.name);
     }
   }
+  if (auto alias = alias_start_blocker(state, vm)) return alias;
   if (!state.former_disks.contains(id)) return std::nullopt;
   const DomainFacts* domain = effective_domain(state, vm);
   const FormerDisk* outdated =

@@ -16,8 +16,10 @@ template <class Keep>
 void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep keep) {
   if (only) {
     known.ready.erase(*only);
+    known.aliases.erase(*only);
   } else {
     known.ready.clear();
+    known.aliases.clear();
   }
   for (auto& [node, problems] : known.unready) {
     if (only && node != *only) continue;
@@ -48,7 +50,10 @@ void follow_boots(ClusterState& state) {
     if (node.checks.boot == node.boot) continue;
     node.checks.boot = node.boot;
     for (const auto& [vm_id, vm] : state.vms) {
-      if (!vm.readiness.ready.contains(id) && !vm.readiness.unready.contains(id)) continue;
+      const VmReadiness& known = vm.readiness;
+      if (!known.ready.contains(id) && !known.unready.contains(id) && !known.aliases.contains(id)) {
+        continue;
+      }
       forget_conclusions(state.vms.at(vm_id).readiness, id, [](Digest) { return true; });
     }
   }
@@ -121,6 +126,8 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
       known.ready.erase(entry.sender);
       known.unready[entry.sender] = report.problems;
     }
+    known.aliases.erase(entry.sender);
+    if (!report.aliases.empty()) known.aliases[entry.sender] = report.aliases;
   }
   return std::nullopt;
 }
@@ -135,7 +142,8 @@ void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
     }
   }
   VmReadiness& known = vm.readiness;
-  known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {}, {}};
+  known = {known.needs, known.version + 1, {{node, BootId{}}, {}}, !barred.empty(), {},
+           {},          known.aliases};
   for (const auto& [other, unused] : state.nodes) {
     if (other != node && known.accepted) known.unready[other] = barred;
   }

@@ -91,8 +91,14 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
   return conclusion;
 }
 
+bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  const auto logged = vm.readiness.aliases.find(self);
+  return logged == vm.readiness.aliases.end() ? conclusion.aliases.empty()
+                                              : logged->second == conclusion.aliases;
+}
+
 bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
-  if (conclusion.storage) return false;
+  if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.problems.empty()) return readiness_on(vm, self) == Readiness::ready;
   const auto logged = vm.readiness.unready.find(self);
   return logged != vm.readiness.unready.end() &&

@@ -15,6 +15,10 @@ namespace clusterd {
                                            const std::map<Digest, ResourceResult>& results,
                                            std::uint64_t huge_pages_ahead);
 
+// Returns whether the state already has the aliases of this conclusion.
+[[nodiscard]] bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& vm,
+                                        NodeId self);
+
 // Returns whether the state already has this conclusion. Details alone do not justify an entry.
 [[nodiscard]] bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm,
                                NodeId self);

@@ -22,7 +22,7 @@ Duration pause_after_report(const ClusterState& state) {
 // A delay is safe if the state is no more optimistic than the conclusion. A node without any
 // conclusion counts as `unknown`, and may receive the VM.
 bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
-  if (conclusion.storage) return false;
+  if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.problems.empty()) return true;
   return is_check_pending(vm, self) &&
          readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
@@ -42,10 +42,23 @@ void ReadinessMonitor::on(StepContext&, const ResourcesChecked& event) {
     awaited_.erase(key);
     // Thousands of VMs may share a need, which is checked again whenever one of them starts.
     const auto [known, is_new] = results_.try_emplace(key);
-    if (std::exchange(known->second, result) != result || is_new) {
+    if (known->second.writes != result.writes || known->second.reads != result.reads) {
+      unreported_.merge(conflicting_vms(key));
+      disk_users_.remove(key, std::exchange(known->second, result));
+      disk_users_.add(key, result);
+      unreported_.insert(users->second.begin(), users->second.end());
+      // The other result may be outdated, and its inode or device number reused. It counts only
+      // after it was checked again.
+      for (const VmId& other : conflicting_vms(key)) queued_[other] = true;
+    } else if (std::exchange(known->second, result) != result || is_new) {
       unreported_.insert(users->second.begin(), users->second.end());
     }
-    if (auto blocked = blocked_.extract(key)) unreported_.merge(blocked.mapped());
+    if (const auto blocked = blocked_.extract(key)) {
+      // A VM that has waited for the need of another VM may have been deleted since.
+      for (const VmId& id : blocked.mapped()) {
+        if (vms_.contains(id)) unreported_.insert(id);
+      }
+    }
   }
 }
 
@@ -133,7 +146,7 @@ void ReadinessMonitor::follow_changes(StepContext& context) {
   std::erase_if(request.forget, [&](Digest key) { return !users_.at(key).empty(); });
   for (const Digest key : request.forget) {
     users_.erase(key);
-    results_.erase(key);
+    if (const auto result = results_.extract(key)) disk_users_.remove(key, result.mapped());
     awaited_.erase(key);
     blocked_.erase(key);
   }
@@ -151,6 +164,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   const Watched before = std::exchange(vms_[id], {});
   for (const Digest key : before.needs) {
     if (needs.contains(key)) continue;
+    unreported_.merge(conflicting_vms(key));
     users_.at(key).erase(id);
     if (const auto blocked = blocked_.find(key); blocked != blocked_.end())
       blocked->second.erase(id);
@@ -164,6 +178,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   }
   const VmState& vm = found->second;
   Watched& now = vms_.at(id);
+  now.shareable = shareable_needs(state, vm);
   now.version = vm.readiness.version;
   now.recorder = vm.readiness.storage.recorder;
   now.failed_starts = vm.failures.starts.attempts;
@@ -185,6 +200,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
     now.needs.insert(key);
     now.huge_pages = now.huge_pages || need.kind == NeedKind::huge_pages;
     const bool is_new = users_[key].insert(id).second;
+    if (is_new || now.shareable != before.shareable) unreported_.merge(conflicting_vms(key));
     // Replication or a restore may just have created a network disk, which has no reference.
     const auto result = results_.find(key);
     const bool created = now.version != before.version && need.kind == NeedKind::network_disk &&
@@ -216,6 +232,45 @@ std::map<VmId, std::uint64_t> ReadinessMonitor::huge_pages_ahead(const ClusterSt
   return ahead;
 }
 
+std::set<VmId> ReadinessMonitor::conflicting_vms(Digest need) const {
+  std::set<VmId> found;
+  const auto result = results_.find(need);
+  if (result == results_.end()) return found;
+  for (const Digest other : disk_users_.conflicts(need, result->second)) {
+    found.insert(users_.at(other).begin(), users_.at(other).end());
+  }
+  return found;
+}
+
+std::variant<DiskAliases, Digest> ReadinessMonitor::find_aliases(const VmId& id) const {
+  const std::set<Digest>& needs = vms_.at(id).needs;
+  for (const Digest key : needs) {
+    if (awaited_.contains(key)) return key;
+  }
+  DiskAliases aliases;
+  for (const Digest key : needs) {
+    const ResourceResult& own = results_.at(key);
+    for (const Digest other_key : disk_users_.conflicts(key, own)) {
+      const ResourceResult& theirs = results_.at(other_key);
+      const auto writes_to = [](const ResourceResult& writer, const ResourceResult& user) {
+        return writer.writes &&
+               (writer.writes == user.writes || user.reads.contains(*writer.writes));
+      };
+      const bool written = writes_to(own, theirs);
+      for (const VmId& other : users_.at(other_key)) {
+        const bool is_exclusive =
+            (written && !vms_.at(id).shareable.contains(key)) ||
+            (writes_to(theirs, own) && !vms_.at(other).shareable.contains(other_key));
+        if (other == id || !is_exclusive) continue;
+        if (awaited_.contains(other_key)) return other_key;
+        aliases.push_back({key, other, written});
+        if (aliases.size() == kMaxDiskAliases) return aliases;
+      }
+    }
+  }
+  return aliases;
+}
+
 void ReadinessMonitor::report(StepContext& context) {
   const ClusterState& state = context.state();
   const NodeBoot self = context.self_boot();
@@ -224,18 +279,21 @@ void ReadinessMonitor::report(StepContext& context) {
   ReportReadiness entry{{}, completed};
   auto ahead = huge_pages_ahead(state);
   auto id = unreported_.begin();
-  const auto is_awaited = [&](Digest key) { return awaited_.contains(key); };
   for (std::size_t done = 0; id != unreported_.end() && entry.vms.size() < kVmsPerReport; ++done) {
     if (done == kVmsPerRound) {
       if (entry.vms.empty()) context.wake_at(context.now());
       break;
     }
     const VmState& vm = state.vms.at(*id);
-    const std::set<Digest>& needs = vms_.at(*id).needs;
-    if (const auto awaited = std::ranges::find_if(needs, is_awaited); awaited != needs.end()) {
+    auto aliases = find_aliases(*id);
+    if (const Digest* awaited = std::get_if<Digest>(&aliases)) {
       blocked_[*awaited].insert(*id);
-    } else if (auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
-               !is_reported(conclusion, vm, self.node)) {
+      id = unreported_.erase(id);
+      continue;
+    }
+    auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
+    conclusion.aliases = std::get<DiskAliases>(std::move(aliases));
+    if (!is_reported(conclusion, vm, self.node)) {
       if (context.now() >= defer_until_ || !may_be_deferred(conclusion, vm, self.node)) {
         entry.vms.emplace(*id++, std::move(conclusion));
         continue;

@@ -6,9 +6,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <variant>
 
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 
 namespace clusterd {
@@ -31,13 +33,14 @@ class ReadinessMonitor {
   static void fields(Self& s, F&& f) {
     f(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_, s.unreported_,
       s.resend_at_, s.requested_, s.first_results_due_, s.has_first_results_, s.blocked_,
-      s.deferred_, s.defer_until_);
+      s.deferred_, s.defer_until_, s.disk_users_);
   }
 
  private:
   // The facts about a VM whose change calls for a new check.
   struct Watched {
     std::set<Digest> needs;
+    std::set<Digest> shareable;  // a subset of `needs`
     std::uint32_t version = 0;
     NodeBoot recorder;
     std::uint32_t failed_starts = 0;
@@ -48,13 +51,18 @@ class ReadinessMonitor {
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
-      f(s.needs, s.version, s.recorder, s.failed_starts, s.held, s.active, s.waiting, s.huge_pages);
+      f(s.needs, s.shareable, s.version, s.recorder, s.failed_starts, s.held, s.active, s.waiting,
+        s.huge_pages);
     }
   };
 
   void follow_changes(StepContext& context);
   // Returns whether the VM uses huge pages and has arrived on this node or left it.
   bool follow_vm(StepContext& context, const VmId& id, bool check_all, CheckResources& request);
+  // Returns the VMs whose disks conflict with the latest result for `need`, if there is one.
+  [[nodiscard]] std::set<VmId> conflicting_vms(Digest need) const;
+  // Returns the VM's aliases, or the need whose result must arrive before the VM has a conclusion.
+  [[nodiscard]] std::variant<DiskAliases, Digest> find_aliases(const VmId& id) const;
   void report(StepContext& context);
   [[nodiscard]] bool is_idle() const;
   [[nodiscard]] std::map<VmId, std::uint64_t> huge_pages_ahead(const ClusterState& state) const;
@@ -62,6 +70,7 @@ class ReadinessMonitor {
   std::map<VmId, Watched> vms_;             // those that have needs
   std::map<Digest, std::set<VmId>> users_;  // by need
   std::map<Digest, ResourceResult> results_;
+  DiskUsers disk_users_;      // of results_
   std::set<Digest> awaited_;  // a VM's conclusion stays as it is until these results arrive
   std::map<Digest, std::set<VmId>> blocked_;  // the VMs whose conclusion awaits each result
   VmScope changed_ = VmScope::all();

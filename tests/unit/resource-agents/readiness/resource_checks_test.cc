@@ -70,6 +70,25 @@ TEST_CASE_METHOD(Storage, "path checks: a link counts as the storage that it lea
   CHECK(fs::last_write_time(shared + "/disk") == written);
 }
 
+TEST_CASE_METHOD(Storage, "path checks: all names of a file are one disk, but a copy is another") {
+  const Digest disk = check(shared).writes.value();
+  const std::string other = folder.path + "/disk";
+  fs::create_symlink(shared + "/disk", other);
+  CHECK(check(folder.path).writes == disk);
+  CHECK(node.check({other, false, false, qemu}).reads == std::set{disk});
+  CHECK_FALSE(node.check({other, false, false, qemu}).writes);
+  fs::remove(other);
+  fs::create_hard_link(shared + "/disk", other);
+  CHECK(check(folder.path).writes == disk);
+  fs::remove(other);
+  write_overlay(other, "shared/disk");
+  const ResourceResult overlay = node.check({other, true, true, qemu});
+  CHECK(overlay.reads == std::set{disk});
+  CHECK(overlay.writes.value() != disk);
+  fs::copy(shared + "/disk", shared + "/copy");
+  CHECK(node.check({shared + "/copy", true, false, qemu}).writes.value() != disk);
+}
+
 TEST_CASE_METHOD(Storage, "path checks: a marker that is a link or a pipe proves nothing") {
   if (GENERATE(false, true)) {
     fs::create_symlink(folder.path + "/victim", marker);

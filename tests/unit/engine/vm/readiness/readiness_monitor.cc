@@ -4,10 +4,13 @@
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/data/restore/restore_checks.h"
+#include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/placement/protection/coverage.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/whatif/forecast.h"
@@ -94,6 +97,38 @@ struct Cluster {
   }
   Forecast without_n1() { return forecast(state(), {n1}, state().time); }
   StatusReport status() { return report_status(state(), LocalView{}, state().time); }
+};
+
+const Need kLink{NeedKind::writable_file, "/srv/link.img"};
+
+ResourceResult writing(std::uint64_t disk, std::set<Digest> reads = {}) {
+  ResourceResult result = stored_on(1);
+  result.writes = Digest(disk);
+  result.reads = std::move(reads);
+  return result;
+}
+
+// web has the disk kDisk, and the stopped VM db has kLink.
+struct TwoDisks : Cluster {
+  TwoDisks() {
+    builder.vm("db");
+    give("web", kDisk, false);
+    give("db", kLink, false);
+    set_all(kDisk, writing(1));
+    set_all(kLink, writing(2));
+  }
+  void give(const std::string& vm, const Need& disk, bool shareable) {
+    builder.declaration(vm).domain.devices = {{"disk/vda", {disk.name, {}, shareable, {disk}}}};
+    declare(vm, {});
+    settle();
+  }
+  void set_all(const Need& need, const ResourceResult& result) {
+    for (const NodeId node : {n1, n2, n3}) set(node, need, result);
+    settle();
+  }
+  bool is_blocked(const std::string& vm) {
+    return disk_blocker(state(), builder.vm_id(vm), builder.vm_state(vm)) == notice::disk_has_alias;
+  }
 };
 
 }  // namespace
@@ -374,6 +409,89 @@ TEST_CASE_METHOD(Cluster, "readiness: a node without an uplink raises an alarm a
   builder.lose("n1").record_death("n1");
   const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
   CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
+TEST_CASE_METHOD(TwoDisks,
+                 "aliases: a second writer is blocked, but a recovery of the first is not") {
+  CHECK_FALSE(is_blocked("db"));
+  set_all(kLink, writing(1));
+  CHECK(is_blocked("db"));
+  CHECK(std::ranges::count(status().alarms, true, [](const Notice& alarm) {
+          return alarm.contains(notice::disk_has_alias);
+        }) > 0);
+  CHECK_FALSE(is_blocked("web"));
+  web().holders.clear();
+  web().next_cause = Cause::node_lost;
+  CHECK_FALSE(is_blocked("web"));
+  CHECK(is_blocked("db"));
+  builder.run("db", "n2");
+  CHECK(is_blocked("web"));
+  set_all(kLink, writing(2));
+  CHECK(web().readiness.aliases.empty());
+  CHECK(builder.vm_state("db").readiness.aliases.empty());
+}
+
+TEST_CASE_METHOD(TwoDisks,
+                 "aliases: neither a restore nor a replica overwrites another VM's disk") {
+  const VmId db = builder.vm_id("db");
+  state().config.repositories["nas"] = {};
+  RestoreOrder order;
+  order.repository = "nas";
+  order.disks["vda"].source = kLink.name;
+  PlanState plan;
+  plan.vms[db].disks = plan.is_owner() ? DiskRole::activating : DiskRole::replica;
+  CHECK_FALSE(check_order(state(), db, order));
+  CHECK_FALSE(replica_blocker(state(), plan, db));
+  set_all(kLink, writing(1));
+  CHECK(check_order(state(), db, order) == notice::disk_has_alias);
+  CHECK(replica_blocker(state(), plan, db) == notice::disk_has_alias);
+}
+
+TEST_CASE_METHOD(TwoDisks, "aliases: a backing file may be shared, but not with its writer") {
+  set_all(kDisk, writing(1, {Digest(9)}));
+  set_all(kLink, writing(2, {Digest(9)}));
+  CHECK_FALSE(is_blocked("db"));
+  set_all(kLink, writing(2, {Digest(1)}));
+  CHECK(is_blocked("db"));
+  web().holders.clear();
+  CHECK_FALSE(is_blocked("db"));
+  CHECK(is_blocked("web"));
+}
+
+TEST_CASE_METHOD(TwoDisks, "aliases: a disk may be shared if all of its writers declare that") {
+  set_all(kLink, writing(1));
+  give("db", kLink, true);
+  CHECK(is_blocked("db"));
+  give("web", kDisk, true);
+  CHECK_FALSE(is_blocked("db"));
+}
+
+TEST_CASE_METHOD(TwoDisks, "aliases: an outdated result with a reused inode is never reported") {
+  for (Daemon& daemon : daemons) daemon.host[kDisk] = writing(3);  // not noticed yet
+  const std::size_t before = entries;
+  set_all(kLink, writing(1));
+  CHECK(entries == before);
+}
+
+TEST_CASE_METHOD(TwoDisks, "aliases: the report of an absent node or of wrong storage is ignored") {
+  set(n3, kLink, writing(1));
+  settle();
+  REQUIRE(is_blocked("db"));
+  if (GENERATE(false, true)) {
+    builder.lose("n3");
+  } else {
+    ResourceResult copy = stored_on(2);
+    copy.writes = Digest(1);
+    set(n3, kDisk, copy);
+    settle();
+  }
+  CHECK_FALSE(is_blocked("db"));
+}
+
+TEST_CASE_METHOD(TwoDisks, "aliases: the finding ends when the other VM gives up the disk") {
+  set_all(kLink, writing(1));
+  give("web", {NeedKind::writable_file, "/srv/new.img"}, false);
+  CHECK_FALSE(is_blocked("db"));
 }
 
 TEST_CASE("readiness: an operator can distinguish all causes of a failed check") {
