@@ -130,12 +130,16 @@ struct Loss {
   // A node in `lost_during_fence` was confirmed dead, but not by its own fence devices. This node's
   // devices may be wired to that node, so their "off" confirms nothing.
   bool ambiguous = false;
+  // The intent of the first fence that may have cut power without reporting "off". Its effect may
+  // come at any later time, so that fence counts as lasting until the death is confirmed.
+  std::optional<LogIndex> unclear_fence;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.boot, s.since, s.cold_start, s.manual, s.attempts, s.status_queries, s.next_attempt,
       s.last_status, s.last_failure, s.failover, s.may_be_booting, s.watchdog_expired_on,
-      s.watchdog_expired_at, s.shut_down_cleanly, s.at, s.lost_during_fence, s.ambiguous);
+      s.watchdog_expired_at, s.shut_down_cleanly, s.at, s.lost_during_fence, s.ambiguous,
+      s.unclear_fence);
   }
   friend bool operator==(const Loss&, const Loss&) = default;
 };

@@ -203,7 +203,10 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   }
   if (!node.loss || node.loss->boot != target.boot) return;
   const Timers& timers = state.config.cluster.timers;
-  if (off) note_losses_during_fence(state, target.node, operation);
+  if (body.outcome != Outcome::failed_without_effect) {
+    if (!off && !node.loss->unclear_fence) node.loss->unclear_fence = operation.id.index;
+    note_losses_during_fence(state, target.node, operation);
+  }
   if (!problem) problem = check_off_status(state, target, body.level);
   if (!problem) problem = check_other_losses(state, *node.loss);
   if (!problem) {
@@ -503,8 +506,9 @@ void forget_old_boots(NodeState& node) {
 
 void note_losses_during_fence(ClusterState& state, NodeId id, const PowerOperation& fence) {
   Loss& loss = *state.nodes.at(id).loss;
+  const LogIndex began = loss.unclear_fence.value_or(fence.id.index);
   for (const auto& [other, node] : state.nodes) {
-    const bool later = node.loss && !node.loss->shut_down_cleanly && node.loss->at > fence.id.index;
+    const bool later = node.loss && !node.loss->shut_down_cleanly && node.loss->at > began;
     if (later && other != id) loss.lost_during_fence[other] = node.loss->at;
   }
 }

@@ -23,7 +23,7 @@ std::optional<Notice> on(ApplyContext& entry, const WatchdogExpired& body);
 void record_death(ClusterState& state, const NodeObserver& observer, const NodeBoot& host,
                   DeathCause cause, Notice detail, FlatMap<std::string, Outcome> devices = {});
 
-// Adds the nodes that were lost since `fence` began to Loss::lost_during_fence of the lost node
+// Adds the nodes lost since `fence` or Loss::unclear_fence began to Loss::lost_during_fence of node
 // `id`. A miswired device may have powered off one of them instead (R17).
 void note_losses_during_fence(ClusterState& state, NodeId id, const PowerOperation& fence);
 
