@@ -230,7 +230,7 @@ endforeach()
 add_dependencies(clusterd-launcher clusterd-dhcp-preload)
 add_dependencies(clusterd-mover nbdkit-clusterd-plugin clusterd-launcher)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
-  DEPENDS base model domain os
+  DEPENDS base model domain os os_helper
   LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc

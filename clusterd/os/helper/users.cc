@@ -3,6 +3,7 @@
 #include <pwd.h>
 
 #include <array>
+#include <string>
 
 namespace clusterd::helper {
 
@@ -14,6 +15,16 @@ Account account_of(const SystemUser& user) {
   if (found != nullptr && entry.pw_uid != 0 && entry.pw_gid != 0)
     return {entry.pw_uid, entry.pw_gid};
   return {user.reserved_id, user.reserved_id};
+}
+
+Result<Account> find_account(uid_t uid) {
+  passwd entry{};
+  passwd* found = nullptr;
+  std::array<char, 16384> buffer;
+  if (::getpwuid_r(uid, &entry, buffer.data(), buffer.size(), &found) != 0 || found == nullptr) {
+    return Error{"cannot find the user with the id " + std::to_string(uid)};
+  }
+  return Account{uid, entry.pw_gid};
 }
 
 }  // namespace clusterd::helper

@@ -4,6 +4,8 @@
 
 #include <sys/types.h>
 
+#include "clusterd/base/result.h"
+
 namespace clusterd::helper {
 
 struct Account {
@@ -23,5 +25,8 @@ inline constexpr SystemUser kDhcpUser{"clusterd-dhcp", 65527};
 // Returns the user's account. If that is missing or has root's ids, it returns the reserved id for
 // both the user and the group, because a failover must not depend on the user database.
 [[nodiscard]] Account account_of(const SystemUser& user);
+
+// Returns the user with its primary group. Fails if the system's user database does not have `uid`.
+[[nodiscard]] Result<Account> find_account(uid_t uid);
 
 }  // namespace clusterd::helper

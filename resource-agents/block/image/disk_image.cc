@@ -240,7 +240,7 @@ Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& 
       return image;
     }
     const auto uid = qemu_uid(session, xml);
-    const auto account = uid ? find_account(uid.value()) : uid.error();
+    const auto account = uid ? helper::find_account(uid.value()) : uid.error();
     if (!account) return account.error().in("cannot open the disk " + target);
     image.user = account.value();
     return image;

@@ -1,16 +1,13 @@
 #include "resource-agents/block/image/storage_user.h"
 
 #include <fcntl.h>
-#include <fmt/core.h>
 #include <linux/magic.h>
-#include <pwd.h>
 #include <sys/fsuid.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include <array>
 #include <cerrno>
 #include <filesystem>
 
@@ -41,16 +38,6 @@ bool needs_qemu_user(const std::string& path) {
   struct statfs system {};
   return ::statfs(directory.c_str(), &system) == 0 && system.f_type == NFS_SUPER_MAGIC &&
          is_missing_or_open_to_all(directory) && is_missing_or_open_to_all(path);
-}
-
-Result<Account> find_account(uid_t uid) {
-  passwd entry{};
-  passwd* found = nullptr;
-  std::array<char, 16384> buffer;
-  if (::getpwuid_r(uid, &entry, buffer.data(), buffer.size(), &found) != 0 || found == nullptr) {
-    return Error{fmt::format("cannot find the user with the id {}", uid)};
-  }
-  return Account{uid, entry.pw_gid};
 }
 
 ActingAs::ActingAs(const StorageUser& user) {

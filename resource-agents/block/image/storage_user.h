@@ -6,7 +6,6 @@
 #include <optional>
 #include <string>
 
-#include "clusterd/base/result.h"
 #include "clusterd/os/helper/users.h"
 
 namespace clusterd::block {
@@ -19,9 +18,6 @@ using StorageUser = std::optional<Account>;
 // Returns whether the file `path`, which may be missing, and new files beside it have to be
 // accessed as QEMU's user. Can block on the storage.
 [[nodiscard]] bool needs_qemu_user(const std::string& path);
-
-// Fails if the system's user database does not have `uid`.
-[[nodiscard]] Result<Account> find_account(uid_t uid);
 
 // While this object exists, the calling thread accesses files as `user`. Other threads and programs
 // that the thread starts are not affected.

@@ -1,5 +1,10 @@
 #include "resource-agents/libvirt/hook/revert.h"
 
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include <future>
+
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -34,7 +39,7 @@ struct BackedUpImage {
     for (const std::string& file : {first, path}) {
       xml += "<disk><driver type='qcow2'/><source file='" + file + "'/></disk>";
     }
-    xml += "</devices></domain>";
+    xml += "</devices><seclabel model='dac'><label>+65534:+65534</label></seclabel></domain>";
     return prepare_revert({"g", operation, "begin", xml},
                           {{}, {}, {}, [permit](const Uuid&) { return permit; }});
   }
@@ -54,6 +59,21 @@ TEST_CASE("a revert also removes the bitmaps of replication") {
   REQUIRE(image.qemu_img({"bitmap", "--add", image.path, bitmap}));
   CHECK(image.call("prepare", FilePresence::present).ok());
   CHECK_FALSE(image.has(bitmap));
+}
+
+TEST_CASE("a revert removes the bitmaps as QEMU's user if root may not write the image") {
+  if (::geteuid() != 0) return;  // only root can change its user
+  const BackedUpImage image;
+  for (const std::string& path : {image.folder.path, image.path}) {
+    REQUIRE(::chown(path.c_str(), 65534, 65534) == 0);
+  }
+  // The programs that this thread starts lack root's access to files, as they do with root_squash.
+  const auto revert = [&] {
+    return ::prctl(PR_CAPBSET_DROP, CAP_DAC_OVERRIDE, 0, 0, 0) == 0 &&
+           image.call("prepare", FilePresence::present).ok();
+  };
+  CHECK(std::async(std::launch::async, revert).get());
+  CHECK_FALSE(image.has(image.bitmap));
 }
 
 TEST_CASE("an ordinary start keeps the bitmaps of backups") {
