@@ -256,6 +256,18 @@ Result<std::set<VmId>> RevertPermits::all() const {
   return vms_in(directory_);
 }
 
+Status GuestShutdowns::add(VmId vm) const {
+  return add_file(directory_, vm.str());
+}
+
+Status GuestShutdowns::remove(VmId vm) const {
+  return remove_guard_file(directory_ + "/" + vm.str());
+}
+
+Result<std::set<VmId>> GuestShutdowns::all() const {
+  return vms_in(directory_);
+}
+
 Status HookFlag::set() const {
   return add_file(directory_, name_);
 }

@@ -131,6 +131,22 @@ class RevertPermits {
   std::string directory_;
 };
 
+// `<run_dir>/shutdowns/UUID`: the VM's last run on this host ended because the guest powered itself
+// off. libvirt reports that only in an event, which a daemon that is down misses. No record
+// survives a reboot, so a guest that was shut down together with its host starts again. Every call
+// can fail with an I/O error.
+class GuestShutdowns {
+ public:
+  explicit GuestShutdowns(const std::string& run_dir) : directory_(run_dir + "/shutdowns") {}
+
+  [[nodiscard]] Status add(VmId vm) const;
+  [[nodiscard]] Status remove(VmId vm) const;
+  [[nodiscard]] Result<std::set<VmId>> all() const;
+
+ private:
+  std::string directory_;
+};
+
 // A fact about this host's libvirt, which holds while a file in `<run_dir>/hook` exists.
 class HookFlag {
  public:

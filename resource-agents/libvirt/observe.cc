@@ -95,6 +95,9 @@ Result<DomainDetails> without_domain(Session& session, VmId vm) {
   if (!departures) return departures.error();
   if (departures.value().contains(vm)) queried.observation.external = ExternalMigration::departed;
   if (queried.observation.state != DomainState::absent) return queried;
+  const auto shutdowns = GuestShutdowns(session.run_dir()).all();
+  if (!shutdowns) return shutdowns.error();
+  if (shutdowns.value().contains(vm)) queried.observation.cause = StopCause::guest_shutdown;
   auto saved = saved_devices(session.state_dir(), vm);
   if (!saved) return saved.error();
   queried.observation.devices = std::move(saved).value();
@@ -232,6 +235,14 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
     }
     observation.vm = vm;
     observation.external = ExternalMigration::departed;
+  }
+  const auto shutdowns = GuestShutdowns(session.run_dir()).all();
+  if (!shutdowns) return shutdowns.error();
+  for (const VmId& vm : shutdowns.value()) {
+    if (!wanted.contains(vm)) continue;
+    DomainObservation& observation = details[vm].observation;
+    observation.vm = vm;
+    if (observation.state == DomainState::absent) observation.cause = StopCause::guest_shutdown;
   }
   for (const auto& [vm, queried] : details) {
     listing.reply.domains.push_back(queried.observation);

@@ -141,6 +141,7 @@ void SimHypervisor::end(const DispatchStart& request, Outcome outcome, DomainSta
 void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
+  host_.guest_shutdowns.erase(vm);
   env_.world.domain_active(host_, vm, with_devices(SimDomain{.started_by = op}, vm, request));
   host_.domains.at(vm).firmware =
       host_.firmware.try_emplace(vm, SimFirmwareFile{0, env_.queue.now()}).first->second.version;
@@ -290,6 +291,7 @@ void SimHypervisor::vanish(VmId vm, StopCause cause) {
   if (!host_.active(vm)) return;
   env_.trace.log([&] { return name_of(host_.id) + "      gone " + name_of(vm); });
   if (host_.migrating_out.erase(vm) != 0) host_.departed.insert(vm);  // by the hook
+  if (cause == StopCause::guest_shutdown) host_.guest_shutdowns.insert(vm);
   env_.world.domain_gone(host_, vm);
   changed(vm, cause);
 }
@@ -307,6 +309,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   seen.vm = vm;
   seen.external = external_migration(vm);
   seen.devices = observe_devices(vm);
+  if (host_.guest_shutdowns.contains(vm)) seen.cause = StopCause::guest_shutdown;
   const auto domain = host_.domains.find(vm);
   if (const auto incoming = host_.incoming.find(vm); incoming != host_.incoming.end()) {
     seen.state = incoming->second.complete ? DomainState::paused : DomainState::paused_incoming;

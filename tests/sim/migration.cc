@@ -62,6 +62,7 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
       target.host_.active(request.vm) || target.host_.incoming.count(request.vm) != 0;
   if (!granted || taken) return end_copy(request, session, "the target's hook rejected it");
   target.host_.departed.erase(request.vm);
+  target.host_.guest_shutdowns.erase(request.vm);
   target.host_.incoming[request.vm] = IncomingMigration{request.op, host_.domains.at(request.vm)};
   target.watch_incoming(request.vm, request.op, host_.id);
   SimTime time = env_.between(milliseconds(500), seconds(12));

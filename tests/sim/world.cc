@@ -49,6 +49,7 @@ void SimWorld::power_off(SimHost& host) {
   host.deferred.clear();
   host.grants.clear();
   host.revert_permits.clear();
+  host.guest_shutdowns.clear();
   host.resources.clear();
   host.starting.clear();
   host.outgoing.clear();

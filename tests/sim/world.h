@@ -78,6 +78,7 @@ struct SimHost {
   std::set<VmId> migrating_out;     // by an external migration
   std::set<VmId> departed;          // on disk: the hook's departure records
   std::set<VmId> revert_permits;    // on tmpfs, by the hook
+  std::set<VmId> guest_shutdowns;   // on tmpfs, by the hook
   std::map<VmId, SimFirmwareFile> firmware;       // on disk
   std::map<VmId, RunningDevices> kept_devices;    // on disk, by the daemon
   std::map<VmId, ObservedDevices> final_devices;  // on disk, by the hook

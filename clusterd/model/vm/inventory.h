@@ -103,10 +103,11 @@ struct DomainObservation {
   std::optional<UndeclaredDomain> undeclared;  // only if QueryDomain::describe was set
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};  // for an absent domain, only if they were saved
+  StopCause cause = StopCause::none;         // for an absent domain, if the hook has recorded it
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices);
+    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices, s.cause);
   }
 };
 

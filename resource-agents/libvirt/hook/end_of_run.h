@@ -1,12 +1,16 @@
-// What the hook records about the end of a protected VM's QEMU process: its devices (R31), and
-// whether libvirt is about to replace the process for `virsh snapshot-revert` (R23).
+// What the hook records about the end of a protected VM's QEMU process: its devices (R31),
+// whether libvirt is about to replace the process for `virsh snapshot-revert` (R23), and whether
+// the guest has powered itself off.
 #pragma once
+
+#include <sys/types.h>
 
 #include <pugixml.hpp>
 #include <sstream>
 #include <string>
 #include <string_view>
 
+#include "clusterd/os/file.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
 
@@ -49,6 +53,34 @@ namespace clusterd::hook {
   status.child("domain").print(xml);
   const Status written = saved.save(vm, SavedBy::hook, xml.str());
   return written ? permitted : written;
+}
+
+// Returns whether the log of a domain ends as it does after the guest has powered itself off.
+// libvirt gives the reason "shutdown" also if another process has terminated QEMU. After a shutdown
+// of the guest, it is `libvirtd` that does so.
+[[nodiscard]] inline bool ends_with_guest_shutdown(std::string_view log, pid_t libvirtd) {
+  if (!log.ends_with(": shutting down, reason=shutdown\n")) return false;
+  const std::size_t signal = log.rfind(": terminating on signal ");
+  const std::size_t start = log.rfind(": starting up ");
+  if (signal == log.npos || (start != log.npos && signal < start)) return false;
+  return log.substr(signal).starts_with(": terminating on signal 15 from pid " +
+                                        std::to_string(libvirtd) + " ");
+}
+
+// Updates `shutdowns` for an allowed `call` of the process `libvirtd`. `log_directory` holds the
+// logs of its domains. Without a log, nothing is recorded. Fails on an I/O error.
+[[nodiscard]] inline Status record_guest_shutdown(const Call& call, const GuardFiles& files,
+                                                  const libvirt::GuestShutdowns& shutdowns,
+                                                  const std::string& log_directory,
+                                                  pid_t libvirtd) {
+  if (call.operation != "prepare" && call.operation != "stopped") return ok_status();
+  const auto uuid = uuid_of_domain(call.xml);
+  if (!uuid || files.protection(*uuid) == FilePresence::absent) return ok_status();
+  if (call.operation == "prepare") return shutdowns.remove(VmId{*uuid});
+  const auto log = read_file(log_directory + "/" + std::string(call.guest) + ".log");
+  if (!log) return log.error();
+  const bool powered_off = log.value() && ends_with_guest_shutdown(*log.value(), libvirtd);
+  return powered_off ? shutdowns.add(VmId{*uuid}) : ok_status();
 }
 
 }  // namespace clusterd::hook

@@ -44,6 +44,7 @@ constexpr std::size_t kMaxXmlBytes = 16U << 20;
 const char kProtected[] = CLUSTERD_STATE_DIR "/protected";
 const char kGrants[] = CLUSTERD_RUN_DIR "/grants";
 const char kReverts[] = CLUSTERD_RUN_DIR "/reverts";
+const char kDomainLogs[] = "/var/log/libvirt/qemu";
 
 FilePresence presence_of(const std::string& path) {
   struct stat found {};
@@ -123,6 +124,10 @@ int main(int argc, char** argv) {
         call, files, clusterd::libvirt::SavedDomains(CLUSTERD_STATE_DIR),
         clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR), clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = ended;
+    // Without this record the VM is only restarted, so a failure must not skip the steps below.
+    const auto shut_down = clusterd::hook::record_guest_shutdown(
+        call, files, clusterd::libvirt::GuestShutdowns(CLUSTERD_RUN_DIR), kDomainLogs, ::getppid());
+    if (!shut_down) std::fprintf(stderr, "clusterd: %s\n", shut_down.error().message.c_str());
     const auto checked = clusterd::hook::check_status_format(
         call, clusterd::libvirt::HookFlag::unknown_status(CLUSTERD_RUN_DIR),
         clusterd::libvirt::kStatusDirectory);

@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import tpm  # noqa: E402
 from clusterlab.guests import NAMESPACE  # noqa: E402
+from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import status, wait_online, wait_vms  # noqa: E402
@@ -140,6 +141,12 @@ def body(scenario):
                f"the hook assumes that only root can write to {entry.path}")
     node.release_service("clusterd")
     wait_online(cluster)
+
+    def shut_down():
+        alarms = find(status(cluster, "n1")["alarms"], "alarm_vm_shut_down")
+        return [alarm["args"]["vm"] for alarm in alarms]
+    wait_until(lambda: shut_down() == ["poweroff"], DEADLINE,
+               "only the guest that has powered itself off stays off")
 
     scenario.step("clusterd starts them again with their TPMs")
     for name in NAMES[:-1]:

@@ -7,6 +7,12 @@ namespace {
 
 constexpr const char* kUnreachable = "libvirt is not reachable: ";
 
+// The cause from an event takes precedence over the one that the hook has recorded.
+StopCause cause_of_absence(const DomainObservation& found, StopCause from_event) {
+  if (found.state != DomainState::absent) return StopCause::none;
+  return from_event != StopCause::none ? from_event : found.cause;
+}
+
 }  // namespace
 
 void DomainCache::on(StepContext& context, const DomainChanged& event) {
@@ -29,7 +35,7 @@ void DomainCache::on(StepContext& context, const DomainQueried& event) {
   }
   const DomainObservation& found = *event.found;
   const bool absent = found.state == DomainState::absent;
-  const StopCause cause = absent ? stop_cause(event.vm) : StopCause::none;
+  const StopCause cause = cause_of_absence(found, stop_cause(event.vm));
   // If the domain exists, the cause belongs to an earlier run. A QEMU process without a domain
   // (`unknown`) may still be the end of the run that the cause describes.
   const bool exists = !absent && found.state != DomainState::unknown;
@@ -63,8 +69,7 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
   for (const DomainObservation& domain : event.domains) {
     const auto valid = generations.find(domain.vm);
     if (valid == generations.end()) continue;
-    const StopCause cause =
-        domain.state == DomainState::absent ? domains_[domain.vm].cause : StopCause::none;
+    const StopCause cause = cause_of_absence(domain, domains_[domain.vm].cause);
     store(context, domain.vm,
           {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices});
   }

@@ -102,6 +102,32 @@ TEST_CASE_METHOD(StoppingHost, "end of a run: a revert may restart QEMU until an
   CHECK_FALSE(allows("prepare"));
 }
 
+TEST_CASE_METHOD(StoppingHost, "end of a run: only a guest's own shutdown is reported as one") {
+  const std::string start = "TIME: starting up libvirt version: 9.0.0\n";
+  const std::string by_libvirtd = "TIME qemu: terminating on signal 15 from pid 70 (libvirtd)\n";
+  const std::string by_other = "TIME qemu: terminating on signal 15 from pid 701 (bash)\n";
+  const std::string shutdown = "TIME: shutting down, reason=shutdown\n";
+  libvirt::CallCounter calls;
+  libvirt::Session session("test:///default", calls, folder.path, folder.path);
+  REQUIRE(session.ensure(libvirt::Clock::now() + std::chrono::seconds(30)).ok());
+  const libvirt::AgentCache agents;
+  const auto cause_after = [&](const char* operation, const std::string& log) {
+    std::ofstream(folder.path + "/g.log", std::ios::app) << log;
+    REQUIRE(record_guest_shutdown({"g", operation, "", kDomain}, files,
+                                  libvirt::GuestShutdowns(folder.path), folder.path, 70)
+                .ok());
+    return libvirt::observe_vm(session, agents, kVm).value().observation.cause;
+  };
+  CHECK(cause_after("stopped", start + by_libvirtd + shutdown) == StopCause::guest_shutdown);
+  const auto listing = libvirt::list_domains(session, agents, {{1, {kVm}}, {}, "test"});
+  CHECK(listing.reply.domains.at(0).cause == StopCause::guest_shutdown);
+  CHECK(cause_after("prepare", "") == StopCause::none);
+  CHECK(cause_after("stopped", start + shutdown) == StopCause::none);
+  CHECK(cause_after("stopped", start + by_other + shutdown) == StopCause::none);
+  CHECK(cause_after("stopped", start + by_libvirtd + "TIME: shutting down, reason=destroyed\n") ==
+        StopCause::none);
+}
+
 TEST_CASE("end of a run: a domain that ends during a query has no devices") {
   libvirt::CallCounter calls;
   libvirt::Session session("test:///default", calls);
