@@ -32,7 +32,10 @@ void HealthMonitor::on(StepContext& context, const GuestRepaired& event) {
 
 void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   const auto found = watches_.find(event.vm);
-  if (found == watches_.end()) return log_reboot(context, event);
+  // The health status shows the reboot of a guest only if a check has passed since the last one.
+  const bool is_shown = found != watches_.end() && !passed_checks(found->second).empty();
+  if (is_new_reboot(context, event.vm) && !is_shown) context.propose(event);
+  if (found == watches_.end()) return;
   GuestWatch& watch = found->second;
   watch.number = next_watch_++;  // discards the results of checks that began before the reboot
   record_reboot(watch, context.now());
@@ -44,12 +47,12 @@ void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
 
 // One reboot causes several events, and a guest must not be able to flood the log. The entry is not
 // repeated if it is lost, because a reboot loop produces further ones.
-void HealthMonitor::log_reboot(StepContext& context, const GuestRebooted& event) {
+bool HealthMonitor::is_new_reboot(StepContext& context, const VmId& vm) {
   constexpr Duration kRebootInterval{30000};
-  if (!context.synced() || !context.state().vms.contains(event.vm)) return;
+  if (!context.synced() || !context.state().vms.contains(vm)) return false;
   std::erase_if(logged_reboots_,
                 [&](const auto& last) { return context.now() - last.second >= kRebootInterval; });
-  if (logged_reboots_.emplace(event.vm, context.now()).second) context.propose(event);
+  return logged_reboots_.emplace(vm, context.now()).second;
 }
 
 void HealthMonitor::on(StepContext&, const GuestResumed& event) {

@@ -73,7 +73,7 @@ class HealthMonitor {
   // Returns whether a watch has begun.
   [[nodiscard]] bool update_watch(StepContext& context, const ReplicaIndex::Vm& vm,
                                   const HasBegun& has_begun);
-  void log_reboot(StepContext& context, const GuestRebooted& event);
+  [[nodiscard]] bool is_new_reboot(StepContext& context, const VmId& vm);
   void end_watch(StepContext& context, const VmId& id);
   [[nodiscard]] bool should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has_begun) const;
   void begin_watch(StepContext& context, const ReplicaIndex::Vm& vm, const HealthPolicy& policy,
@@ -88,7 +88,7 @@ class HealthMonitor {
   ExcludeFromProbes exclusions_;                // the last list that was sent to the prober
   std::set<std::pair<Instant, VmId>> timers_;   // when guests are to be evaluated again
   std::map<VmId, std::string> reboot_reasons_;  // from libvirt; kept while the guest boots
-  std::map<VmId, Instant> logged_reboots_;      // the recent ones of guests that are not watched
+  std::map<VmId, Instant> logged_reboots_;      // the recent ones
   std::map<VmId, PausedGuest> paused_;
   // To be examined in the next round: an event concerned them, or they wait for something that is
   // not a change of their own, such as quorum.
