@@ -7,6 +7,7 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/labels.h"
@@ -201,6 +202,7 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
     one.need = vm.definition.effective ? packing_size(resolved(state, vm)->size) : rule.need;
     one.priority = rule.priority;
     FlatSet<NodeId> barred;
+    if (use == ModelUse::proof) barred = nodes_with_start_errors(state, vm, now);
     for (const auto& [other, problems] : vm.readiness.unready) {
       if (readiness_on(vm, other) > Readiness::unknown) barred.insert(other);
     }

@@ -186,6 +186,17 @@ const FailedStart* failed_start(const ClusterState& state, const VmState& vm, No
   return same_daemon && now - failure.at < retention ? &failure : nullptr;
 }
 
+FlatSet<NodeId> nodes_with_start_errors(const ClusterState& state, const VmState& vm,
+                                        ClusterTime now) {
+  FlatSet<NodeId> nodes;
+  // Until the VM runs, its errors may be its own, and each retry would change the reserve.
+  if (vm.failures.starts.since) return nodes;
+  for (const auto& [node, failure] : vm.failures.starts.nodes) {
+    if (is(failed_start(state, vm, node, now), StartErrorClass::node)) nodes.insert(node);
+  }
+  return nodes;
+}
+
 bool is_retry(const ClusterState& state, const VmState& vm, NodeId node, ClusterTime now) {
   return current_failure(state, vm, node, now) != nullptr;
 }

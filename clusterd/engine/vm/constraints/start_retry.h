@@ -43,6 +43,10 @@ void record_start_success(VmState& vm, NodeId node);
 // if the daemon that attempted it is no longer a member.
 [[nodiscard]] const FailedStart* failed_start(const ClusterState& state, const VmState& vm,
                                               NodeId node, ClusterTime now);
+// Returns the nodes on which the VM has failed to start with an error of that node, before it ran
+// on another one. The reserve does not count on them while failed_start() returns that error.
+[[nodiscard]] FlatSet<NodeId> nodes_with_start_errors(const ClusterState& state, const VmState& vm,
+                                                      ClusterTime now);
 // Returns true if a start on `node` repeats one that has failed since the VM last ran.
 [[nodiscard]] bool is_retry(const ClusterState& state, const VmState& vm, NodeId node,
                             ClusterTime now);
