@@ -158,7 +158,10 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
                                       ClusterTime now) {
   std::vector<Finding>& findings = result.validated.findings;
   copy = with_configuration(std::move(copy), result.validated.next, change.force_vms);
-  const auto repaired = after_repairs(copy, now);  // as in admission control
+  auto repaired = after_repairs(copy, now);  // as in admission control
+  if (auto with_room = after_making_room(repaired ? *repaired : copy, now)) {
+    repaired = std::move(with_room);
+  }
   const Reserve capacity = reserve_of(repaired ? *repaired : copy, now);
   // Admission control would repeat this proof, unless it counts VMs that cannot start yet.
   if (!capacity.ok || !copy.vms.in(VmSet::awaiting).empty() ||

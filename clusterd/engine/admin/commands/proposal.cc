@@ -47,10 +47,16 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     for (const auto& [id, vm] : after.vms.in(VmSet::awaiting)) after.vms.at(id).awaiting.clear();
     project_instant_restores(after);
     after.settle();
-    if (before.vms.in(VmSet::restoring).empty()) return check_admission(before, after, now);
+    // The reserve ignores a VM that waits for room, although that VM will use capacity.
+    const auto with_room = after_making_room(after, now);
+    const bool restores = !before.vms.in(VmSet::restoring).empty();
+    if (!restores && !with_room) return check_admission(before, after, now);
     ClusterState admitted = before;
     project_instant_restores(admitted);
-    return check_admission(admitted, after, now);
+    if (!with_room) return check_admission(admitted, after, now);
+    admitted.settle();
+    const auto admitted_with_room = after_making_room(admitted, now);
+    return check_admission(admitted_with_room ? *admitted_with_room : admitted, *with_room, now);
   });
 }
 

@@ -34,6 +34,39 @@ std::optional<NodeId> live_target(const Relocation& relocation) {
   return waits->node;
 }
 
+// Each round of a projection takes one plan. The limit bounds the time that admission control takes
+// on the event loop.
+constexpr int kMaxProjectedRounds = 8;
+
+void project_migration(ClusterState& copy, const VmId& id, NodeBoot to) {
+  VmState& vm = copy.vms.at(id);
+  // During a migration, the target is a holder too.
+  const ObservedState observed = vm.holders.at(active_on(vm).value_or(vm.holders.begin()->first));
+  vm.holders = {{to, observed}};
+  vm.migration = {};
+  vm.operation.reset();
+}
+
+// Returns the VM and the target of the migration that makes room now, or that does so next.
+std::optional<std::pair<VmId, NodeBoot>> next_room_migration(const ClusterState& state,
+                                                             ClusterTime now) {
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
+    const auto& open = vm.operation;
+    if (!open || !open->migration || open->cause != Cause::make_room) continue;
+    if (active_on(vm) && in_view(state, open->migration->target)) {
+      return std::pair(id, open->migration->target);
+    }
+  }
+  const VmPlan plan = plan_vms(state, now, Detail::omit);
+  for (const Body& intent : plan.intents) {
+    const auto* move = std::get_if<MigrateVm>(&intent);
+    if (move != nullptr && move->room_for && state.vms.at(*move->room_for).holders.empty()) {
+      return std::pair(move->vm, move->to);
+    }
+  }
+  return std::nullopt;
+}
+
 class RepairAssessor {
  public:
   RepairAssessor(const ClusterState& state, const VmPlan& plan)
@@ -144,23 +177,31 @@ std::vector<ViolationReport> report_violations(const ClusterState& state, const 
 std::optional<ClusterState> after_repairs(const ClusterState& state, ClusterTime now) {
   if (find_violations(state).empty()) return std::nullopt;
   ClusterState copy = state;
-  // A round completes all migrations that do not depend on each other. The limit bounds the time
-  // that admission control takes on the event loop.
-  constexpr int kMaxRounds = 8;
+  // A round completes all migrations that do not depend on each other.
   bool moved = true;
-  for (int round = 0; moved && round < kMaxRounds && !find_violations(copy).empty(); ++round) {
+  for (int round = 0; moved && round < kMaxProjectedRounds && !find_violations(copy).empty();
+       ++round) {
     moved = false;
     const VmPlan plan = plan_vms(copy, now);
     for (const Relocation& relocation : plan.relocations) {
       const auto to = live_target(relocation);
       if (!to) continue;
-      VmState& vm = copy.vms.at(relocation.vm);
-      const ObservedState observed = vm.holders.begin()->second;
-      vm.holders = {{NodeBoot{*to, copy.view.members.at(*to).boot}, observed}};
-      vm.migration = {};
+      project_migration(copy, relocation.vm, {*to, copy.view.members.at(*to).boot});
       moved = true;
     }
     copy.settle();
+  }
+  return copy;
+}
+
+std::optional<ClusterState> after_making_room(const ClusterState& state, ClusterTime now) {
+  std::optional<ClusterState> copy;
+  for (int round = 0; round < kMaxProjectedRounds; ++round) {
+    const auto next = next_room_migration(copy ? *copy : state, now);
+    if (!next) break;
+    if (!copy) copy = state;
+    project_migration(*copy, next->first, next->second);
+    copy->settle();
   }
   return copy;
 }

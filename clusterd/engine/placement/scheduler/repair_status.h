@@ -18,4 +18,9 @@ namespace clusterd {
 // Returns nullopt, after one walk over the VMs, if no rule is violated.
 [[nodiscard]] std::optional<ClusterState> after_repairs(const ClusterState& state, ClusterTime now);
 
+// Returns the state after the migrations that make room for waiting starts, or nullopt if there are
+// none. A migration that is already making room counts as complete.
+[[nodiscard]] std::optional<ClusterState> after_making_room(const ClusterState& state,
+                                                            ClusterTime now);
+
 }  // namespace clusterd

@@ -171,7 +171,7 @@ TEST_CASE("admission: managing a running VM again is new demand") {
 
 TEST_CASE("admission: a VM that fits on no node needs no reserve") {
   ClusterBuilder cluster = three_nodes();
-  stopped(cluster, "large", 8);
+  stopped(cluster, "large", 9);
   ClusterState state = cluster.build();
   CHECK_FALSE(
       deliver(state, VmCommandEntry{cluster.vm_id("large"), VmCommandKind::start, 0}).rejection);
