@@ -79,6 +79,16 @@ std::string selector_value(const Json& config, Selectable kind, const Json& obje
   return (key == "profile" ? vm : labels_of_vm(config, vm)).value(label, "");
 }
 
+// Returns the VMs that another site has declared here.
+std::set<std::string> received_vms(const Json& config) {
+  std::set<std::string> names;
+  for (const Json& plan : member_or_empty(config, "recovery_plans")) {
+    if (!plan.value("received", false)) continue;
+    for (const Json& vm : member_or_empty(plan, "vms")) names.insert(vm.get<std::string>());
+  }
+  return names;
+}
+
 }  // namespace
 
 std::variant<std::set<std::string>, Notice> match_selector(const Json& config, Selectable kind,
@@ -95,10 +105,16 @@ std::variant<std::set<std::string>, Notice> match_selector(const Json& config, S
     if (keys.at(term.key).empty()) return notice::ctl_selector_ambiguous_label(term.key);
     term.key = keys.at(term.key);
   }
+  const std::set<std::string> received = received_vms(config);
   std::set<std::string> names;
   for (const Json& object : objects) {
     const auto holds = [&](const SelectorTerm& term) {
-      return (selector_value(config, kind, object, term.key) == term.value) != term.negated;
+      const std::string value = selector_value(config, kind, object, term.key);
+      // The VM may have this label at its home site, so `env!=prod` must not select it here.
+      const bool is_unknown = value.empty() && term.key != "node" &&
+                              !term.key.starts_with("node/") &&
+                              received.contains(field(object, "name"));
+      return !is_unknown && (value == term.value) != term.negated;
     };
     if (std::ranges::all_of(terms, holds)) names.insert(field(object, "name"));
   }

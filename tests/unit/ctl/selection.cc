@@ -15,7 +15,7 @@ namespace {
 
 using Names = std::set<std::string>;
 
-std::variant<Names, Notice> vms_with(const SelectorTerm& term) {
+std::variant<Names, Notice> vms_with(const SelectorTerm& term, const Names& received = {}) {
   const LoadedDeclarations loaded = parse_declarations("text", R"(
 nodes:
   n1: { labels: { rack: a, zone: x } }
@@ -27,7 +27,10 @@ vms:
   plain: {}
 )");
   REQUIRE(loaded.errors.empty());
-  const Json config = Json::parse(configuration_json(merge({}, loaded.declarations)));
+  Configuration declared = merge({}, loaded.declarations);
+  declared.recovery_plans["shop"].vms = received;
+  declared.recovery_plans["shop"].received = true;
+  const Json config = Json::parse(configuration_json(declared));
   const Json vms = Json::parse(R"([{"name": "heir", "node": "n1", "group": null},
                                    {"name": "own", "node": null, "group": "shop"},
                                    {"name": "plain", "node": "n2", "group": null}])");
@@ -50,6 +53,16 @@ TEST_CASE("selector: a VM also matches by its group, profile and node, and the n
   CHECK(selected({"profile", "gold"}) == Names{"heir", "own"});
   CHECK(selected({"node", "n2"}) == Names{"plain"});
   CHECK(selected({"rack", "a"}) == Names{"heir"});
+}
+
+TEST_CASE("selector: a VM of another site does not match `!=` for a label that it has lost") {
+  const auto others = [](const char* key, const char* value) {
+    return std::get<Names>(vms_with({key, value, true}, {"plain", "own"}));
+  };
+  CHECK(others("env", "test") == Names{"heir", "own"});
+  CHECK(others("group", "shop") == Names{"heir"});
+  CHECK(others("node", "n1") == Names{"own", "plain"});
+  CHECK(others("rack", "a") == Names{"own", "plain"});
 }
 
 TEST_CASE("selector: a label that both VMs and nodes have needs a prefix") {
