@@ -178,7 +178,9 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const WatchdogChanged& event) { watchdog.on(*this, event); }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
   void on(const PeersSilent& event) { precheck.on(*this, event); }
-  void on(const ClientRequest& event) { requests.on(*this, event, views.hellos()); }
+  void on(const ClientRequest& event) {
+    requests.on(*this, event, views.hellos(), replication.observed());
+  }
   void on(const ClientGone& event) { requests.on(*this, event); }
   void on(const FenceTestEnded& event) { requests.on(*this, event); }
   void on(const StopRequested& event) { shutdown.on(*this, event); }

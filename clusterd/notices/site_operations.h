@@ -39,6 +39,10 @@ CLUSTERD_NOTICE(plan_peer_has_problem, (site, problem),
                 "Site {site} could not run the VMs: {problem}");
 CLUSTERD_NOTICE(plan_peer_lacks_replica, (vm, site),
                 "Site {site} has no replica of {vm} yet. See: clusterctl site status");
+CLUSTERD_NOTICE(plan_replica_late, (vm, age, rpo),
+                "The newest recovery point of {vm} is {age} old, which exceeds the RPO of {rpo}. "
+                "The VMs would be down until the rest is sent. Wait for replication to catch up, "
+                "or use --force");
 CLUSTERD_NOTICE(plan_peer_diverged, (plan, site),
                 "The disks at site {site} are not a replica. At {site}, run: clusterctl site "
                 "reprotect {plan}");

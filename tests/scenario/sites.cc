@@ -76,6 +76,7 @@ void Player::site_command(const Words& words) {
   if (has("--confirm-down")) request.confirm_down = site().peer().name();
   request.overwrite = has("--yes");
   request.use_old_disks = has("--use-old-disks");
+  request.force = has("--force");
   request.dry_run = has("--dry-run");
   site_client_ = site().command(running_node(word(words, 1)).id(), request);
   await_site_reply(has("--no-wait") ? sim::SimTime(0) : std::chrono::minutes(3));

@@ -168,6 +168,7 @@ void SiteWorkload::interrupted_operation(Prng& prng) {
 void SiteWorkload::send(SimSite& site, Prng& prng, SiteCommand request) {
   const SimNode& via = any_node_of(site, prng);
   request.wait = prng.chance(700);
+  request.force = true;  // the faults make replicas late, and a switchover must survive them
   if (via.responsive()) site.command(via.id(), request);
 }
 
@@ -306,7 +307,8 @@ void SiteWorkload::unblock() {
                                  .kind = *kind,
                                  .overwrite = true,
                                  .use_old_disks = kind == SiteOpKind::resume,
-                                 .wait = false});
+                                 .wait = false,
+                                 .force = true});
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
     for (const auto& [id, vm] : best->state().vms) {
@@ -320,8 +322,8 @@ void SiteWorkload::unblock() {
 void SiteWorkload::switch_over(const std::string& plan) {
   const PlanState before = *plan_at(sites_.home(), plan);
   const SiteOpKind kind = before.is_owner() ? SiteOpKind::switchover : SiteOpKind::failback;
-  const ClientId client =
-      sites_.home().command(NodeId(1), {.plan = plan, .kind = kind, .overwrite = true});
+  const ClientId client = sites_.home().command(
+      NodeId(1), {.plan = plan, .kind = kind, .overwrite = true, .force = true});
   home_.run_until([&] { return home_.reply_to(client) != nullptr; }, kOperationLimit);
   const ControlReply* reply = home_.reply_to(client);
   const std::string subject = fmt::format("the {} of {} ", yaml_value(kind), plan);

@@ -142,7 +142,8 @@ Start restore(bool instant) {
 
 Start plan_command(SiteOpKind kind) {
   return [kind](SimSite& site, const SimNode& via) {
-    SiteCommand command{.plan = kPlan, .kind = kind, .overwrite = true, .wait = false};
+    SiteCommand command{
+        .plan = kPlan, .kind = kind, .overwrite = true, .wait = false, .force = true};
     if (site.peer().is_off()) command.confirm_down = site.peer().name();
     return site.command(via.id(), command);
   };

@@ -121,9 +121,10 @@ Commands operation_commands() {
   const Argument down{"--confirm-down", &request.confirm_down,
                       "Name the other site to confirm that all of its hosts are off"};
   const Argument yes{"--yes", &request.overwrite, "Overwrite diverged disks without a prompt"};
+  const Argument force{"--force", &request.force, "Proceed although a replica misses its RPO"};
   return {
       operation_command("switchover", Kind::switchover,
-                        "Move a plan's VMs to the other site without losing data"),
+                        "Move a plan's VMs to the other site without losing data", {force}),
       operation_command("failover", Kind::failover,
                         "Start a plan's VMs here after the loss of the other site",
                         {{"--point", &request.point,
@@ -137,7 +138,7 @@ Commands operation_commands() {
       operation_command("reprotect", Kind::reprotect,
                         "Turn this site's diverged disks into replicas of the owner's", {yes}),
       operation_command("failback", Kind::failback,
-                        "Reprotect, and then move a plan's VMs back to this site", {yes}),
+                        "Reprotect, and then move a plan's VMs back to this site", {yes, force}),
       operation_command("cancel", Kind::cancel, "Cancel the open operation of a plan")};
 }
 

@@ -245,10 +245,12 @@ struct SiteCommand {
   bool use_old_disks = false;          // resume: from diverged disks, or in a disputed plan
   bool dry_run = false;                // only checks, except for the confirmations
   bool wait = true;
+  bool force = false;  // switchover, failback: a replica may be older than the plan's RPO
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run, s.wait);
+    f(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run, s.wait,
+      s.force);
   }
 };
 

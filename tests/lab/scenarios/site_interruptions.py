@@ -21,7 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import view  # noqa: E402
 from clusterlab.scenario import Failure, expect, run  # noqa: E402
-from clusterlab.sites import PLAN  # noqa: E402
+from clusterlab.sites import PLAN, despite_late_replicas  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 RPO = 5
@@ -120,7 +120,8 @@ class Round:
             self.scenario.measured(name, self.durations[name])
             return
         with concurrent.futures.ThreadPoolExecutor(max_workers=1) as pool:
-            command = pool.submit(site.ctl_result, "n1", "site", *words, timeout=120.0)
+            command = pool.submit(site.ctl_result, "n1", "site", *despite_late_replicas(words),
+                                  timeout=120.0)
             time.sleep(self.moment * self.durations[name])
             note = "after its end" if command.done() else "in progress"
             with fault(sites, self.kind, owner):

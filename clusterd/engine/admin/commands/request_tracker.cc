@@ -8,6 +8,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/data/backup/job_commands.h"
@@ -120,9 +121,30 @@ ControlReply rejection_reply(const ClusterState& state, const Body& body, const 
   return reply;
 }
 
+// Returns why a switchover or a failback that could begin would keep its VMs down for too long.
+std::optional<Notice> late_replica(const ClusterState& state, const SiteCommand& request,
+                                   const std::map<VmId, VmReplication>& replication,
+                                   ClusterTime now) {
+  const bool leaves = request.kind == SiteOpKind::switchover;
+  if (request.force || (!leaves && request.kind != SiteOpKind::failback)) return std::nullopt;
+  if (site_command_blocker(state, request)) return std::nullopt;
+  const PlanState& plan = state.sites.plans.at(request.plan);
+  if (plan.operation || plan.is_owner() != leaves) return std::nullopt;  // a repeated command
+  LocalView local;
+  local.active = true;
+  local.replication = replication;
+  for (const ReplicaReport& replica : report_replicas(state, local, now)) {
+    if (replica.plan != request.plan || replica.state != ReplicaCondition::late) continue;
+    return notice::plan_replica_late(replica.vm, *replica.age,
+                                     state.config.recovery_plans.at(request.plan).rpo);
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
-void RequestTracker::on(StepContext& context, const ClientRequest& event, const Hellos& hellos) {
+void RequestTracker::on(StepContext& context, const ClientRequest& event, const Hellos& hellos,
+                        const std::map<VmId, VmReplication>& replication) {
   const ClientId client = event.client;
   const ClusterState& state = context.state();
   std::visit(
@@ -168,7 +190,7 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             enqueue(context, event, CancelTaskEntry{request.id},
                     WaitForTask{request.wait ? TaskGoal::end : TaskGoal::accepted});
           },
-          [&](const SiteCommand& request) { request_plan(context, event, request); },
+          [&](const SiteCommand& request) { request_plan(context, event, request, replication); },
           // The runtime serves all queries.
           [&](const auto&) {
             send_reply(context, client, ReplyCode::usage, notice::request_misrouted());
@@ -292,8 +314,14 @@ void RequestTracker::request_job(StepContext& context, const ClientRequest& even
 }
 
 void RequestTracker::request_plan(StepContext& context, const ClientRequest& event,
-                                  const SiteCommand& request) {
+                                  const SiteCommand& request,
+                                  const std::map<VmId, VmReplication>& replication) {
   const ClusterState& state = context.state();
+  if (context.may_act()) {
+    if (auto late = late_replica(state, request, replication, context.cluster_now())) {
+      return reject_request(context, event.client, std::move(*late));
+    }
+  }
   if (!request.dry_run || !context.may_act()) {
     enqueue(context, event, order_of(state, request, context.cluster_now()),
             follow_task(request.wait));

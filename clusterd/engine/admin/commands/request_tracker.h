@@ -63,7 +63,9 @@ struct Accepted {
 class RequestTracker {
  public:
   // `hellos` has each daemon's Hello in the current membership; they show whether `init` may run.
-  void on(StepContext& context, const ClientRequest& event, const Hellos& hellos);
+  // `replication` has the ages of the replicas, which are not in the state.
+  void on(StepContext& context, const ClientRequest& event, const Hellos& hellos,
+          const std::map<VmId, VmReplication>& replication);
   void on(StepContext& context, const ClientGone& event);
   void on(StepContext& context, const FenceTestEnded& event);
   void on(StepContext& context, const SiteContacted& event);
@@ -124,7 +126,8 @@ class RequestTracker {
   void request_node(StepContext& context, const ClientRequest& event, const NodeCommand& request);
   void request_job(StepContext& context, const ClientRequest& event,
                    std::variant<BackupCommandEntry, Notice> entry, WaitCondition condition);
-  void request_plan(StepContext& context, const ClientRequest& event, const SiteCommand& request);
+  void request_plan(StepContext& context, const ClientRequest& event, const SiteCommand& request,
+                    const std::map<VmId, VmReplication>& replication);
   // Returns whether a command that has not been applied must not be proposed yet (order_delay).
   [[nodiscard]] static bool holds_back(StepContext& context, Command& command);
   // Returns nullptr, after replying, if this node cannot accept commands now.

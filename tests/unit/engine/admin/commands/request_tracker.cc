@@ -28,7 +28,7 @@ class ProposingNode final : public FakeContext {
         shared_(shared) {}
 
   void request(ControlRequest what) {
-    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice"}, {});
+    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice"}, {}, {});
     step();
   }
   // Reconciles until the tracker requests no immediate step.
