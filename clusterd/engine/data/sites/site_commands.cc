@@ -41,8 +41,20 @@ bool is_repetition(const PlanState& plan, const SiteCommand& request) {
   if (kind == SiteOpKind::failover && !plan.cleared) return false;
   if (is_recovery_stuck(plan) && request.point != plan.operation->point) return false;
   if (plan.operation) return plan.operation->kind == kind;
-  if (!plan.last || plan.last->kind != kind || plan.last->failure) return false;
-  return kind != SiteOpKind::reprotect && plan.is_owner() == (kind != SiteOpKind::switchover);
+  if (plan.last && plan.last->failure) return false;
+  if (kind == SiteOpKind::reprotect) {
+    return !plan.is_owner() && std::ranges::all_of(plan.vms, [](const auto& vm) {
+      return is_replica(vm.second.disks) && vm.second.has_point;
+    });
+  }
+  if (!plan.last) return false;
+  if (plan.last->kind == kind) return plan.is_owner() == (kind != SiteOpKind::switchover);
+  // Another operation may have completed the move, such as a resume after a cold start.
+  const bool has_arrived = plan.cleared && std::ranges::all_of(plan.vms, [](const auto& vm) {
+                             return vm.second.disks == DiskRole::live;
+                           });
+  if (kind == SiteOpKind::failback) return has_arrived && plan.home;
+  return has_arrived && kind == SiteOpKind::failover && plan.last->kind == SiteOpKind::resume;
 }
 
 // P3: such a command makes this site prevail, but only the other site's answer clears it.
