@@ -33,8 +33,7 @@ constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover rec
 constexpr std::size_t kNodeAllowance = 64 * 1024;  // host facts, undeclared domains, power status
 constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
-constexpr std::size_t kDiskAllowance =
-    160;  // WatchedDisks, and a DiskStatus without its credentials
+constexpr std::size_t kDiskAllowance = 160;     // WatchedDisks, without credentials
 constexpr std::size_t kTaskAllowance = 384;     // with its subject, and a shortened result
 constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
 // A VM is assumed to have a failed start on at most this many nodes at a time.
