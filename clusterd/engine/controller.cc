@@ -362,6 +362,7 @@ LocalView Controller::local_view() const {
   local.replication = impl_->replication.observed();
   local.copies = impl_->migrations.progress();
   local.load = impl_->load.samples();
+  local.alarms = impl_->messenger.alarms();
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;
     for (const GroupMember& member : view->members) local.group.insert(member.node);

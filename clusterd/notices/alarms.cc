@@ -135,6 +135,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl site pair {site} --output FILE"},
     {"alarm_site_unreachable", critical, "SiteUnreachable", "Find the cause",
      "clusterctl site status"},
+    {"alarm_site_incompatible", critical, "SiteUnreachable", "Compare the releases of both sites",
+     "clusterctl --version"},
     {"alarm_site_certificate_expires", warning, "SiteCertificateExpiring", "Begin a new pairing",
      "clusterctl site pair {site} --output FILE"},
     {"alarm_site_certificate_expired", warning, "SiteCertificateExpiring", "Begin a new pairing",

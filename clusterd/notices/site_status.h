@@ -11,6 +11,8 @@ CLUSTERD_NOTICE(alarm_site_not_paired, (site),
                 "`clusterctl site join FILE` there");
 CLUSTERD_NOTICE(alarm_site_unreachable, (site, since, error),
                 "Site {site} is unreachable{since:? since %}{error:?: %}");
+CLUSTERD_NOTICE(alarm_site_incompatible, (site, error),
+                "This node cannot read the messages of site {site}: {error}");
 CLUSTERD_NOTICE(alarm_site_certificate_expires, (site, expires),
                 "The certificates for site {site} expire at {expires}. Renew them with `clusterctl "
                 "site pair {site} --output FILE`");

@@ -136,6 +136,7 @@ void sanitize(OffersReceived& event) {
 void sanitize(SiteContacted& event) {
   const Message report{{}, Incarnation(1), {}, ReportSiteContact{event.site, event.view}};
   if (validate(report)) event.view.reset();
+  event.error = sanitize_line(event.error, kSiteDetailLimit);
 }
 
 // The times of recovery points come from the other site.

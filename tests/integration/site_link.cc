@@ -84,6 +84,7 @@ struct Node final : Sink<SiteLinkEvent> {
   const KeyFiles keys{folder.path + "/authkey", folder.path};
   std::optional<SiteView> view;  // the last one from the other site
   int contacts = 0;
+  int undecodable = 0;
   int failures = 0;
   std::map<std::string, OfferStatus> statuses;
   std::optional<LinkAdapter> link;
@@ -114,6 +115,7 @@ struct Node final : Sink<SiteLinkEvent> {
     loop.post([this, event] {
       if (const auto* contact = std::get_if<SiteContacted>(&event)) {
         ++contacts;
+        if (!contact->error.empty()) ++undecodable;
         if (contact->view) view = contact->view;
       }
       if (const auto* offers = std::get_if<OffersReceived>(&event)) statuses = offers->statuses;
@@ -243,6 +245,7 @@ TEST_CASE_METHOD(TwoSites, "Garbage and deltas count as a contact, and change no
   int before = south.contacts;
   CHECK(decode_site_message(post(kLinkPath, "garbage").body).value().view == view_at(101));
   CHECK(loop.run_until([&] { return south.contacts > before; }));
+  CHECK(loop.run_until([&] { return south.undecodable > 0; }));
   CHECK(south.view == view_at(1));
 
   CHECK(decode_data_reply(post(kDataPath, "garbage").body).value().code == DataCode::corrupt);

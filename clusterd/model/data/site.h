@@ -154,10 +154,11 @@ struct PublishSiteView {
 struct SiteContacted {
   std::string site;
   std::optional<SiteView> view;  // as published there; it has passed validation
+  std::string error = {};        // why the message cannot be decoded; empty if it can
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.site, s.view);
+    f(s.site, s.view, s.error);
   }
 };
 

@@ -118,9 +118,12 @@ Result<bool> PeerLink::exchange_with(const std::string& address, const std::stri
 Result<bool> PeerLink::receive(std::string_view bytes) {
   if (stopping_) return false;
   const auto message = decode_site_message(bytes);
-  // Even an invalid message shows that a host of that site is on (P5).
-  events_.post(SiteContacted{site_, message ? message.value().view : std::nullopt});
-  if (!message) return message.error();
+  if (!message) {
+    // Even an invalid message shows that a host of that site is on (P5).
+    events_.post(SiteContacted{site_, std::nullopt, message.error().message});
+    return message.error();
+  }
+  events_.post(SiteContacted{site_, message.value().view});
   if (!message.value().view) return false;
   events_.post(domain::receive_offers(site_, peer_.declaration, message.value().offers));
   return true;

@@ -7,6 +7,7 @@
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/model/config/annotations.h"
+#include "clusterd/notices/site_status.h"
 
 namespace clusterd {
 namespace {
@@ -34,6 +35,8 @@ void SiteMessenger::on(StepContext& context, const SiteContacted& event) {
   link.last_contact = context.cluster_now();
   link.error.clear();
   link.error_reported = false;
+  // A contact without a view, such as a request for data, does not show that views are readable.
+  if (event.view || !event.error.empty()) link.decode_error = event.error;
   if (!event.view) return;
   const bool late = link.unlogged && link.unlogged->life == event.view->life &&
                     link.unlogged->index >= event.view->index;
@@ -64,9 +67,19 @@ void SiteMessenger::reconcile(StepContext& context) {
   const bool changed = std::exchange(current_at_, position) != position;
   if (changed) configure(context);
   for (auto& [site, link] : links_) {
+    if (context.now() >= link.contact_at + kSiteContactTimeout) link.decode_error.clear();
     if (context.may_act()) report(context, site, link);
     publish(context, site, link, changed);
   }
+}
+
+std::vector<Notice> SiteMessenger::alarms() const {
+  std::vector<Notice> found;
+  for (const auto& [site, link] : links_) {
+    if (link.decode_error.empty()) continue;
+    found.push_back(notice::alarm_site_incompatible(site, link.decode_error));
+  }
+  return found;
 }
 
 void SiteMessenger::configure(StepContext& context) {

@@ -4,6 +4,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/engine/kernel/step_context.h"
 
@@ -18,6 +19,10 @@ class SiteMessenger {
 
   // Takes O(sites), and O(members of all plans) after a log entry.
   void reconcile(StepContext& context);
+
+  // Returns an alarm for each site that is in contact with this daemon, and that has sent an
+  // undecodable message since its last view. Cannot fail.
+  [[nodiscard]] std::vector<Notice> alarms() const;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -35,11 +40,12 @@ class SiteMessenger {
     Digest content{};  // of the newest message, without its index; zero: there is none
     std::optional<PublishSiteView> pending{};  // that message, until its state is durable
     bool published = false;
+    std::string decode_error{};
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
       f(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error, s.error_reported,
-        s.content, s.pending, s.published);
+        s.content, s.pending, s.published, s.decode_error);
     }
   };
 

@@ -1,5 +1,6 @@
 #include "clusterd/engine/data/sites/replication_executor.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
+#include "clusterd/notices/site_status.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 #include "tests/support/two_sites.h"
@@ -52,6 +53,25 @@ TEST_CASE_METHOD(TwoSites, "site messenger: only changes of the contact are logg
   CHECK_FALSE(site_reachable(south.state(), "north"));
   daemon.step(kSiteContactTimeout);
   CHECK(daemon.none<ReportSiteSilent>());
+}
+
+TEST_CASE_METHOD(TwoSites, "site messenger: an undecodable message is a contact and an alarm") {
+  Daemon daemon(south);
+  daemon.step();
+  daemon.step(kSiteContactTimeout / 2);
+  daemon.messenger.on(daemon, SiteContacted{"north", std::nullopt, "another protocol"});
+  daemon.messenger.on(daemon, SiteContacted{"north", std::nullopt});
+  daemon.step(kSiteContactTimeout / 2);
+  CHECK(daemon.none<ReportSiteSilent>());
+  CHECK(daemon.messenger.alarms() ==
+        std::vector{notice::alarm_site_incompatible("north", "another protocol")});
+  SECTION("a view ends the alarm") {
+    daemon.messenger.on(daemon, SiteContacted{"north", north.message()});
+  }
+  SECTION("the end of the contact ends the alarm") {
+    daemon.step(kSiteContactTimeout);
+  }
+  CHECK(daemon.messenger.alarms().empty());
 }
 
 TEST_CASE_METHOD(TwoSites, "replication executor: a migration waits for the end of a capture") {
