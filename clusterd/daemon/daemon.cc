@@ -99,6 +99,7 @@ class Daemon {
   LogLimiter http_log_;
   int exit_code_ = 0;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
+  std::vector<Notice> link_alarms_;
   struct WatchedHost {
     const bool can_sleep = may_sleep();  // as reported to the other nodes
     bool runs_pacemaker = false;
@@ -192,6 +193,10 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
   corosync_->ring().report(local, boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
+  if (adapters_->hypervisor().stuck_threads() > 0) {
+    local.alarms.push_back(notice::alarm_libvirt_unresponsive());
+  }
+  local.alarms.insert(local.alarms.end(), link_alarms_.begin(), link_alarms_.end());
   for (const HttpListener* listener :
        {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
@@ -411,6 +416,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   options.on_statistics = [this](RingSnapshot ring) {
     detection_ = Duration(std::lround(ring.ring_change * 1000));
     adapters_->watchdog().set_ring(detection_);
+    link_alarms_ = link_alarms(ring);
     metrics_->publish(std::move(ring));
   };
   corosync_ = std::make_unique<CorosyncLink>(

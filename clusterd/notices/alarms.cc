@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "clusterd/notices/render.h"
+
 namespace clusterd {
 namespace {
 namespace alarm_rows {
@@ -25,6 +27,7 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl fence-test {node}"},
     {"alarm_node_fencing", critical, "FencingStalled",
      "If fencing does not complete, test the devices", "clusterctl fence-test {node}"},
+    {"alarm_node_dead", critical, "NodeLost", "Find the cause", "clusterctl history --node {node}"},
     {"alarm_node_quarantined", warning, "NodeFlapping", "Empty the node while you check it",
      "clusterctl node drain {node}"},
     {"alarm_node_renamed", warning, "NodeRenamed", "Declare the new name",
@@ -33,11 +36,18 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl rebalance --dry-run"},
     {"alarm_node_cannot_start_vms", warning, "LibvirtUnresponsive", "Run on the affected node",
      "clusterctl doctor"},
+    {"alarm_libvirt_unresponsive", warning, "LibvirtUnresponsive", "Run on this node",
+     "clusterctl doctor"},
+    {"alarm_link_down", warning, "LinkDown", "Run on this node", "corosync-cfgtool -s"},
+    {"alarm_node_overloaded", warning, "NodeOverloaded", "Review the recommended migrations",
+     "clusterctl rebalance --dry-run"},
     {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
     {"alarm_watchdog_not_armed", warning, "WatchdogNotArmed", "Run on the affected node",
      "clusterctl doctor"},
     {"alarm_no_fence_device", warning, "NodeUnfenceable", "Declare a fence device",
      "clusterctl apply -f FILE"},
+    {"alarm_node_unfenceable", warning, "NodeUnfenceable", "Test the fence devices",
+     "clusterctl fence-test {node}"},
     {"alarm_device_unreachable", warning, "FenceDeviceUnreachable", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_untrusted", critical, "FenceDeviceBroken",
@@ -65,6 +75,23 @@ constexpr AlarmType kAlarms[] = {
     {"cluster_shut_down", warning, "VmsUnprotected", "Start the VMs", "clusterctl cluster start"},
     {"http_listen_failed", warning, "MetricsAbsent", "Find the process that uses the port",
      "ss -ltnp"},
+    // Protection against a node failure.
+    {"alarm_vms_unprotected", critical, "VmsUnprotected",
+     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
+    {"alarm_reserve_insufficient", warning, "ReserveLost",
+     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
+    {"alarm_failure_domain_at_risk", warning, "FailureDomainAtRisk",
+     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
+    {"alarm_rto_at_risk", warning, "RtoAtRisk", "Show the phases of the downtime",
+     "clusterctl doctor"},
+    {"alarm_rto_missed", warning, "FailoverSlow", "Show the phases of the failover",
+     "clusterctl failover list"},
+    {"alarm_vm_node_not_ready", warning, "VmNodeNotReady", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"alarm_vm_readiness_unknown", warning, "VmReadinessUnknown", "Find the cause",
+     "clusterctl explain vm {vm}"},
+    {"alarm_vm_undeclared", warning, "VmUndeclared", "Write a declaration",
+     "clusterctl discover --adopt {vm} --to DIRECTORY"},
     // VMs.
     {"alarm_vm_duplicate", critical, "VmDuplicate",
      "Run at once, on the host whose copy has less to lose", "virsh destroy {vm}"},
@@ -81,6 +108,8 @@ constexpr AlarmType kAlarms[] = {
      "pgrep -af {uuid}"},
     {"alarm_vm_unhealthy", warning, "VmUnhealthy", "If the guest does not recover",
      "clusterctl vm restart {vm}"},
+    {"alarm_vm_health_unknown", warning, "VmHealthUnknown", "Find the cause",
+     "clusterctl explain vm {vm}"},
     {"alarm_vm_rebooting", warning, "VmFlapping", "Find the cause", "clusterctl history --vm {vm}"},
     {"alarm_vm_drift", warning, "VmDrift", "Compare the VM with its declaration",
      "clusterctl vm diff {vm}"},
@@ -126,6 +155,14 @@ constexpr AlarmType kAlarms[] = {
     {"backup_job_overdue", warning, "BackupJobOverdue", "Find the cause",
      "clusterctl backup status"},
     {"backup_failing", warning, "BackupFailing", "Find the cause", "clusterctl backup status"},
+    {"alarm_repository_damaged", critical, "BackupRepositoryDamaged", "Find the cause",
+     "clusterctl backup status"},
+    {"alarm_restore_test_failed", warning, "RestoreTestFailed", "After you have removed the cause",
+     "clusterctl backup test {vm}"},
+    {"alarm_backup_not_quiesced", warning, "BackupNotQuiesced",
+     "After you have repaired the guest agent", "clusterctl backup now {vm}"},
+    {"alarm_vm_without_backup", warning, "VmWithoutBackup", "Declare a backup policy",
+     "clusterctl apply -f FILE"},
     {"backup_guest_frozen", critical, "BackupGuestFrozen", "Run on the VM's node",
      "virsh domfsthaw {vm}"},
     // Disaster recovery.
@@ -142,6 +179,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_site_certificate_expired", warning, "SiteCertificateExpiring", "Begin a new pairing",
      "clusterctl site pair {site} --output FILE"},
     {"alarm_site_operation_retrying", critical, "PlanOperationStuck", "Find the cause",
+     "clusterctl site status {plan}"},
+    {"alarm_site_operation_slow", critical, "PlanOperationStuck", "Find the cause",
      "clusterctl site status {plan}"},
     {"plan_awaits_site", critical, "PlanBlocked", "Find the cause",
      "clusterctl site status {plan}"},
@@ -172,17 +211,16 @@ constexpr AlarmType kAlarms[] = {
     {"no_quorum", critical, "QuorumLost", "Find the missing nodes", "corosync-quorumtool -s"},
     {"not_synced", warning, "NotSynced", "Find the cause", "clusterctl status"},
     {"vms_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
-    {"node_dead", critical, "NodeLost", "Find the cause", "clusterctl history --node {node}"},
-    {"reserve_insufficient", warning, "ReserveLost", "List the VMs that would not be recovered",
-     "clusterctl what-if --down NODE"},
     {"rules_violated", warning, "VmRuleViolated", "Find the cause", "clusterctl explain vm {vm}"},
     {"readiness_unverified", warning, "VmReadinessUnknown", "Find the cause",
      "clusterctl explain vm {vm}"},
-    {"health_unknown", warning, "VmHealthUnknown", "Find the cause", "clusterctl explain vm {vm}"},
-    {"health_failing", warning, "VmUnhealthy", "Find the cause", "clusterctl explain vm {vm}"},
-    {"vm_undeclared", warning, "VmUndeclared", "Write a declaration",
-     "clusterctl discover --adopt NAME --to DIRECTORY"},
 };
+
+// The arguments that become labels if they are text. They must not change while an alarm lasts,
+// because that restarts the delay of its alert.
+constexpr std::string_view kLabels[] = {"cause", "device",  "kind",  "label",      "limit",
+                                        "link",  "node",    "plan",  "repository", "resource",
+                                        "site",  "storage", "value", "vm"};
 
 }  // namespace alarm_rows
 }  // namespace
@@ -203,13 +241,21 @@ const AlarmType* find_alarm_type(std::string_view code) {
 
 AlarmType alarm_type(const Notice& alarm) {
   const AlarmType* row = find_alarm_type(alarm.code());
-  if (row == nullptr) return {alarm.code(), AlarmSeverity::warning, "", "", ""};
-  AlarmType type = *row;
-  if (type.code == "backup_failing" && alarm.contains({"backup_advice_damaged"})) {
-    type.severity = AlarmSeverity::critical;
-    type.runbook = "BackupRepositoryDamaged";
+  return row != nullptr ? *row : AlarmType{alarm.code(), AlarmSeverity::warning, "", "", ""};
+}
+
+std::map<std::string, std::string> alarm_labels(const Notice& alarm) {
+  const AlarmType type = alarm_type(alarm);
+  std::map<std::string, std::string> labels{{"code", std::string(type.code)},
+                                            {"severity", std::string(name_of(type.severity))},
+                                            {"runbook", type.runbook}};
+  const NoticeTree tree = tree_of(alarm);
+  for (const NoticeTree& argument : tree.children) {
+    const std::string_view text = argument.part->text;
+    if (text.empty() || std::ranges::count(alarm_rows::kLabels, argument.name) == 0) continue;
+    labels.emplace(argument.name, text);
   }
-  return type;
+  return labels;
 }
 
 }  // namespace clusterd

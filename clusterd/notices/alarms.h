@@ -1,9 +1,11 @@
 // The table of alarms: the severity, the runbook and the remedy of everything that can be wrong.
-// The status, the metrics, `clusterctl health` and the web page all follow from it.
+// The status, the metrics, the alerts, `clusterctl health` and the web page all follow from it.
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <span>
+#include <string>
 #include <string_view>
 
 #include "clusterd/base/notice.h"
@@ -32,8 +34,11 @@ struct AlarmType {
 // Returns the row of a code, or nullptr if it has none.
 [[nodiscard]] const AlarmType* find_alarm_type(std::string_view code);
 
-// Returns the row of an active alarm, which can depend on its cause. An alarm without a row is a
-// warning without a runbook.
+// Returns the row of an active alarm. An alarm without a row is a warning without a runbook.
 [[nodiscard]] AlarmType alarm_type(const Notice& alarm);
+
+// Returns the labels of an active alarm in the metrics: the code, the severity and the runbook of
+// its row, and the arguments that identify its subject, such as `vm`. Cannot fail.
+[[nodiscard]] std::map<std::string, std::string> alarm_labels(const Notice& alarm);
 
 }  // namespace clusterd

@@ -5,15 +5,22 @@
 
 namespace clusterd::notice {
 
-// Alarms. `subject` is a VM or, for a prune and a check, a repository.
+// Alarms. `vm` is empty for a prune and a check.
 CLUSTERD_NOTICE(backup_never_succeeded, (vm, age, cause),
                 "{vm} has no backup: none has succeeded in {age}{cause:?. %}");
 CLUSTERD_NOTICE(backup_overdue, (vm, age, every, cause),
                 "The newest backup of {vm} is {age} old, but one is due every {every}{cause:?. %}");
-CLUSTERD_NOTICE(backup_job_overdue, (kind, subject, age, cause),
-                "No {kind} of {subject} has succeeded in {age}{cause:?. %}");
-CLUSTERD_NOTICE(backup_failing, (cause, failures, advice),
-                "{cause}{failures:? (% times in a row)}{advice:?. %}");
+CLUSTERD_NOTICE(backup_job_overdue, (kind, vm, repository, age, cause),
+                "No {kind}{vm:? of %} in {repository} has succeeded in {age}{cause:?. %}");
+CLUSTERD_NOTICE(backup_failing, (kind, vm, repository, cause, detail, failures, advice),
+                "The {kind}{vm:? of %} in {repository} has failed{failures:? % times in a row} "
+                "({cause}){detail:?: %}{advice:?. %}");
+CLUSTERD_NOTICE(alarm_repository_damaged, (repository), "The repository {repository} is damaged");
+CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
+                "The backups of {vm} may not be usable. {reason}");
+CLUSTERD_NOTICE(alarm_backup_not_quiesced, (vm, detail),
+                "{vm} could not be frozen for its newest backup: {detail}");
+CLUSTERD_NOTICE(alarm_vm_without_backup, (vm), "{vm} has no backup policy");
 CLUSTERD_NOTICE(backup_guest_frozen, (vm, age),
                 "A backup may have left the file systems of {vm} frozen for {age}. If the guest "
                 "cannot write, run `virsh domfsthaw {vm}` on its node");

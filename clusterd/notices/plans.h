@@ -79,9 +79,10 @@ CLUSTERD_NOTICE(offer_refused, (plan, site, reason),
                 "The recovery plan {plan} from {site} was refused: {reason}");
 CLUSTERD_NOTICE(offer_outdated, (plan), "The definition of {plan} is not expected now");
 CLUSTERD_NOTICE(after_start_succeeded, (vm), "The after_start command of {vm} has succeeded");
-CLUSTERD_NOTICE(after_start_failed, (vm, reason),
-                "The after_start command of {vm} has failed, and is repeated until it succeeds: "
-                "{reason}");
+CLUSTERD_NOTICE(
+    after_start_failed, (vm, plan, reason),
+    "The after_start command of {vm}{plan:? in plan %} has failed, and is repeated until it "
+    "succeeds: {reason}");
 CLUSTERD_NOTICE(after_start_outdated, (), "The after_start command is no longer pending");
 CLUSTERD_NOTICE(start_after_command_pending, (vm), "waiting for the after_start command of {vm}");
 

@@ -41,6 +41,10 @@ CLUSTERD_NOTICE(start_waits_for_checks, (node), "waiting for {node} to check the
 
 // Alarms, history events and replies.
 CLUSTERD_NOTICE(node_not_ready, (node, problem), "on {node}, {problem}");
+CLUSTERD_NOTICE(alarm_vm_node_not_ready, (vm, node, kind, resource, cause),
+                "Node {node} cannot start VM {vm}: {kind} {resource} ({cause})");
+CLUSTERD_NOTICE(alarm_vm_readiness_unknown, (vm, node, kind, resource, cause),
+                "Node {node} cannot verify {kind} {resource} of VM {vm} ({cause})");
 CLUSTERD_NOTICE(alarm_vm_no_ready_node, (vm, problems),
                 "No other node is ready to start {vm}: {problems:*; }");
 CLUSTERD_NOTICE(

@@ -23,8 +23,6 @@ CLUSTERD_NOTICE(monitor_not_synced, (), "This node does not have the current clu
 CLUSTERD_NOTICE(monitor_node_state, (node, state), "Node {node} is in the state {state}");
 CLUSTERD_NOTICE(monitor_vm_state, (vm, state, health),
                 "VM {vm} is in the state {state} (health: {health})");
-CLUSTERD_NOTICE(monitor_reserve_insufficient, (),
-                "The reserve is insufficient. Run `clusterctl status` for the cause");
 
 // ---- `clusterctl --host` ----
 

@@ -36,6 +36,8 @@ CLUSTERD_NOTICE(alarm_plan_refused, (plan, site, problem),
                 "Plan {plan} of site {site} is not replicated: {problem}");
 CLUSTERD_NOTICE(alarm_site_operation_retrying, (kind, plan, vm, error),
                 "The {kind} of plan {plan} is retrying {vm}: {error}");
+CLUSTERD_NOTICE(alarm_site_operation_slow, (kind, plan, since),
+                "The {kind} of plan {plan} began at {since} and has not completed");
 CLUSTERD_NOTICE(alarm_plan_test_failed, (plan, detail),
                 "The last test of plan {plan} has failed{detail:?: %}");
 CLUSTERD_NOTICE(alarm_plan_test_overdue, (plan, due, detail),

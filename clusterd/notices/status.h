@@ -158,6 +158,7 @@ CLUSTERD_NOTICE(alarm_node_daemon_down, (node, reason),
                 "Node {node} has no working daemon: {reason}");
 CLUSTERD_NOTICE(alarm_node_lost, (node, reason), "Node {node} is lost: {reason}");
 CLUSTERD_NOTICE(alarm_node_fencing, (node, reason), "Node {node} is being fenced: {reason}");
+CLUSTERD_NOTICE(alarm_node_dead, (node), "Node {node} is dead");
 CLUSTERD_NOTICE(alarm_node_quarantined, (node, reason), "Node {node} is {reason}");
 CLUSTERD_NOTICE(alarm_node_renamed, (node, name),
                 "Node {node} is called {name} in corosync.conf. The cluster uses the old name "
@@ -184,7 +185,7 @@ CLUSTERD_NOTICE(alarm_device_not_responding, (device, node, error),
 CLUSTERD_NOTICE(alarm_device_fence_failed, (device, node),
                 "Fence device {device} failed to power off {node} in its last fence");
 CLUSTERD_NOTICE(alarm_vm_duplicate, (vm, reason), "VM {vm} is {reason}");
-CLUSTERD_NOTICE(alarm_vm_held, (vm, reason), "VM {vm} is held: {reason}");
+CLUSTERD_NOTICE(alarm_vm_held, (vm, cause, reason), "VM {vm} is held ({cause}): {reason}");
 CLUSTERD_NOTICE(alarm_vm_stuck, (vm, reason), "VM {vm} is stuck: {reason}");
 CLUSTERD_NOTICE(alarm_vm_shut_down, (vm),
                 "{vm} was shut down from inside the guest. Run `clusterctl vm start {vm}`, or "
@@ -198,5 +199,22 @@ CLUSTERD_NOTICE(alarm_vm_unknown_process, (vm, node, uuid),
                 "`pgrep -af {uuid}` there");
 CLUSTERD_NOTICE(alarm_vm_rebooting, (vm, reboots),
                 "VM {vm} has rebooted {reboots} times within an hour");
+CLUSTERD_NOTICE(alarm_vm_health_unknown, (vm, reason),
+                "The health of VM {vm} is unknown{reason:?: %}");
+CLUSTERD_NOTICE(alarm_vm_undeclared, (vm, node),
+                "VM {vm} is running on {node}, but is not in the configuration");
+CLUSTERD_NOTICE(alarm_node_unfenceable, (node),
+                "Node {node} cannot be fenced: a failover of its VMs would need an operator");
+CLUSTERD_NOTICE(alarm_node_overloaded, (node), "Node {node} is overloaded");
+CLUSTERD_NOTICE(alarm_vms_unprotected, (vms, cause),
+                "{vms:% VM|% VMs} would not be recovered after a node failure ({cause})");
+CLUSTERD_NOTICE(alarm_reserve_insufficient, (limit, reason),
+                "The failover reserve is insufficient ({limit}): {reason}");
+CLUSTERD_NOTICE(alarm_failure_domain_at_risk, (label, value, reason),
+                "The cluster would not recover from the loss of {label}={value}: {reason}");
+CLUSTERD_NOTICE(alarm_rto_at_risk, (vm, downtime, rto),
+                "A failover of VM {vm} would take {downtime}, which exceeds its RTO of {rto}");
+CLUSTERD_NOTICE(alarm_rto_missed, (vm, downtime, rto),
+                "VM {vm} was down for {downtime}, which exceeds its RTO of {rto}");
 
 }  // namespace clusterd::notice

@@ -8,9 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "clusterd/base/time.h"
@@ -24,11 +22,8 @@ struct MetricsSnapshot {
   struct Node {
     std::string name;
     NodeStatus state = NodeStatus::unknown;
-    std::optional<bool> fenceable;  // nullopt if the node is not declared
-    bool quarantined = false;
     Resources total;  // available to VMs
     Resources used;
-    std::optional<bool> watchdog_armed;  // nullopt if the node has reported no watchdog
   };
   struct Vm {
     std::string name;
@@ -39,43 +34,17 @@ struct MetricsSnapshot {
     std::optional<Duration> rto;
     std::optional<Duration> measured_failover;
     std::optional<StartError> start_blocked{};  // the error that prevents its start
-    std::optional<HoldCause> held{};            // may run outside the cluster (model/vm/hold.h)
-    std::set<std::string> disk_io_problems{};   // the codes of their notices
-    std::set<std::string> disk_lock_problems{};
-    std::vector<ReadinessReport::Problem> unready{};
     std::optional<FirmwareStatus> firmware{};
-    std::vector<std::string> defined_on{};  // nodes with a persistent definition of it
-    bool shut_down_by_guest = false;
-    std::size_t drifted_devices = 0;
-    bool disks_unsafe = false;  // a start is blocked to protect its data (R31)
   };
   struct Device {  // a fence device
     std::string node;
     std::string name;
     bool verified = false;  // it reported the running node as on, so "off" confirms a fence (R17)
     Duration duration{0};   // of the last status query; 0 if there was none
-    std::size_t unreachable_from = 0;  // the number of nodes that get no reply, while others do
-  };
-  struct Storage {  // shared storage with heartbeats
-    std::string node;
-    std::string name;
-    bool usable = false;
-  };
-  struct Resource {  // on one node that holds it
-    std::string node;
-    std::string name;
-    bool healthy = false;
   };
   struct Undeclared {  // a running domain that is not in the configuration
     std::string node;
     std::string vm;
-  };
-  // A row of the table of alarms (notices/alarms.h).
-  struct Alarm {
-    std::string code;
-    std::string severity;
-    std::string runbook;
-    friend auto operator<=>(const Alarm&, const Alarm&) = default;
   };
   struct Reserve {
     std::uint32_t required = 0;
@@ -84,8 +53,6 @@ struct MetricsSnapshot {
     std::string limit = {};                // what prevents more (model/api/recovery_limit.h)
     std::string cause = {};                // the cause of that limit
     std::string node = {};                 // the node that cannot be fenced; empty for other limits
-    // Whether the loss of each failure domain would be recovered, by label and value.
-    std::map<std::pair<std::string, std::string>, bool> domains = {};
   };
 
   bool quorate = false;
@@ -95,7 +62,7 @@ struct MetricsSnapshot {
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
   std::size_t alarms = 0;
-  std::map<Alarm, std::size_t> active_alarms;
+  std::map<std::map<std::string, std::string>, std::size_t> active_alarms;  // by their labels
   std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
   std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection
   std::size_t failovers_in_progress = 0;
@@ -105,8 +72,6 @@ struct MetricsSnapshot {
   std::vector<Vm> vms;
   std::vector<Device> devices;
   std::vector<Undeclared> undeclared;
-  std::vector<Storage> storages;
-  std::vector<Resource> resources;
   std::vector<ViolationReport> violations;
   BackupReport backups;
   DisasterRecoveryReport disaster_recovery;

@@ -5,7 +5,6 @@
 
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/calendar.h"
-#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
@@ -17,37 +16,12 @@ namespace {
 // A guest agent may respond long after its VM has started, or never.
 constexpr Duration kWatchAfterEnd{600'000};
 
-const char* exposure_label(Exposure exposure) {
-  switch (exposure) {
-    case Exposure::blocked:
-      return "blocked";
-    case Exposure::alone:
-      return "no_other_node";
-    case Exposure::unfenceable:
-      return "no_fencing";
-    case Exposure::no_quorum:
-      return "no_quorum";
-    case Exposure::not_ready:
-      return "no_ready_node";
-    case Exposure::unverified:
-      return "unverified";
-    case Exposure::undeclared:
-      return "undeclared";
-  }
-  return "";
-}
-
 MetricsSnapshot::Node gauges_of(const NodeReport& node) {
   const auto vcpus = [](std::uint64_t count) { return static_cast<std::uint32_t>(count); };
-  std::optional<bool> armed;
-  if (node.watchdog) armed = node.watchdog->armed;
   return {node.name,
           node.state,
-          node.declared ? std::optional(node.fenceable) : std::nullopt,
-          node.quarantined,
           {node.memory_total, vcpus(node.vcpus_total)},
-          {node.memory_used, vcpus(node.vcpus_used)},
-          armed};
+          {node.memory_used, vcpus(node.vcpus_used)}};
 }
 
 MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
@@ -55,28 +29,16 @@ MetricsSnapshot::Vm gauges_of(const VmReport& vm) {
   if (vm.downtime) predicted = vm.downtime->total();
   std::optional<StartError> blocked;
   if (vm.start_blocked) blocked = vm.start_blocked->cause.error;
-  std::optional<HoldCause> held;
-  if (vm.hold && vm.desired != DesiredState::unmanaged) held = vm.hold->cause;
   MetricsSnapshot::Vm gauges{
-      vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime,
-      blocked, held};
+      vm.name, vm.state, vm.health, predicted, vm.node, vm.rto, vm.measured_downtime, blocked};
   if (vm.firmware) gauges.firmware = vm.firmware->state;
-  gauges.defined_on = vm.defined_on;
-  gauges.shut_down_by_guest = is_shut_down_by_guest(vm);
-  gauges.drifted_devices = vm.definition.drift.size();
-  gauges.disks_unsafe = vm.definition.start_blocked_by.has_value();
-  for (const Notice& one : vm.disks.io_problems) gauges.disk_io_problems.emplace(one.code());
-  for (const Notice& one : vm.disks.lock_problems) gauges.disk_lock_problems.emplace(one.code());
   return gauges;
 }
 
 MetricsSnapshot::Reserve gauges_of(const ReserveReport& reserve) {
   const LimitNames names = names_of(reserve.limit.cause);
-  MetricsSnapshot::Reserve gauges{reserve.required,           reserve.tolerated,
-                                  reserve.capacity.tolerated, std::string(names.code),
-                                  std::string(names.cause),   reserve.limit.node};
-  for (const auto& one : reserve.domains) gauges.domains[{one.label, one.value}] = !one.limit;
-  return gauges;
+  return {reserve.required,        reserve.tolerated,        reserve.capacity.tolerated,
+          std::string(names.code), std::string(names.cause), reserve.limit.node};
 }
 
 // Without active VMs, every ratio is 1.
@@ -126,16 +88,14 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.epoch = report.epoch;
   snapshot.alarms = report.alarms.size();
   for (const Notice& alarm : report.alarms) {
-    const AlarmType type = alarm_type(alarm);
-    ++snapshot.active_alarms[{std::string(type.code), std::string(name_of(type.severity)),
-                              type.runbook}];
-    if (alarm == notice::alarm_ring_stalled || alarm == notice::alarm_ring_unconfirmed) {
-      snapshot.ring_delivers = false;
-    }
+    const bool ring =
+        alarm == notice::alarm_ring_stalled || alarm == notice::alarm_ring_unconfirmed;
+    if (ring) snapshot.ring_delivers = false;
+    auto labels = alarm_labels(alarm);
+    labels["scope"] = ring || std::ranges::count(local.alarms, alarm) > 0 ? "daemon" : "cluster";
+    ++snapshot.active_alarms[std::move(labels)];
   }
-  for (const auto& [exposure, count] : unprotected_vms(state, local.quorate)) {
-    snapshot.unprotected_vms[exposure_label(exposure)] = count;
-  }
+  snapshot.unprotected_vms = report.coverage.unprotected;
   snapshot.coverage = coverage_ratios(report.coverage);
   if (report.reserve) snapshot.reserve = gauges_of(*report.reserve);
   for (const auto& [id, failover] : state.failovers) {
@@ -144,28 +104,14 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   }
   for (const NodeReport& node : report.nodes) {
     snapshot.nodes.push_back(gauges_of(node));
-    // The status of storages and fence devices is current only for a member.
+    // The status of fence devices is current only for a member.
     if (node.state == NodeStatus::unknown || member_of(state, node.id) == nullptr) continue;
-    for (const NodeReport::Storage& storage : node.storages) {
-      snapshot.storages.push_back({node.name, storage.name, !storage.lost});
-    }
     for (const NodeReport::Device& device : node.fence_devices) {
-      snapshot.devices.push_back({node.name, device.name, device.verified && !device.fence_failed,
-                                  device.duration, device.unreachable_from.size()});
+      snapshot.devices.push_back(
+          {node.name, device.name, device.verified && !device.fence_failed, device.duration});
     }
   }
-  for (const ResourceReport& resource : report.resources) {
-    for (const ResourceReport::Holder& holder : resource.holders) {
-      snapshot.resources.push_back(
-          {holder.node, resource.name, !holder.problem && !resource.duplicate});
-    }
-  }
-  for (const VmReport& vm : report.vms) {
-    snapshot.vms.push_back(gauges_of(vm));
-    if (vm.readiness && vm.desired == DesiredState::running) {
-      snapshot.vms.back().unready = vm.readiness->problems;
-    }
-  }
+  for (const VmReport& vm : report.vms) snapshot.vms.push_back(gauges_of(vm));
   for (const UndeclaredReport& vm : report.undeclared) {
     snapshot.undeclared.push_back({vm.node, vm.name});
   }

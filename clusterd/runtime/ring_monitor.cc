@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/base/prng.h"
+#include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -82,6 +83,18 @@ void RingMonitor::report(LocalView& local, Instant now) const {
   local.active = false;
   local.group.clear();
   local.waiting = notice::ring_not_delivering();
+}
+
+std::vector<Notice> link_alarms(const RingSnapshot& ring) {
+  std::vector<Notice> alarms;
+  for (const RingSnapshot::Link& link : ring.links) {
+    const auto works = [&](const auto& other) {
+      return other.node == link.node && other.connected;
+    };
+    if (link.connected || std::ranges::none_of(ring.links, works)) continue;
+    alarms.push_back(notice::alarm_link_down(std::to_string(link.link), link.node));
+  }
+  return alarms;
 }
 
 }  // namespace clusterd

@@ -8,10 +8,12 @@
 #include <cstddef>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "clusterd/model/api/local_view.h"
 #include "clusterd/model/cluster/membership.h"
 #include "clusterd/model/state.h"
+#include "clusterd/ports/ring_snapshot.h"
 
 namespace clusterd {
 
@@ -47,5 +49,9 @@ class RingMonitor {
   Instant proven_at_;            // when the newest probe that has come back was sent
   FlatMap<NodeId, int> missed_;  // for each other member
 };
+
+// Returns an alarm for each link that is down while another link to the same node works. A node
+// without any link is lost, which has its own alarm. Cannot fail.
+[[nodiscard]] std::vector<Notice> link_alarms(const RingSnapshot& ring);
 
 }  // namespace clusterd

@@ -13,19 +13,11 @@ namespace {
 constexpr std::size_t kMaxExpandedAlarms = 8;
 constexpr std::size_t kMaxListedAlarms = 200;
 
-// Returns the argument `key` of a notice or else of its cause, or null.
-Json alarm_argument(const Json& arguments, const std::string& key) {
-  if (arguments.contains(key)) return arguments.at(key);
-  const auto cause = arguments.find("cause");
-  if (cause == arguments.end() || !cause->is_object()) return nullptr;
-  return alarm_argument(cause->at("args"), key);
-}
-
 std::string command_with(std::string command, const Json& arguments) {
   for (std::size_t open = 0; (open = command.find('{')) != command.npos;) {
     const std::size_t length = command.find('}') - open + 1;
     std::string word = command.substr(open + 1, length - 2);
-    const Json value = alarm_argument(arguments, word);
+    const Json value = arguments.value(word, Json());
     if (value.is_string() && is_name(value.get_ref<const std::string&>())) {
       word = value.get<std::string>();
     } else {
@@ -69,9 +61,9 @@ Json alarms_about(const Json& status, const std::string& key, const std::string&
   Json found = Json::array();
   for (const Json& alarm : status.at("alarms")) {
     const Json& arguments = alarm.at("args");
-    // The alarms about backup jobs call their VM `subject`.
-    if (alarm_argument(arguments, key) == name ||
-        (key == "vm" && alarm_argument(arguments, "subject") == name)) {
+    // The alarm about a task calls its VM `subject`.
+    if (arguments.value(key, Json()) == name ||
+        (key == "vm" && arguments.value("subject", Json()) == name)) {
       found.push_back(alarm);
     }
   }

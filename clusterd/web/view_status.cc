@@ -46,7 +46,7 @@ class VmGroups {
                        {"count", undeclared_.size()},
                        {"label", "undeclared, not protected by the cluster"},
                        {"reason", nullptr},
-                       {"advice", advice_view("vm_undeclared")},
+                       {"advice", advice_view("alarm_vm_undeclared")},
                        {"unlinked", joined(undeclared_)}});
     }
     for (const auto& [key, group] : groups_) {
@@ -205,6 +205,9 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
     if (status.at("operations").empty()) return {bad, "vms_down", vms + " not running"};
     return {busy, "vms_starting", vms + " not running yet"};
   }
+  if (!totals.dead_nodes.empty()) {
+    return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
+  }
   if (const std::size_t alarms = status.at("alarms").size(); alarms > 0) {
     return {warn, "alarms", count_text(alarms, "alarm needs", "alarms need") + " attention"};
   }
@@ -213,13 +216,6 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
             count_text(violated, "violation of a placement rule is",
                        "violations of placement rules are") +
                 " not repaired yet"};
-  }
-  if (!totals.dead_nodes.empty()) {
-    return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
-  }
-  if (const Json& reserve = cluster.at("reserve");
-      !status.at("vms").empty() && !reserve.is_null() && !reserve.at("ok")) {
-    return {warn, "reserve_insufficient", "The failover reserve is insufficient"};
   }
   if (!totals.unverified_vms.empty()) {
     return headline_about(totals.unverified_vms, warn, "readiness_unverified",
@@ -451,7 +447,7 @@ Json reserve_view(const Json& reserve) {
       {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
       {"blocking", blocking},
       {"remedy", reserve.at("remedy")},
-      {"advice", reserve.at("ok") ? Json() : advice_view("reserve_insufficient")}};
+      {"advice", reserve.at("ok") ? Json() : advice_view("alarm_reserve_insufficient")}};
 }
 
 }  // namespace clusterd::web

@@ -108,8 +108,7 @@ Json unalarmed_advice(const Json& vm) {
   if (row.state != VmStatus::running && row.state != VmStatus::migrating) {
     return advice_view("vms_down", arguments);
   }
-  return advice_view(row.health == Health::unknown ? "health_unknown" : "health_failing",
-                     arguments);
+  return advice_view("alarm_vm_unhealthy", arguments);
 }
 
 Json declaration_view(Json declaration) {
@@ -207,8 +206,6 @@ Json node_view(const Json& status, const std::string& name) {
     for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
     const Json alarms = alarms_about(status, "node", name);
     node["alarms"] = alarms_view(alarms);
-    node["advice"] =
-        state == NodeStatus::dead ? advice_view("node_dead", {{"node", name}}) : Json();
     node["has_storages"] = !node.at("storages").empty();
     return std::move(node);
   }

@@ -5,6 +5,7 @@
   check.py --selftest  injects one mistake of each kind and verifies that it is detected
 
 - promtool accepts the rules, and each alert fires only as tests/alerts/cases.yml specifies.
+- Each alarm in clusterd/notices/alarms.cc fires the alert of its runbook, with its own severity.
 - Each alert has a severity and a runbook, docs/runbooks/<AlertName>.md, with the standard sections.
 - The metrics, labels and label values in rules and dashboards are documented in
   docs/reference/metrics.md. metrics_exporter_test.cc compares that page with a real scrape.
@@ -22,6 +23,9 @@ import yaml
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 RULES = "etc/prometheus/clusterd.rules.yml"
+ALARMS = "clusterd/notices/alarms.cc"
+# These alerts also cover the time before their alarm is raised, so they use other metrics.
+WITHOUT_ALARM_RULE = {"ReplicaLate", "VmRuleViolated"}
 SEVERITIES = {"critical", "warning", "info"}
 METRICS = "docs/reference/metrics.md"
 RUNBOOKS = "docs/runbooks"
@@ -44,6 +48,17 @@ def read_runbooks():
     runbooks = {os.path.basename(path).removesuffix(".md"): read(path) for path in paths}
     runbooks.pop("README", None)
     return runbooks
+
+
+def read_alarms():
+    """Returns the rows of the table of alarms as (code, severity, runbook), and the label names."""
+    text = read(ALARMS)
+    rows = re.findall(r'\{"(\w+)",\s+(\w+),\s+"(\w+)"', text.split("that the page derives")[0])
+    return rows, re.findall(r'"(\w+)"', re.search(r"kLabels\[\] = \{(.*?)\}", text, re.S)[1])
+
+
+def is_alarm_rule(alert):
+    return "clusterd:alarm" in alert["expr"]
 
 
 def documented(page):
@@ -76,14 +91,21 @@ def check_rules(rules, cases, metrics):
         yield from check_expression(rule.get("alert", "rule"), rule["expr"], metrics)
     for alert in alerts:
         name = alert["alert"]
-        if alert["labels"].get("severity") not in SEVERITIES:
-            yield f"{name}: the severity must be one of {sorted(SEVERITIES)}"
         if alert["annotations"].get("runbook_url") != RUNBOOK_URL.format(name):
             yield f"{name}: the runbook_url must be {RUNBOOK_URL.format(name)}"
-        if name not in cases:
+        if is_alarm_rule(alert):
+            if "labels" in alert:
+                yield f"{name}: the labels must come from the alarm"
+        elif alert["labels"].get("severity") not in SEVERITIES:
+            yield f"{name}: the severity must be one of {sorted(SEVERITIES)}"
+        elif name not in cases:
             yield f"{name}: there is no case in tests/alerts/cases.yml"
-    for name in cases.keys() - {alert["alert"] for alert in alerts}:
+    for name in cases.keys() - {alert["alert"] for alert in alerts if not is_alarm_rule(alert)}:
         yield f"tests/alerts/cases.yml: there is no alert {name}"
+    wanted = {"Clusterd" + runbook for _, _, runbook in read_alarms()[0]
+              if runbook not in WITHOUT_ALARM_RULE}
+    for name in sorted(wanted ^ {alert["alert"] for alert in alerts if is_alarm_rule(alert)}):
+        yield f"{name}: a runbook in {ALARMS} needs a rule on clusterd:alarm, and vice versa"
 
 
 def check_runbooks(rules, runbooks):
@@ -120,13 +142,41 @@ def expected(alert, case):
             "exp_annotations": {**alert["annotations"], "summary": case["summary"]}}
 
 
+def alarm_tests(alerts, baseline):
+    """Yields tests in which two daemons report every alarm. An alarm about the cluster fires its
+    alert once, and only if a daemon is synced. One about a daemon fires for each daemon."""
+    rows, names = read_alarms()
+    delay = max(seconds(alert.get("for", "")) for alert in alerts)
+    subject = "".join(f',{name}="x"' for name in names)
+    for scope, synced, count in (("cluster", 1, 1), ("cluster", 0, 0), ("daemon", 0, 2)):
+        changes, checks = {}, []
+        for node in ("n1", "n2"):
+            changes[f'clusterd_synced{{instance="{node}"}}'] = synced
+            for code, severity, runbook in rows:
+                changes[f'clusterd_alarm{{instance="{node}",scope="{scope}",code="{code}",'
+                        f'severity="{severity}",runbook="{runbook}"{subject}}}'] = 1
+        for code, severity, runbook in rows:
+            if runbook in WITHOUT_ALARM_RULE:
+                continue
+            expression = (f'count(ALERTS{{alertname="Clusterd{runbook}",alertstate="firing",'
+                          f'scope="{scope}",code=~"{code}|",severity="{severity}"}}) or vector(0)')
+            checks.append({"expr": expression, "eval_time": f"{delay}s",
+                           "exp_samples": [{"labels": "{}", "value": count}]})
+        checks.append({"expr": f'count(clusterd:alarm{{scope="{scope}"{subject}}}) or vector(0)',
+                       "exp_samples": [{"labels": "{}", "value": count * len(rows)}]})
+        yield {"interval": f"{STEP}s", "input_series": series(baseline, changes),
+               "promql_expr_test": checks}
+
+
 def promtool_tests(alerts, cases):
     baseline = cases["baseline"]
     quiet = [{"eval_time": f"{at}s", "alertname": alert["alert"], "exp_alerts": []}
              for alert in alerts for at in (60, 660, LONG)]
     tests = [{"interval": f"{STEP}s", "input_series": series(baseline, {}),
-              "alert_rule_test": quiet}]
+              "alert_rule_test": quiet}, *alarm_tests(alerts, baseline)]
     for alert in alerts:
+        if is_alarm_rule(alert):
+            continue
         name = alert["alert"]
         case = cases["cases"][name]
         delay = seconds(alert.get("for", ""))
@@ -243,14 +293,15 @@ def selftest(rules_text, cases, runbooks, dashboards):
     broken = json.loads(json.dumps(first).replace("clusterd_quorate", "clusterd_accurate"))
     (name, text), *others = runbooks.items()
     mistakes = {
-        "an unknown metric": (rules_text.replace("_armed", "_armored"), runbooks),
-        "an unknown label": (rules_text.replace('{queue="stuck', '{heap="stuck'), runbooks),
-        "an unknown label value": (rules_text.replace('"daemon_down"', '"asleep"'), runbooks),
+        "an unknown metric": (rules_text.replace("_quorate", "_accurate"), runbooks),
+        "an unknown label": (rules_text.replace('{reason="bitmap', '{heap="bitmap'), runbooks),
+        "an unknown label value": (rules_text.replace('"pending"', '"asleep"'), runbooks),
         "a wrong runbook URL": (rules_text.replace(f"/{name}.html", "/Other.html"), runbooks),
         "a missing runbook": (rules_text, dict(others)),
         "a runbook without an alert": (rules_text, {**runbooks, "ClusterdOther": text}),
         "a missing section": (rules_text, {**runbooks, name: text.replace("# Impact", "# Other")}),
-        "a false alarm": (rules_text.replace("|failed", "|failed|stopped"), runbooks),
+        "a false alarm": (rules_text.replace("|copying", "|copying|ok"), runbooks),
+        "a silent alarm": (rules_text.replace('="VmStuck"', '="VmStuck",code="other"'), runbooks),
         "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), runbooks),
     }
     missed = [mistake for mistake, (rules, pages) in mistakes.items()

@@ -60,12 +60,6 @@ void add_backup_series(std::vector<MetricFamily>& page, const BackupReport& repo
 }
 
 void add_backup_captures(std::vector<MetricFamily>& page, const BackupReport& report) {
-  MetricFamily frozen =
-      family("clusterd_backup_guest_frozen", "Guest that a backup may have left frozen; always 1.",
-             MetricType::Gauge);
-  MetricFamily unquiesced =
-      family("clusterd_backup_quiesce_failed",
-             "1 if the guest could not be frozen for its newest restore point.", MetricType::Gauge);
   MetricFamily freeze = family("clusterd_backup_freeze_duration_seconds",
                                "Time for which the guest was frozen for its newest restore point.",
                                MetricType::Gauge);
@@ -73,17 +67,13 @@ void add_backup_captures(std::vector<MetricFamily>& page, const BackupReport& re
       family("clusterd_backup_full_read", "Why the newest backup read a disk in full; always 1.",
              MetricType::Gauge);
   for (const VmBackupReport& vm : report.vms) {
-    if (vm.frozen_since) add_gauge(frozen, {{"vm", vm.name}}, 1);
     if (!vm.backup.success || vm.repository.empty()) continue;
     const BackupResult& result = *vm.backup.success->result;
-    const bool failed = !result.quiesced && !std::string_view(result.detail).empty();
-    add_gauge(unquiesced, {{"vm", vm.name}}, failed ? 1 : 0);
     add_gauge(freeze, {{"vm", vm.name}}, in_seconds(result.frozen_for));
     if (!result.full_read) continue;
     add_gauge(full, {{"vm", vm.name}, {"reason", yaml_value(*result.full_read)}}, 1);
   }
-  for (MetricFamily* each : {&frozen, &unquiesced, &freeze, &full})
-    page.push_back(std::move(*each));
+  for (MetricFamily* each : {&freeze, &full}) page.push_back(std::move(*each));
 }
 
 void add_backup_totals(std::vector<MetricFamily>& page, const BackupReport& report) {

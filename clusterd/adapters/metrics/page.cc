@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <set>
 #include <string_view>
-#include <tuple>
 #include <utility>
 
 #include "clusterd/adapters/metrics/backup_families.h"
@@ -52,14 +51,6 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
     page.push_back(std::move(each));
   };
   using Node = MetricsSnapshot::Node;
-  MetricFamily fenceable = gauge("clusterd_node_fenceable",
-                                 "1 if the node could be confirmed dead without an operator.");
-  for (const auto& node : now.nodes) {
-    if (node.fenceable) add_gauge(fenceable, {{"node", node.name}}, *node.fenceable ? 1 : 0);
-  }
-  page.push_back(std::move(fenceable));
-  by_node("clusterd_node_quarantined", "1 if the node is quarantined after repeated failures.",
-          [](const Node& node) { return node.quarantined; });
   by_node("clusterd_node_memory_bytes", "Memory of the node that is available to VMs.",
           [](const Node& node) { return node.total.memory; });
   by_node("clusterd_node_memory_used_bytes", "Memory allocated to the VMs on the node.",
@@ -68,39 +59,17 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
           [](const Node& node) { return node.total.vcpus; });
   by_node("clusterd_node_vcpus_used", "Number of vCPUs allocated to the VMs on the node.",
           [](const Node& node) { return node.used.vcpus; });
-  MetricFamily armed = gauge("clusterd_watchdog_armed", "1 if the node's watchdog is armed.");
-  for (const auto& node : now.nodes) {
-    if (node.watchdog_armed) add_gauge(armed, {{"node", node.name}}, *node.watchdog_armed ? 1 : 0);
-  }
-  page.push_back(std::move(armed));
   MetricFamily up =
       gauge("clusterd_fence_device_up", "1 if the fence device reports the running node as on.");
   MetricFamily monitor = gauge("clusterd_fence_device_monitor_seconds",
                                "Duration of the last status query of the fence device.");
-  MetricFamily unreachable =
-      gauge("clusterd_fence_device_unreachable_nodes",
-            "Number of nodes that cannot reach the fence device while other nodes can.");
   for (const auto& device : now.devices) {
     if (device.duration == Duration(0)) continue;  // not queried since the node joined
     const LabelList labels = {{"node", device.node}, {"device", device.name}};
     add_gauge(up, labels, device.verified ? 1 : 0);
     add_gauge(monitor, labels, seconds(device.duration));
-    add_gauge(unreachable, labels, static_cast<double>(device.unreachable_from));
   }
-  for (MetricFamily* each : {&up, &monitor, &unreachable}) page.push_back(std::move(*each));
-  MetricFamily usable =
-      gauge("clusterd_storage_usable", "1 if the node reports the shared storage as usable.");
-  for (const auto& storage : now.storages) {
-    add_gauge(usable, {{"node", storage.node}, {"storage", storage.name}}, storage.usable ? 1 : 0);
-  }
-  page.push_back(std::move(usable));
-  MetricFamily healthy =
-      gauge("clusterd_resource_healthy",
-            "0 if the resource has failed on this holder, or is wrongly active on several nodes.");
-  for (const auto& one : now.resources) {
-    add_gauge(healthy, {{"node", one.node}, {"resource", one.name}}, one.healthy ? 1 : 0);
-  }
-  page.push_back(std::move(healthy));
+  for (MetricFamily* each : {&up, &monitor}) page.push_back(std::move(*each));
 }
 
 void add_vm_states(Page& page, const MetricsSnapshot& now) {
@@ -131,52 +100,12 @@ void add_vm_states(Page& page, const MetricsSnapshot& now) {
     add_gauge(blocked, {{"vm", vm.name}, {"code", code}, {"class", error_class}}, 1);
   }
   page.push_back(std::move(blocked));
-  MetricFamily held =
-      gauge("clusterd_vm_held", "VM that is held until an operator releases it; always 1.");
-  for (const auto& vm : now.vms) {
-    if (vm.held) add_gauge(held, {{"vm", vm.name}, {"cause", code_of(*vm.held)}}, 1);
-  }
-  page.push_back(std::move(held));
-  MetricFamily drift = gauge("clusterd_vm_drifted_devices",
-                             "Devices that were changed while the VM ran and are not declared so.");
-  MetricFamily unsafe =
-      gauge("clusterd_vm_disks_unsafe", "VM that must not start with its disks; always 1.");
-  for (const auto& vm : now.vms) {
-    add_gauge(drift, {{"vm", vm.name}}, static_cast<double>(vm.drifted_devices));
-    if (vm.disks_unsafe) add_gauge(unsafe, {{"vm", vm.name}}, 1);
-  }
-  for (MetricFamily* each : {&drift, &unsafe}) page.push_back(std::move(*each));
-}
-
-void add_vm_hazards(Page& page, const MetricsSnapshot& now) {
   MetricFamily firmware = gauge("clusterd_vm_firmware_state",
                                 "Replication of the VM's UEFI variables and TPM state; always 1.");
-  MetricFamily defined = gauge("clusterd_vm_stray_definition",
-                               "Persistent definition of the VM on the node; always 1.");
-  MetricFamily off = gauge("clusterd_vm_shut_down_by_guest",
-                           "VM that stays off after a shutdown from inside the guest; always 1.");
   for (const auto& vm : now.vms) {
     if (vm.firmware) add_gauge(firmware, {{"vm", vm.name}, {"state", name_of(*vm.firmware)}}, 1);
-    for (const auto& node : vm.defined_on) add_gauge(defined, {{"vm", vm.name}, {"node", node}}, 1);
-    if (vm.shut_down_by_guest) add_gauge(off, {{"vm", vm.name}}, 1);
   }
-  for (MetricFamily* each : {&firmware, &defined, &off}) page.push_back(std::move(*each));
-}
-
-void add_disk_problems(Page& page, const MetricsSnapshot& now) {
-  MetricFamily io =
-      gauge("clusterd_vm_disk_io_problem", "I/O of the VM that fails or hangs; always 1.");
-  MetricFamily lock = gauge("clusterd_vm_disk_lock_problem",
-                            "Disk lock that delays or prevents a failover of the VM; always 1.");
-  for (const auto& vm : now.vms) {
-    for (const auto& code : vm.disk_io_problems) {
-      add_gauge(io, {{"vm", vm.name}, {"code", code}}, 1);
-    }
-    for (const auto& code : vm.disk_lock_problems) {
-      add_gauge(lock, {{"vm", vm.name}, {"code", code}}, 1);
-    }
-  }
-  for (MetricFamily* each : {&io, &lock}) page.push_back(std::move(*each));
+  page.push_back(std::move(firmware));
 }
 
 void add_downtimes(Page& page, const MetricsSnapshot& now) {
@@ -196,27 +125,6 @@ void add_downtimes(Page& page, const MetricsSnapshot& now) {
     }
   }
   for (MetricFamily* each : {&wanted, &predicted, &measured}) page.push_back(std::move(*each));
-}
-
-void add_readiness(Page& page, const MetricsSnapshot& now) {
-  MetricFamily unready = gauge("clusterd_vm_node_not_ready",
-                               "Resource of the VM that is not verified on the node; always 1.");
-  for (const auto& vm : now.vms) {
-    std::set<std::tuple<std::string, std::string, std::string, CheckCause>> distinct;
-    for (const auto& one : vm.unready)
-      distinct.emplace(one.node, one.kind, one.resource, one.cause);
-    for (const auto& [node, kind, resource, cause] : distinct) {
-      add_gauge(unready,
-                {{"vm", vm.name},
-                 {"node", node},
-                 {"kind", kind},
-                 {"resource", resource},
-                 {"cause", yaml_value(cause)},
-                 {"readiness", yaml_value(readiness_of(cause))}},
-                1);
-    }
-  }
-  page.push_back(std::move(unready));
 }
 
 void add_violations(Page& page, const MetricsSnapshot& now) {
@@ -265,12 +173,6 @@ void add_protection(Page& page, const MetricsSnapshot& now) {
   const MetricsSnapshot::Reserve& reserve = *now.reserve;
   add_gauge(limit, {{"limit", reserve.limit}, {"cause", reserve.cause}, {"node", reserve.node}}, 1);
   page.push_back(std::move(limit));
-  MetricFamily domains = gauge("clusterd_reserve_domain_tolerated",
-                               "Whether the loss of a failure domain would be recovered.");
-  for (const auto& [name, tolerated] : reserve.domains) {
-    add_gauge(domains, {{"label", name.first}, {"value", name.second}}, tolerated ? 1 : 0);
-  }
-  page.push_back(std::move(domains));
 }
 
 void add_cluster(Page& page, const MetricsSnapshot& now) {
@@ -287,11 +189,11 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
-  MetricFamily alarms = gauge("clusterd_alarm", "Number of active alarms with one code.");
-  for (const auto& [alarm, count] : now.active_alarms) {
-    add_gauge(alarms,
-              {{"code", alarm.code}, {"severity", alarm.severity}, {"runbook", alarm.runbook}},
-              static_cast<double>(count));
+  MetricFamily alarms = gauge("clusterd_alarm", "Number of active alarms with these labels.");
+  for (const auto& [labels, count] : now.active_alarms) {
+    prometheus::ClientMetric& metric = add_series(alarms, {});
+    for (const auto& [name, value] : labels) metric.label.push_back({name, label_value(value)});
+    metric.gauge.value = static_cast<double>(count);
   }
   page.push_back(std::move(alarms));
   add("clusterd_failovers_in_progress", "Number of failovers with VMs that are not yet recovered.",
@@ -508,14 +410,11 @@ Page MetricsPage::families() const {
   add_gauge(page.back(), {{"version", version_}}, 1);
   add_cluster(page, *snapshot);
   add_protection(page, *snapshot);
-  add_readiness(page, *snapshot);
   add_violations(page, *snapshot);
   add_node_states(page, *snapshot);
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
-  add_vm_hazards(page, *snapshot);
   add_downtimes(page, *snapshot);
-  add_disk_problems(page, *snapshot);
   add_backup_families(page, snapshot->backups);
   add_load_families(page, snapshot->load);
   add_site_families(page, snapshot->disaster_recovery, *replicas);

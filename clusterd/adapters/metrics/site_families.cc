@@ -46,8 +46,6 @@ void add_recovery_plans(std::vector<MetricFamily>& page,
       [](Plan plan) { return std::chrono::duration<double>(plan.rpo).count(); });
   add("clusterd_plan_problems", "Number of reasons why a failover would not work.",
       [](Plan plan) { return plan.problems.size(); });
-  add("clusterd_plan_after_start_errors", "Number of VMs whose after_start command keeps failing.",
-      [](Plan plan) { return plan.after_start_errors.size(); });
   MetricFamily operations =
       family("clusterd_plan_operation", "Open operation of the plan; always 1.", MetricType::Gauge);
   MetricFamily tests = family("clusterd_plan_test_state",

@@ -455,6 +455,18 @@ void examine_configuration(const Options& options, const Json& status,
   examine_backups(status.at("backups").at("vms"), config, checks);
 }
 
+// Doctor has a more detailed check for each of these alarms, and only warns about them.
+bool has_own_check(const Json& alarm) {
+  static const std::set<std::string_view> kCodes{notice::alarm_failure_domain_at_risk.name,
+                                                 notice::alarm_reserve_insufficient.name,
+                                                 notice::alarm_rto_at_risk.name,
+                                                 notice::alarm_rto_missed.name,
+                                                 notice::alarm_vm_node_not_ready.name,
+                                                 notice::alarm_vm_readiness_unknown.name,
+                                                 notice::alarm_vm_without_backup.name};
+  return kCodes.contains(field(alarm, "code"));
+}
+
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
   const auto outdated = repeat_resource_checks(options);
   const ControlReply reply = send_request(options, GetStatus{});
@@ -465,7 +477,9 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
   const Json status = Json::parse(reply.payload);
   const Json& blocker = status.at("cluster").at("blocked_by");
   if (!blocker.is_null()) checks.add("cluster", CheckResult::problem, blocker);
-  for (const Json& alarm : status.at("alarms")) checks.add("cluster", CheckResult::problem, alarm);
+  for (const Json& alarm : status.at("alarms")) {
+    if (!has_own_check(alarm)) checks.add("cluster", CheckResult::problem, alarm);
+  }
   examine_downtime(status.at("vms"), checks);
   examine_readiness(status.at("vms"), outdated, checks);
   examine_configuration(options, status, corosync, checks);

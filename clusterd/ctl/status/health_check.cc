@@ -11,7 +11,6 @@
 #include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/alarms.h"
-#include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/scripting.h"
 #include "clusterd/notices/status.h"
@@ -32,23 +31,20 @@ struct HealthResult {
   std::vector<HealthProblem> problems;
   Json counts = Json::object();
 
-  void add(PluginStatus status, const Notice& cause) {
-    problems.push_back({status, notice_json(cause)});
+  void warn(const Notice& cause) {
+    problems.push_back({PluginStatus::warning, notice_json(cause)});
   }
 };
 
+// A state that is not normal is a warning. Only an alarm can be critical.
 void add_node_health(const Json& nodes, HealthResult& result) {
-  using enum NodeStatus;
   std::size_t online_nodes = 0;
   for (const Json& node : nodes) {
-    const NodeStatus state = value_named<NodeStatus>(field(node, "state")).value_or(unknown);
-    if (state == online) {
+    if (field(node, "state") == name_of(NodeStatus::online)) {
       ++online_nodes;
-      continue;
+    } else {
+      result.warn(notice::monitor_node_state(field(node, "name"), field(node, "state")));
     }
-    const bool settled = state == joining || state == maintenance || state == offline;
-    result.add(settled ? PluginStatus::warning : PluginStatus::critical,
-               notice::monitor_node_state(field(node, "name"), field(node, "state")));
   }
   result.counts["nodes"] = nodes.size();
   result.counts["nodes_online"] = online_nodes;
@@ -58,12 +54,9 @@ void add_vm_health(const Json& vms, HealthResult& result) {
   std::size_t running_vms = 0;
   for (const Json& vm : vms) {
     const VmRow row = vm_row(vm);
-    const bool runs = row.state == VmStatus::running || row.state == VmStatus::migrating;
-    if (runs) ++running_vms;
+    if (row.state == VmStatus::running || row.state == VmStatus::migrating) ++running_vms;
     if (!has_problem(row)) continue;
-    result.add(
-        runs && row.health != Health::unhealthy ? PluginStatus::warning : PluginStatus::critical,
-        notice::monitor_vm_state(row.name, field(vm, "state"), field(vm, "health")));
+    result.warn(notice::monitor_vm_state(row.name, field(vm, "state"), field(vm, "health")));
   }
   result.counts["vms"] = vms.size();
   result.counts["vms_running"] = running_vms;
@@ -88,8 +81,6 @@ HealthResult assess_cluster_health(const Json& status) {
     return only(PluginStatus::unknown, notice::monitor_not_synced());
   }
   HealthResult result;
-  add_node_health(status.at("nodes"), result);
-  add_vm_health(status.at("vms"), result);
   const Json& alarms = status.at("alarms");
   for (const Json& alarm : alarms) {
     const bool critical = alarm.at("severity") == name_of(AlarmSeverity::critical);
@@ -100,9 +91,8 @@ HealthResult assess_cluster_health(const Json& status) {
   if (!blocker.is_null() && std::none_of(alarms.begin(), alarms.end(), is_blocker)) {
     result.problems.push_back({PluginStatus::warning, blocker});
   }
-  if (const Json& reserve = cluster.at("reserve"); !reserve.is_null() && reserve.at("ok") != true) {
-    result.add(PluginStatus::warning, notice::monitor_reserve_insufficient());
-  }
+  add_node_health(status.at("nodes"), result);
+  add_vm_health(status.at("vms"), result);
   result.counts["alarms"] = alarms.size();
   std::stable_sort(result.problems.begin(), result.problems.end(),
                    [](const auto& a, const auto& b) { return a.status > b.status; });

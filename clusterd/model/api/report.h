@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -296,6 +297,7 @@ struct CoverageReport {
   std::size_t backed_up = 0;  // see is_backed_up()
   std::vector<std::string> without_backup = {};  // the other declared VMs, active or not
   std::size_t replicated = 0;  // have a recovery point within the RPO at another site
+  std::map<std::string, std::size_t> unprotected = {};  // would not be recovered, by reason
 };
 
 enum class OperationKind : std::uint8_t {

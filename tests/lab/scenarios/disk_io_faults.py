@@ -67,7 +67,7 @@ def permission_is_checked_in_advance(scenario, ceph):
     scenario.step("the missing permission is reported before a failure")
     wait_alarm(cluster, "rbd_blocklist_denied", vm="vm1")
     expect(has(doctor(cluster, "n2")[1], "rbd_blocklist_denied"), "doctor reports it")
-    wait_until(lambda: cluster.metrics("n2").value("clusterd_vm_disk_lock_problem", vm="vm1",
+    wait_until(lambda: cluster.metrics("n2").value("clusterd_alarm", vm="vm1",
                                                    code="rbd_blocklist_denied"),
                DEADLINE, "the metric reports it", 0.5)
     expect(vms(cluster, "n2")["vm1"]["disks"]["lock_lease_ms"] > 0, "the prediction includes it")
@@ -88,7 +88,7 @@ def faults_are_reported(scenario, iscsi):
         wait_alarm(cluster, code, vm=vm, disk="vda")
         scenario.step(f"    {vm}: {code}")
         wait_until(lambda vm=vm, code=code: cluster.metrics("n2").value(
-            "clusterd_vm_disk_io_problem", vm=vm, code=code), DEADLINE, f"the metric of {vm}", 0.5)
+            "clusterd_alarm", vm=vm, code=code), DEADLINE, f"the metric of {vm}", 0.5)
 
     scenario.step("the reports survive a restart of the daemon")
     before = cluster.node("n2").service_pid("clusterd")

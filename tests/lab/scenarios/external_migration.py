@@ -61,7 +61,7 @@ def expect_held(cluster, name, cause):
     wait_state(cluster, name, "held")
     hold = vms(cluster, "n2")[name]["hold"]
     expect((hold["cause"], hold["node"]) == (cause, "n1"), f"{name} has the hold {hold}")
-    wait_until(lambda: cluster.metrics("n2").all("clusterd_vm_held", vm=name, cause=cause),
+    wait_until(lambda: cluster.metrics("n2").all("clusterd_alarm", vm=name, cause=cause),
                DEADLINE, f"the metric shows that {name} is held")
 
 

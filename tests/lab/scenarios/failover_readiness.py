@@ -106,7 +106,7 @@ def check_copy(scenario, directory):
            f"vm1 does not count as protected: {report['coverage']}")
     expect(cluster.ctl_json("n1", "vm", "migrate", "vm1", "--to", "n2")
            .rejected("need_different_storage"), "a migration to the copy is rejected")
-    wait_until(lambda: cluster.metrics("n1").all("clusterd_vm_node_not_ready", vm="vm1", node="n3",
+    wait_until(lambda: cluster.metrics("n1").all("clusterd_alarm", vm="vm1", node="n3",
                                                  resource=ISO), 10.0, "a metric names the ISO")
 
 

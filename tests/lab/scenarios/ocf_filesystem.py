@@ -75,7 +75,7 @@ def failed_stop(cluster):
     expect(has(vms(cluster, "n3")["vm2"]["reason"], "resource_held_elsewhere"),
            "the status names the resource")
     expect(has(status(cluster, "n3")["alarms"], "resource_stop_failed"), "there is an alarm")
-    expect(cluster.metrics("n3").value("clusterd_resource_healthy", node="n2", resource="fs") == 0,
+    expect(cluster.metrics("n3").value("clusterd_alarm", node="n2", resource="fs"),
            "the metric shows the failure")
 
 

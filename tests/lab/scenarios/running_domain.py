@@ -40,9 +40,7 @@ def body(scenario):
                   network.GUEST_BRIDGE, "--mac", MAC, "--model", "virtio")
         records.wait_write("vm1", disk="vda")
         records.wait_write("vm1", disk="vdb")
-        metric = "clusterd_vm_drifted_devices"
-        wait_until(lambda: cluster.metrics("n3").value(metric, vm="vm1") == 3, 30.0,
-                   "the metric counts three devices")
+        wait_until(lambda: len(vm.report()["drift"]) == 3, 30.0, "three devices have drifted")
         difference = cluster.ctl_json("n3", "vm", "diff", "vm1").final["diff"].splitlines()
         expect(any(line.startswith("+") and overlay in line for line in difference),
                f"the diff adds the overlay: {difference}")

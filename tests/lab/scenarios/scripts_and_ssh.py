@@ -249,10 +249,10 @@ def health_follows_failures(scenario, cluster):
     scenario.step("health reports a lost node, a dead node, a loss of quorum and a missing daemon")
     cluster.bmc("n3").stop()
     cluster.node("n3").power_cut()
-    wait_health(cluster, "n1", 2, "monitor_node_state")
+    wait_health(cluster, "n1", 2, "alarm_node_lost", "alarm_node_fencing")
     cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3", "--force")
     wait_until(lambda: node_state(cluster, "n1", "n3") == "dead", DEADLINE, "n3 is dead")
-    wait_health(cluster, "n1", 2, "monitor_node_state")
+    wait_health(cluster, "n1", 2, "alarm_node_dead")
     cluster.ctl("n1", "node", "fence", "n3")
     cluster.ctl("n1", "node", "confirm-dead", "n3", "--confirm", "n3")
     expect(cluster.ctl_json("n1", "node", "cancel-fence", "n3").returncode == 1,

@@ -40,7 +40,7 @@ def body(scenario):
                                node="n2", domain=u), DEADLINE, "an alarm names the definition"))
         expect((excluded(cluster, "vm1"), excluded(cluster, "vm2")) == ({"n2"}, set()),
                "n2 is excluded for vm1 only")
-        wait_until(lambda: cluster.metrics("n1").all("clusterd_vm_stray_definition", node="n2"),
+        wait_until(lambda: cluster.metrics("n1").all("clusterd_alarm", code="vm_defined_on_node"),
                    DEADLINE, "the metric appears")
         n2.run(["virsh", "undefine", "--managed-save", "--keep-nvram", "--keep-tpm", uuid])
         wait_until(lambda: not vms(cluster, "n1")["vm1"]["defined_on"], DEADLINE, "n2 is usable")
@@ -51,7 +51,7 @@ def body(scenario):
     wait_until(lambda: has(events(cluster, "n1"), "failure_guest_shutdown"), DEADLINE,
                "the shutdown of vm2 counts as a failure")
     wait_vms(cluster, "n1", {"vm2": "n1"})
-    wait_until(lambda: cluster.metrics("n1").all("clusterd_vm_shut_down_by_guest", vm="vm1"),
+    wait_until(lambda: cluster.metrics("n1").all("clusterd_alarm", code="alarm_vm_shut_down"),
                DEADLINE, "the metric shows that vm1 stays off")
     expect(has(status(cluster, "n1")["alarms"], "alarm_vm_shut_down", vm="vm1"), "vm1 has an alarm")
 

@@ -1,9 +1,11 @@
 // Each history event is counted once, and a snapshot holds the gauges of a state.
 #include "clusterd/runtime/metrics_collector.h"
 
+#include <algorithm>
 #include <string>
 #include <vector>
 
+#include "clusterd/notices/daemon.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
@@ -237,15 +239,35 @@ TEST_CASE("metrics collector: a snapshot contains nodes, VMs and unprotected VM 
   REQUIRE(snapshot.nodes.size() == 3);
   CHECK(snapshot.nodes[0].state == NodeStatus::online);
   CHECK(snapshot.nodes[1].state == NodeStatus::lost);
-  CHECK(snapshot.nodes[0].fenceable == false);
-  builder.state().config.nodes.erase("n3");  // n3 is now only in Corosync's node list
-  const MetricsSnapshot later = snapshot_of(builder.state(), local, builder.state().time, {});
-  CHECK(later.nodes[2].fenceable == std::nullopt);
   REQUIRE(snapshot.vms.size() == 2);
   CHECK(snapshot.vms[0].name == "db");
   CHECK(snapshot.vms[0].state == VmStatus::unknown);
   CHECK(snapshot.vms[1].state == VmStatus::running);
   CHECK(snapshot.vms[1].health == Health::unchecked);
+}
+
+TEST_CASE("metrics collector: each alarm is exported with its subject and its scope") {
+  ClusterBuilder builder;
+  builder.node("n1").node("n2").node("n3").vm("web", {.on = "n1"}).vm("db", {.on = "n2"});
+  builder.lose("n2");
+  LocalView local{.quorate = true, .active = true, .alarms = {notice::alarm_pacemaker_running()}};
+  const auto exported = [&](const char* code, const char* label, const char* value) {
+    const ClusterState& state = builder.state();
+    const auto snapshot = snapshot_of(state, local, state.time, reserve_of(state, state.time));
+    return std::ranges::any_of(snapshot.active_alarms, [&](const auto& alarm) {
+      const auto& labels = alarm.first;
+      return labels.at("code") == code && labels.contains(label) && labels.at(label) == value;
+    });
+  };
+  CHECK(exported("alarm_vms_unprotected", "cause", "no_fencing"));
+  CHECK(exported("alarm_vms_unprotected", "severity", "critical"));
+  CHECK(exported("alarm_reserve_insufficient", "scope", "cluster"));
+  CHECK(exported("alarm_vm_down", "vm", "db"));
+  builder.record_death("n2");
+  CHECK(exported("alarm_node_dead", "node", "n2"));
+  local.active = false;
+  CHECK_FALSE(exported("alarm_vms_unprotected", "severity", "critical"));
+  CHECK(exported("alarm_pacemaker_running", "scope", "daemon"));
 }
 
 }  // namespace metrics_collector_test

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/runtime/metrics_collector.h"
 #include "clusterd/runtime/read_requests.h"
@@ -61,6 +62,12 @@ TEST_CASE_METHOD(RingBench, "ring monitor: a ring that delivers raises no alarm"
   run(10min, true, true);
   CHECK(delivers());
   CHECK(status().vms.at(0).state == VmStatus::running);
+}
+
+TEST_CASE("ring monitor: a link that is down raises an alarm, unless its node has no other") {
+  RingSnapshot ring;
+  ring.links = {{"n2", 0, true}, {"n2", 1, false}, {"n3", 0, false}, {"n3", 1, false}};
+  CHECK(link_alarms(ring) == std::vector{notice::alarm_link_down("1", "n2")});
 }
 
 TEST_CASE_METHOD(RingBench, "ring monitor: without its own probes, the state is unknown") {

@@ -102,12 +102,12 @@ TEST_CASE("web advice: a command contains no argument that a shell would interpr
   }
 }
 
-TEST_CASE("web advice: the alarms about a VM include those that name it in their cause") {
+TEST_CASE("web advice: the alarms about a VM include those about its tasks") {
   const Json own = alarm("alarm_vm_down", {{"vm", "a"}});
-  const Json failing = alarm("backup_failing", {{"cause", alarm("x", {{"subject", "a"}})}});
+  const Json overdue = alarm("alarm_task_overdue", {{"subject", "a"}});
   const Json other = alarm("alarm_vm_down", {{"vm", "b"}, {"cause", own}});
-  const Json status{{"alarms", Json::array({own, other, failing})}};
-  CHECK(alarms_about(status, "vm", "a") == Json::array({own, failing}));
+  const Json status{{"alarms", Json::array({own, other, overdue})}};
+  CHECK(alarms_about(status, "vm", "a") == Json::array({own, overdue}));
   CHECK(alarms_about(status, "node", "a").empty());
 }
 

@@ -7,10 +7,13 @@
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/resources/resource_status.h"
+#include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/status.h"
 
@@ -32,9 +35,13 @@ void add_integrity_alarms(const StatusReport& report, Alarms& alarms) {
     if (vm.state == VmStatus::duplicate) {
       alarms.push_back(notice::alarm_vm_duplicate(vm.name, vm.reason));
     } else if (vm.state == VmStatus::held && vm.desired != DesiredState::unmanaged) {
-      alarms.push_back(notice::alarm_vm_held(vm.name, vm.reason));
+      alarms.push_back(notice::alarm_vm_held(vm.name, code_of(vm.hold->cause), vm.reason));
     }
   }
+}
+
+bool lacks_fence_device(const NodeReport& node) {
+  return node.declared && node.fence_devices.empty() && !(node.watchdog && node.watchdog->trusted);
 }
 
 void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterTime now,
@@ -56,9 +63,7 @@ void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterT
   if (watchdog && !watchdog->armed) {
     alarms.push_back(notice::alarm_watchdog_not_armed(node.name, watchdog->problem));
   }
-  if (node.declared && node.fence_devices.empty() && !(watchdog && watchdog->trusted)) {
-    alarms.push_back(notice::alarm_no_fence_device(node.name));
-  }
+  if (lacks_fence_device(node)) alarms.push_back(notice::alarm_no_fence_device(node.name));
 }
 
 void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
@@ -108,7 +113,85 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
   }
 }
 
+void add_reserve_alarms(const StatusReport& report, Alarms& alarms) {
+  for (const auto& [cause, vms] : report.coverage.unprotected) {
+    // Undeclared and unverified VMs have alarms of their own.
+    if (vms == 0 || cause == name_of(Exposure::undeclared) ||
+        cause == name_of(Exposure::unverified))
+      continue;
+    alarms.push_back(notice::alarm_vms_unprotected(vms, cause));
+  }
+  if (!report.reserve) return;
+  if (const LimitReport& limit = report.reserve->limit;
+      report.reserve->tolerated < report.reserve->required) {
+    alarms.push_back(notice::alarm_reserve_insufficient(names_of(limit.cause).code, limit.reason));
+  }
+  for (const ReserveReport::Domain& one : report.reserve->domains) {
+    if (!one.limit) continue;
+    alarms.push_back(notice::alarm_failure_domain_at_risk(one.label, one.value, one.limit->reason));
+  }
+}
+
+void add_vm_risks(const VmReport& vm, Alarms& alarms) {
+  if (vm.state == VmStatus::running && vm.health == Health::unknown) {
+    alarms.push_back(notice::alarm_vm_health_unknown(vm.name, vm.reason));
+  }
+  if (vm.rto && vm.downtime && vm.downtime->total() > *vm.rto) {
+    alarms.push_back(notice::alarm_rto_at_risk(vm.name, vm.downtime->total(), vm.rto));
+  }
+  if (vm.rto && vm.measured_downtime > vm.rto) {
+    alarms.push_back(notice::alarm_rto_missed(vm.name, vm.measured_downtime, vm.rto));
+  }
+  if (!vm.readiness || vm.desired != DesiredState::running) return;
+  for (const ReadinessReport::Problem& one : vm.readiness->problems) {
+    if (one.reason == notice::need_not_checked) continue;  // every check ends or times out
+    const bool unknown = readiness_of(one.cause) == Readiness::unknown;
+    const auto& type =
+        unknown ? notice::alarm_vm_readiness_unknown : notice::alarm_vm_node_not_ready;
+    alarms.push_back(type(vm.name, one.node, one.kind, one.resource, yaml_value(one.cause)));
+  }
+}
+
+void add_backup_risks(const VmBackupReport& vm, Alarms& alarms) {
+  if (vm.backup.state == BackupStatus::no_policy) {
+    alarms.push_back(notice::alarm_vm_without_backup(vm.name));
+  }
+  if (!vm.backup.success) return;
+  const BackupResult& newest = *vm.backup.success->result;
+  if (newest.quiesced || std::string_view(newest.detail).empty()) return;
+  alarms.push_back(notice::alarm_backup_not_quiesced(vm.name, newest.detail));
+}
+
 }  // namespace
+
+void report_current_alarms(const ClusterState& state, StatusReport& report) {
+  Alarms& alarms = report.alarms;
+  for (const NodeReport& node : report.nodes) {
+    if (node.state == NodeStatus::dead) alarms.push_back(notice::alarm_node_dead(node.name));
+    const bool up = node.state == NodeStatus::online || node.state == NodeStatus::maintenance;
+    if (up && node.declared && !node.fenceable && !lacks_fence_device(node)) {
+      alarms.push_back(notice::alarm_node_unfenceable(node.name));
+    }
+  }
+  // These VMs are never overdue, because the cluster does not try to start them.
+  const bool blocked = !may_start(state);
+  for (const VmReport& vm : report.vms) {
+    if (vm.desired != DesiredState::running) continue;
+    if (vm.state == VmStatus::unknown || (vm.state == VmStatus::pending && blocked)) {
+      alarms.push_back(notice::alarm_vm_down(vm.name, vm.reason));
+    }
+  }
+  // A disarmed cluster has its own alarm, which is only a warning.
+  if (report.armed) add_reserve_alarms(report, alarms);
+  for (const VmReport& vm : report.vms) add_vm_risks(vm, alarms);
+  for (const VmBackupReport& vm : report.backups.vms) add_backup_risks(vm, alarms);
+  for (const LoadReport::Node& node : report.scheduling.load.nodes) {
+    if (node.overloaded) alarms.push_back(notice::alarm_node_overloaded(node.name));
+  }
+  for (const UndeclaredReport& vm : report.undeclared) {
+    alarms.push_back(notice::alarm_vm_undeclared(vm.name, vm.node));
+  }
+}
 
 void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
                    StatusReport& report) {

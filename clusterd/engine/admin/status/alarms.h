@@ -14,4 +14,8 @@ namespace clusterd {
 void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
                    StatusReport& report);
 
+// Appends the alarms that only a synced node can raise, most of which predict the effect of a
+// failure. `report` must be complete, including its reserve and its coverage. Cannot fail.
+void report_current_alarms(const ClusterState& state, StatusReport& report);
+
 }  // namespace clusterd

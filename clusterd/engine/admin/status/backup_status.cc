@@ -92,6 +92,10 @@ std::optional<Notice> advice_for(const BackupJobReport& failed) {
   return std::nullopt;
 }
 
+const std::string& written_repository(const BackupTask& task) {
+  return task.copy_to.empty() ? task.repository : task.copy_to;
+}
+
 class BackupReporter {
  public:
   BackupReporter(const ClusterState& state, bool synced, ClusterTime now)
@@ -248,8 +252,9 @@ class BackupReporter {
     const Duration age = now_ - (past.success ? past.success->started : expected.since);
     const Notice cause = failure ? *failure : cause_of_delay(expected.task);
     if (expected.task.kind != BackupJobKind::backup) {
-      return notice::backup_job_overdue(yaml_value(expected.task.kind), expected.subject, age,
-                                        cause);
+      const BackupTask& task = expected.task;
+      return notice::backup_job_overdue(yaml_value(task.kind), task.vm ? expected.subject : "",
+                                        written_repository(task), age, cause);
     }
     if (!past.success) return notice::backup_never_succeeded(expected.subject, age, cause);
     return notice::backup_overdue(expected.subject, age, expected.every, cause);
@@ -263,8 +268,11 @@ class BackupReporter {
     if (past.failure) {
       report.failure = job(*past.failure);
       const auto repeated = past.failures > 1 ? std::optional(past.failures) : std::nullopt;
-      report.reason =
-          notice::backup_failing(report.failure->reason, repeated, advice_for(*report.failure));
+      const BackupJobReport& failed = *report.failure;
+      report.reason = notice::backup_failing(
+          yaml_value(failed.kind), failed.vm, written_repository(expected.task),
+          yaml_value(failed.result->error.value_or(BackupError::other)), failed.result->detail,
+          repeated, advice_for(failed));
     }
     // A missing backup is worse than a failed attempt, but a failed test is worse than a late one.
     const bool late = report.deadline && now_ > *report.deadline;
@@ -312,9 +320,21 @@ BackupReport report_backups(const ClusterState& state, bool synced, ClusterTime 
 }
 
 void report_backup_alarms(StatusReport& report) {
+  std::set<std::string> damaged;
   const auto add = [&](const BackupSeriesReport& series) {
-    if (series.state != BackupStatus::overdue && series.state != BackupStatus::failing) return;
-    report.alarms.push_back(*series.reason);
+    const auto& failed = series.failure;
+    if (failed && failed->result->error == BackupError::repository_damaged) {
+      damaged.insert(failed->copy_to.empty() ? failed->repository : failed->copy_to);
+    }
+    const bool failing = series.state == BackupStatus::failing;
+    if (failing && failed->kind == BackupJobKind::test) {
+      report.alarms.push_back(notice::alarm_restore_test_failed(failed->vm, series.reason));
+      return;
+    }
+    // A failover interrupts a job once, and the job is then repeated.
+    if (failing && series.failures <= 1 && failed->result->error == BackupError::interrupted)
+      return;
+    if (failing || series.state == BackupStatus::overdue) report.alarms.push_back(*series.reason);
   };
   const BackupReport& backups = report.backups;
   for (const VmBackupReport& vm : backups.vms) {
@@ -327,6 +347,9 @@ void report_backup_alarms(StatusReport& report) {
     for (const VmBackupReport& vm : backups.vms) add(vm.*series);
   }
   for (const RepositoryReport& repository : backups.repositories) add(repository.prune);
+  for (const std::string& name : damaged) {
+    report.alarms.push_back(notice::alarm_repository_damaged(name));
+  }
 }
 
 void report_backup_coverage(StatusReport& report) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/engine/admin/status/alarms.h"
 #include "clusterd/engine/admin/status/backup_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -78,6 +79,7 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
     if (unrecovered.contains(vm.node)) vm.downtime.reset();
     mark_if_stale(state, local, vm);
   }
+  if (local.active) report_current_alarms(state, report);
   return report;
 }
 

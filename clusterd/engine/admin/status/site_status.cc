@@ -21,6 +21,7 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kMinPlanTestGrace = std::chrono::minutes(2);
+constexpr Duration kSlowSiteOperation = std::chrono::minutes(10);
 
 // Returns what the standby has of a VM, or nullptr if it does not list the VM.
 const PlanVm* standby_disks(const ClusterState& state, const std::string& name,
@@ -279,6 +280,12 @@ void report_site_alarms(const ClusterState& state, const LocalView& local, Statu
     if (plan.blocked_by) alarms.push_back(*plan.blocked_by);
     if (plan.operation && !plan.operation->errors.empty()) {
       alarms.push_back(plan.operation->errors.front());
+    }
+    // A resynchronization copies whole disks, and no VM is down meanwhile.
+    if (const auto& open = plan.operation; open && open->phase != SitePhase::resyncing &&
+                                           report.time - open->since > kSlowSiteOperation) {
+      alarms.push_back(
+          notice::alarm_site_operation_slow(yaml_value(open->kind), plan.name, open->since));
     }
     alarms.insert(alarms.end(), plan.after_start_errors.begin(), plan.after_start_errors.end());
   }

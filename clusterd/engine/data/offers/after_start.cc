@@ -8,6 +8,14 @@
 namespace clusterd {
 namespace {
 
+Notice after_start_failure(const ClusterState& state, const VmId& vm, std::string_view error) {
+  const std::string* plan = plan_of(state, vm);
+  return notice::after_start_failed(state.vms.at(vm).name, plan != nullptr ? *plan : "", error);
+}
+
+}  // namespace
+namespace {
+
 constexpr Duration kAfterStartTimeout{60000};
 // A guest whose agent has not connected by then gets the command anyway, so that it fails visibly.
 constexpr Duration kAfterStartAgentWait{120000};
@@ -26,7 +34,7 @@ std::optional<Notice> after_start_problem(const ClusterState& state, const VmId&
   if (!after_start_pending(state, vm)) return std::nullopt;
   const auto& error = state.sites.records.after_start.at(vm).error;
   if (!error) return std::nullopt;
-  return notice::after_start_failed(state.vms.at(vm).name, *error);
+  return after_start_failure(state, vm, *error);
 }
 
 std::optional<Notice> on(ApplyContext& entry, const ReportAfterStart& body) {
@@ -43,7 +51,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportAfterStart& body) {
   if (body.error) {
     pending->second.error = body.error;
     record(state, EventKind::alarm, entry.sender, body.vm,
-           notice::after_start_failed(name, *body.error));
+           after_start_failure(state, body.vm, *body.error));
   } else {
     commands.erase(pending);
     record(state, EventKind::site, entry.sender, body.vm, notice::after_start_succeeded(name));

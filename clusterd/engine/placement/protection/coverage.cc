@@ -25,6 +25,7 @@ CoverageReport coverage_of(const ClusterState& state, const Reserve* reserve, bo
   std::size_t exposed = 0;
   for (const auto& [reason, count] : unprotected_vms(state, quorate)) {
     (reason == Exposure::undeclared ? report.active : exposed) += count;
+    report.unprotected[name_of(reason)] = count;
   }
   const auto needed = critical_nodes(reserve);
   const ReadyNodes ready_nodes(state, state.time);

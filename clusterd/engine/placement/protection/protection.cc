@@ -1,6 +1,7 @@
 #include "clusterd/engine/placement/protection/protection.h"
 
 #include <algorithm>
+#include <array>
 
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/placement/protection/failure_model.h"
@@ -39,6 +40,13 @@ void assume_devices_work(ClusterState& state, NodeId id) {
   for (const auto& level : declaration->fencing) {
     for (const std::string& device : level) node.device_status.try_emplace(device, verified);
   }
+}
+
+const char* name_of(Exposure exposure) {
+  static constexpr std::array kNames{"blocked",    "no_other_node", "no_fencing", "no_quorum",
+                                     "undeclared", "no_ready_node", "unverified"};
+  static_assert(kNames.size() == static_cast<std::size_t>(enum_last(Exposure{})) + 1);
+  return kNames.at(static_cast<std::size_t>(exposure));
 }
 
 std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool quorate) {

@@ -39,6 +39,9 @@ constexpr Exposure enum_last(Exposure) {
   return Exposure::unverified;
 }
 
+// Returns the stable name.
+[[nodiscard]] const char* name_of(Exposure exposure);
+
 // Counts the active VMs that would not be recovered, each under the first reason that applies. A
 // declared VM counts only if it should run. `quorate` is whether the reporting node has quorum.
 // O(VMs + nodes * nodes).

@@ -110,9 +110,9 @@ BackupReport backups() {
   BackupJobReport done{.state = BackupJobStatus::succeeded,
                        .since = ClusterTime{5000},
                        .ended = ClusterTime{7000},
-                       .result = BackupResult{.detail = "no agent"}};
+                       .result = BackupResult{}};
   done.result->full_read = FullRead::bitmap_lost;
-  VmBackupReport vm{.name = "web1", .repository = "vault", .frozen_since = ClusterTime{}};
+  VmBackupReport vm{.name = "web1", .repository = "vault"};
   vm.backup = {.state = BackupStatus::overdue, .failures = 3, .success = done, .failure = done};
   vm.backup.failure->result->error = BackupError::repository_full;
   vm.test = {.state = BackupStatus::incomplete, .success = done};
@@ -125,28 +125,18 @@ MetricsSnapshot snapshot() {
   now.quorate = true;
   now.synced = true;
   now.epoch = 12;
-  now.active_alarms[{"alarm_node_renamed", "warning", "NodeRenamed"}] = 3;
+  now.active_alarms[{{"code", "alarm_vm_down"}, {"vm", "db1"}}] = 1;
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
-  now.reserve->domains[{"rack", "a"}] = false;
-  now.nodes = {{"n1", NodeStatus::online, true, false, {64ULL << 30, 32}, {16ULL << 30, 8}, true},
+  now.nodes = {{"n1", NodeStatus::online, {64ULL << 30, 32}, {16ULL << 30, 8}},
                {"n2", NodeStatus::daemon_down}};
   now.vms = {{"web1", VmStatus::running, Health::healthy, Duration(8500), "n1", Duration(60000),
               Duration(7250)},
              {"db1", VmStatus::pending, Health::none, {}}};
-  now.devices = {{"n1", "bmc-n1", true, Duration(120), 2}, {"n2", "bmc-n2", false, Duration(0)}};
+  now.devices = {{"n1", "bmc-n1", true, Duration(120)}, {"n2", "bmc-n2", false, Duration(0)}};
   now.undeclared = {{"n2", "stranger"}};
-  now.storages = {{"n1", "san-a", true}, {"n2", "san-a", false}};
   now.vms.at(1).start_blocked = StartError::image_locked;
-  now.vms.at(1).held = HoldCause::migrated;
-  now.vms.at(1).disks_unsafe = true;
   now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};
-  now.vms.at(0).unready = {{"n2", CheckCause::missing, "bridge", "br0", {}}};
-  now.vms.at(0).disk_io_problems = {"disk_io_hung"};
-  now.vms.at(0).disk_lock_problems = {"rbd_blocklist_denied"};
   now.vms.at(0).firmware = FirmwareStatus::replicated;
-  now.vms.at(0).defined_on = {"n2"};
-  now.vms.at(1).shut_down_by_guest = true;
-  now.resources = {{"n1", "volume", true}};
   now.backups = backups();
   now.disaster_recovery = disaster_recovery();
   now.load.nodes = {{"n1", {900000, 400000}, {50000, 0}, true}};
@@ -208,7 +198,6 @@ TEST_CASE("metrics: an incomplete restore test has no time of a last success") {
   CHECK(has(page, "clusterd_backup_state" + backup + R"(,state="overdue"} 1)"));
   CHECK(has(page, "clusterd_backup_state" + test + R"(,state="incomplete"} 1)"));
   CHECK(page.find("clusterd_backup_last_success_timestamp_seconds" + test) == page.npos);
-  CHECK(has(page, R"(clusterd_backup_quiesce_failed{vm="web1"} 1)"));
 }
 
 TEST_CASE("metrics: a replica without a report has neither a point nor a counter") {
@@ -230,10 +219,10 @@ TEST_CASE("metrics: a scrape with every metric passes promtool") {
            "clusterd_synced 1",
            "clusterd_armed 1",
            "clusterd_epoch 12",
+           "clusterd_alarm{code=\"alarm_vm_down\",vm=\"db1\"} 1",
            "clusterd_reserve_required_failures 1",
            "clusterd_reserve_tolerated_failures 2",
            "clusterd_reserve_capacity_failures 3",
-           "clusterd_reserve_domain_tolerated{label=\"rack\",value=\"a\"} 0",
            "clusterd_reserve_limit{limit=\"fencing\",cause=\"min_healthy\",node=\"n1\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"online\"} 1",
            "clusterd_node_state{node=\"n1\",state=\"lost\"} 0",
@@ -246,14 +235,10 @@ TEST_CASE("metrics: a scrape with every metric passes promtool") {
            "clusterd_rto_seconds{vm=\"web1\"} 60",
            "clusterd_rto_predicted_seconds{vm=\"web1\"} 8.5",
            "clusterd_rto_measured_seconds{vm=\"web1\"} 7.25",
-           "clusterd_node_fenceable{node=\"n1\"} 1",
-           "clusterd_watchdog_armed{node=\"n1\"} 1",
            "clusterd_node_memory_used_bytes{node=\"n1\"} 17179869184",
            "clusterd_fence_device_up{node=\"n1\",device=\"bmc-n1\"} 1",
-           "clusterd_storage_usable{node=\"n2\",storage=\"san-a\"} 0",
            "clusterd_storage_heartbeat_duration_seconds_sum{storage=\"san-a\"} 0.003",
            "clusterd_fence_device_monitor_seconds{node=\"n1\",device=\"bmc-n1\"} 0.12",
-           "clusterd_fence_device_unreachable_nodes{node=\"n1\",device=\"bmc-n1\"} 2",
            "clusterd_undeclared_vm{vm=\"stranger\",node=\"n2\"} 1",
            "clusterd_unprotected_vms{reason=\"no_fencing\"} 3",
            "clusterd_coverage_ratio{by=\"recovery\"} 0.75",
@@ -296,7 +281,6 @@ TEST_CASE("metrics: removed or changed objects leave no stale series") {
   later.vms[0].state = VmStatus::running;
   later.vms[0].node = "n1";
   later.devices.pop_back();
-  later.storages.pop_back();
   later.undeclared.clear();
   later.backups.vms.clear();
   later.nodes.pop_back();

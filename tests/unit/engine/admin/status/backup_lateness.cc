@@ -90,7 +90,35 @@ TEST_CASE("backup status: a failure raises an alarm at once, and later explains 
   CHECK(site.db(6h).backup.state == BackupStatus::failing);
   CHECK(site.alarms(6h, notice::backup_advice_secret));
   CHECK(site.db(8h).backup.reason == notice::backup_overdue);
-  CHECK(site.alarms(8h, notice::backup_job_failed));
+  CHECK(site.alarms(8h, notice::backup_failing));
+}
+
+TEST_CASE("backup status: a failed test and a damaged repository have alarms of their own") {
+  Site site;
+  site.record().test.failure = site.outcome(Kind::test, 1h, BackupError::repository_damaged);
+  CHECK(site.alarms(2h, notice::alarm_restore_test_failed));
+  CHECK(site.alarms(2h, notice::alarm_repository_damaged));
+}
+
+TEST_CASE("backup status: an interrupted job raises an alarm only the second time") {
+  Site site;
+  site.record().backup = {std::nullopt, site.outcome(Kind::backup, 1h, BackupError::interrupted),
+                          1};
+  CHECK_FALSE(site.alarms(2h, notice::backup_failing));
+  site.record().backup.failures = 2;
+  CHECK(site.alarms(2h, notice::backup_failing));
+}
+
+TEST_CASE("backup status: a missing policy and a point that is not quiesced raise alarms") {
+  Site site;
+  site.record().backup.success = site.outcome(Kind::backup, 1h);
+  BackupResult& result = site.record().backup.success->result;
+  result.quiesced = false;
+  result.detail = "no agent";
+  CHECK(site.alarms(2h, notice::alarm_backup_not_quiesced));
+  CHECK_FALSE(site.alarms(2h, notice::alarm_vm_without_backup));
+  site.vm("web");
+  CHECK(site.alarms(2h, notice::alarm_vm_without_backup));
 }
 
 TEST_CASE("backup status: the alarm points to the node that lacks a secret or a mount") {

@@ -68,6 +68,17 @@ TEST_CASE("site status: a replica becomes late by time alone, and one alarm name
                                                std::nullopt)});
 }
 
+TEST_CASE("site status: a long operation raises an alarm, unless it is resynchronizing") {
+  Standby site;
+  SiteOperation& open = site.record().operation.emplace();
+  open.since = site.state.time;
+  open.phase = SitePhase::activating;
+  CHECK_FALSE(site.has_alarm(notice::alarm_site_operation_slow, 10min));
+  CHECK(site.has_alarm(notice::alarm_site_operation_slow, 11min));
+  open.phase = SitePhase::resyncing;
+  CHECK_FALSE(site.has_alarm(notice::alarm_site_operation_slow, 11min));
+}
+
 TEST_CASE("site status: without a report or a current state, nothing is protected") {
   Standby site;
   SECTION("no report") {

@@ -310,7 +310,8 @@ TEST_CASE_METHOD(TwoSites, "after_start: the command is repeated until it succee
   step({});
   CHECK(none<RunInGuest>());
   cluster.must(only<ReportAfterStart>());
-  CHECK(after_start_problem(state(), kDb) == notice::after_start_failed("db", "exit code 1"));
+  CHECK(after_start_problem(state(), kDb) ==
+        notice::after_start_failed("db", "shop", "exit code 1"));
   step(Duration(5000));
   CHECK(none<ReportAfterStart>());
   CHECK(all<RunInGuest>().size() == 1);
