@@ -1,4 +1,4 @@
-// Builds the domain XML of the copy that a restore test boots.
+// Builds the domain XML of the copy that a test boots.
 //
 // The XML passes the filter for foreign domains (clusterd/domain/foreign_domain.h), so it cannot
 // give the copy access to a resource of the production VM or of the host.

@@ -13,6 +13,9 @@
 
 namespace clusterd::site {
 
+// The result is that of the worst copy, in the order failed, aborted, incomplete, passed.
+[[nodiscard]] SiteTestResult summarize(std::vector<TestedVm> vms);
+
 // For the main loop only. No call blocks, because each test has a thread.
 class PlanTests {
  public:

@@ -34,16 +34,6 @@ Status TestedPoint::pin(const RunSiteTest& request, const VmToTest& vm, const Pi
   return ok_status();
 }
 
-Result<block::FirmwareContents> TestedPoint::firmware() const {
-  block::FirmwareContents all;
-  for (const auto& [kind, packed] : point_.firmware) {
-    const auto content = unpack_firmware(packed);
-    if (!content) return content.error();
-    all[kind] = content.value();
-  }
-  return all;
-}
-
 Status TestedPoint::pin_in_storage(const RunSiteTest& request, const VmToTest& vm) {
   auto opened =
       StorageAdapter::open(context_, {request.storage_adapter, request.plan, vm.name, vm.xml});
@@ -65,8 +55,8 @@ Status TestedPoint::pin_in_storage(const RunSiteTest& request, const VmToTest& v
   return ok_status();
 }
 
-Result<std::map<std::string, block::TestDisk>> TestedPoint::serve(uid_t user) {
-  std::map<std::string, block::TestDisk> disks;
+Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
+  block::CopySource source{vm.xml};
   for (const auto& [target, image] : point_.images) {
     auto server = block::DiskServer::start(context_, image, {"--read-only", "--shared=1"});
     if (!server) return server.error();
@@ -74,7 +64,7 @@ Result<std::map<std::string, block::TestDisk>> TestedPoint::serve(uid_t user) {
     // Only root can enter the server's directory. The other name is short, as a socket's must be.
     const std::string& hidden = servers_.back().socket();
     const std::string name = hidden.substr(0, hidden.rfind('/'));
-    const block::TestDisk& disk = disks[target] = {name + ".qcow2", name + ".s"};
+    const block::TestDisk& disk = source.disks[target] = {name + ".qcow2", name + ".s"};
     if (::chmod(hidden.c_str(), 0600) != 0 ||
         ::lchown(hidden.c_str(), user, static_cast<gid_t>(-1)) != 0 ||
         ::link(hidden.c_str(), disk.socket.c_str()) != 0) {
@@ -83,8 +73,14 @@ Result<std::map<std::string, block::TestDisk>> TestedPoint::serve(uid_t user) {
     const Status made = block::create_overlay(disk.overlay, point_.sizes.at(target));
     if (!made) return made.error();
   }
-  if (const Status applied = apply_deltas(disks); !applied) return applied.error();
-  return disks;
+  if (const Status applied = apply_deltas(source.disks); !applied) return applied.error();
+  // The firmware files are too large to be kept unpacked for all VMs.
+  for (const auto& [kind, packed] : point_.firmware) {
+    const auto content = unpack_firmware(packed);
+    if (!content) return content.error();
+    source.firmware[kind] = content.value();
+  }
+  return source;
 }
 
 Status TestedPoint::apply_deltas(const std::map<std::string, block::TestDisk>& disks) const {

@@ -9,8 +9,7 @@
 #include <vector>
 
 #include "clusterd/model/data/site_test.h"
-#include "resource-agents/block/copy/test_copy.h"
-#include "resource-agents/block/guest/point_firmware.h"
+#include "resource-agents/block/copy/boot_test.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/pinned_point.h"
 #include "resource-agents/site/storage/storage_adapter.h"
@@ -29,13 +28,11 @@ class TestedPoint {
   [[nodiscard]] Status pin(const RunSiteTest& request, const VmToTest& vm, const PinPoint& journal);
   // Creates the overlays, and starts the servers of their backing disks. Each server admits one
   // client, which must run as `user`.
-  [[nodiscard]] Result<std::map<std::string, block::TestDisk>> serve(uid_t user);
+  [[nodiscard]] Result<block::CopySource> serve(const VmToTest& vm, uid_t user);
   // Ends the servers and the pin.
   [[nodiscard]] Status release();
 
   [[nodiscard]] ClusterTime time() const { return point_.time; }
-  // Returns the firmware files, which are too large to be kept for all VMs.
-  [[nodiscard]] Result<block::FirmwareContents> firmware() const;
 
  private:
   [[nodiscard]] Status pin_in_storage(const RunSiteTest& request, const VmToTest& vm);

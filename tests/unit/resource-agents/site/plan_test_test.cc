@@ -1,4 +1,6 @@
-#include "resource-agents/site/plan_test/copy_checks.h"
+#include "resource-agents/site/plan_test/plan_test.h"
+
+#include "resource-agents/block/copy/boot_test.h"
 #include "tests/support/catch.h"
 
 namespace clusterd::test::plan_test_results {
@@ -6,13 +8,14 @@ namespace {
 
 using enum SiteTestOutcome;
 
-TEST_CASE("A copy in a plan test passes only if all of its checks have run and passed") {
+TEST_CASE("A copy in a test passes only if all of its checks have run and passed") {
   const TestedCheck good{"a", TestOutcome::passed};
   const TestedCheck skipped{"b", TestOutcome::not_run};
   const TestedCheck bad{"c", TestOutcome::failed};
-  CHECK(site::outcome_of({good}).outcome == passed);
-  CHECK(site::outcome_of({skipped, good}).outcome == incomplete);
-  CHECK(site::outcome_of({good, bad, skipped}).outcome == failed);
+  CHECK(block::outcome_of({good}).outcome == passed);
+  CHECK(block::outcome_of({skipped, good}).outcome == incomplete);
+  CHECK(block::outcome_of({good, bad, skipped}).outcome == failed);
+  CHECK(block::outcome_of({good, bad, skipped}).checks == std::vector{good, bad, skipped});
 }
 
 TEST_CASE("The result of a plan test is that of its worst copy") {
