@@ -6,8 +6,8 @@
 #include "clusterd/engine/data/backup/job_request.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/restore/restore_job.h"
+#include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/capacity.h"
 
 namespace clusterd {
 namespace {
@@ -20,27 +20,6 @@ const BackupJob* own_job(const StepContext& context, const OpId& id) {
   return job->second.run->executor == context.self_boot() ? &job->second : nullptr;
 }
 
-// Returns whether a VM is arriving on this node and needs the memory of the test copies. The
-// scheduler does not count them, so that a test never keeps a VM from starting (D7).
-bool needs_test_memory(const StepContext& context) {
-  const NodeBoot self = context.self_boot();
-  const auto& busy = context.index().busy;
-  const bool arriving = std::any_of(busy.begin(), busy.end(), [&](const ReplicaIndex::Vm& vm) {
-    const auto& operation = vm.state->operation;
-    return operation && (migrates_to(*operation, self) ||
-                         (operation->kind == VmOpKind::start && operation->executor == self));
-  });
-  if (!arriving) return false;
-  const ClusterState& state = context.state();
-  Demand copies;
-  for (const auto& [id, job] : state.backups.jobs) {
-    if (job.task.kind != BackupJobKind::test || own_job(context, id) == nullptr) continue;
-    const auto vm = state.vms.find(*job.task.vm);
-    if (vm != state.vms.end()) copies.add(vm->second.size);
-  }
-  return capacity_of(state, self.node).memory_free() < copies.memory;
-}
-
 // Returns why a job of this node must not begin or continue.
 std::optional<BackupError> reason_to_end(const StepContext& context, const BackupJob& job) {
   if (job.run->cancelled) return job.run->cancelled;
@@ -49,7 +28,7 @@ std::optional<BackupError> reason_to_end(const StepContext& context, const Backu
   // The other nodes give the slots of a lost node to other jobs.
   if (!context.quorate() || context.lease_expired()) return BackupError::interrupted;
   if (context.stopping()) return BackupError::preempted;
-  if (job.task.kind == BackupJobKind::test && needs_test_memory(context)) {
+  if (job.task.kind == BackupJobKind::test && copies_must_yield(context)) {
     return BackupError::preempted;
   }
   return std::nullopt;

@@ -1,6 +1,7 @@
 #include "clusterd/engine/data/backup/plan_backups.h"
 
 #include <algorithm>
+#include <map>
 #include <set>
 #include <tuple>
 #include <utility>
@@ -11,6 +12,7 @@
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/data/backup/slots.h"
 #include "clusterd/engine/data/restore/restore_job.h"
+#include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
@@ -138,7 +140,7 @@ class BackupPlanner {
       const VmState& vm = state_.vms.at(*task.vm);
       planned_.emplace(task.kind, *task.vm);
       generation = vm.generation;
-      if (task.kind == BackupJobKind::test) capacity().reserve(vm.size, host.node);
+      if (task.kind == BackupJobKind::test) test_memory(host.node) -= vm.size.memory;
     }
     plan_.intents.push_back({queued, task, host, generation});
   }
@@ -197,19 +199,13 @@ class BackupPlanner {
   bool can_test(const VmState& vm, const ResolvedVm& rules, NodeId node) {
     return !rule_exclusion(rules, node, state_.nodes.at(node), node_declaration(state_, node),
                            Detail::omit) &&
-           capacity().of(node).memory_free() >= vm.size.memory;
+           test_memory(node) >= vm.size.memory;
   }
 
-  // Includes the copies of running tests.
-  Capacity& capacity() {
-    if (capacity_) return *capacity_;
-    capacity_.emplace(state_);
-    for (const auto& [id, job] : state_.backups.jobs) {
-      if (!job.run || job.task.kind != BackupJobKind::test) continue;
-      const auto vm = state_.vms.find(*job.task.vm);
-      if (vm != state_.vms.end()) capacity_->reserve(vm->second.size, job.run->executor.node);
-    }
-    return *capacity_;
+  // Returns the memory that the running and the planned tests leave on the node.
+  std::uint64_t& test_memory(NodeId node) {
+    if (!test_memory_.contains(node)) test_memory_[node] = memory_for_new_copies(state_, node);
+    return test_memory_[node];
   }
 
   const ClusterState& state_;
@@ -217,7 +213,7 @@ class BackupPlanner {
   Slots slots_;
   std::vector<NodeBoot> hosts_;  // that accept jobs which could also run elsewhere
   std::set<std::pair<BackupJobKind, VmId>> planned_;
-  std::optional<Capacity> capacity_;
+  std::map<NodeId, std::uint64_t> test_memory_;
   BackupPlan plan_;
 };
 

@@ -5,6 +5,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/notices/site_test.h"
 
 namespace clusterd {

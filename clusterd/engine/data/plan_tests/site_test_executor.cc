@@ -1,6 +1,7 @@
 #include "clusterd/engine/data/plan_tests/site_test_executor.h"
 
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
@@ -18,9 +19,7 @@ bool must_end_site_test(const StepContext& context, const std::string& plan, con
   const OpenSiteTest* open = own_site_test(context, plan);
   if (open == nullptr || open->id != id || open->ending) return true;
   if (!context.quorate() || context.lease_expired() || context.stopping()) return true;
-  // The scheduler does not count the copies, so that a test never keeps a VM from starting (D7).
-  return !context.index().busy.empty() &&
-         site_test_memory_blocker(context.state(), plan, context.self().node);
+  return copies_must_yield(context);
 }
 
 }  // namespace

@@ -5,20 +5,14 @@
 #include <vector>
 
 #include "clusterd/engine/data/sites/receiving_node.h"
+#include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/capacity.h"
 #include "clusterd/notices/site_test.h"
 
 namespace clusterd {
 namespace {
 
 constexpr Duration kLongestPauseAfterAbort = std::chrono::hours(1);
-
-std::uint64_t memory_of_copies(const ClusterState& state, const std::string& plan) {
-  Demand copies;
-  for (const VmId& id : vms_under_test(state, plan)) copies.add(state.vms.at(id).size);
-  return copies.memory;
-}
 
 VmToTest vm_to_test(const ClusterState& state, const RecoveryPlan& plan, const VmId& id) {
   const VmState& vm = state.vms.at(id);
@@ -36,22 +30,6 @@ VmToTest vm_to_test(const ClusterState& state, const RecoveryPlan& plan, const V
 }
 
 }  // namespace
-
-std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan) {
-  std::vector<std::pair<std::int64_t, VmId>> ranked;
-  for (const auto& [id, member] : state.sites.plans.at(plan).vms) {
-    const auto vm = state.vms.find(id);
-    if (vm == state.vms.end() || vm->second.tombstone) continue;
-    if (vm->second.commanded.value_or(vm->second.declared) != DesiredState::running) continue;
-    const auto* priority =
-        effective_value(state.config, *vm_declaration(state, vm->second), &VmPolicy::priority);
-    ranked.emplace_back(-std::int64_t{priority ? *priority : kDefaultPriority}, id);
-  }
-  std::sort(ranked.begin(), ranked.end());
-  std::vector<VmId> vms;
-  for (const auto& [rank, id] : ranked) vms.push_back(id);
-  return vms;
-}
 
 const SiteTests* site_tests(const ClusterState& state, const std::string& plan) {
   const auto found = state.sites.tests.find(plan);
@@ -114,20 +92,6 @@ std::variant<NodeBoot, Notice> site_test_host(const ClusterState& state, const s
   return *host;
 }
 
-std::optional<Notice> site_test_memory_blocker(const ClusterState& state, const std::string& plan,
-                                               NodeId node) {
-  std::uint64_t free = capacity_of(state, node).memory_free();
-  for (const auto& [other, tests] : state.sites.tests) {
-    if (other == plan || !tests.open || tests.open->executor.node != node) continue;
-    if (state.sites.plans.contains(other)) {
-      free = saturating_sub(free, memory_of_copies(state, other));
-    }
-  }
-  const std::uint64_t needed = memory_of_copies(state, plan);
-  if (needed <= free) return std::nullopt;
-  return notice::site_test_no_memory(plan, node_name(state, node), Bytes{needed}, Bytes{free});
-}
-
 std::optional<Notice> site_test_blocker(const ClusterState& state, const std::string& plan,
                                         bool has_point) {
   const auto host = site_test_host(state, plan);
@@ -145,7 +109,11 @@ std::optional<Notice> site_test_blocker(const ClusterState& state, const std::st
     if (!is_replica(member.disks) || !member.has_point) lacking.push_back(state.vms.at(id).name);
   }
   if (!lacking.empty()) return notice::site_test_no_point(plan, lacking);
-  return site_test_memory_blocker(state, plan, std::get<NodeBoot>(host).node);
+  const NodeId node = std::get<NodeBoot>(host).node;
+  const std::uint64_t needed = memory_of_plan_test(state, plan);
+  const std::uint64_t free = memory_for_new_copies(state, node);
+  if (needed <= free) return std::nullopt;
+  return notice::site_test_no_memory(plan, node_name(state, node), Bytes{needed}, Bytes{free});
 }
 
 RunSiteTest site_test_request(const ClusterState& state, const std::string& plan) {

@@ -11,9 +11,6 @@
 
 namespace clusterd {
 
-// Returns the VMs that a failover would start, the most important one first.
-[[nodiscard]] std::vector<VmId> vms_under_test(const ClusterState& state, const std::string& plan);
-
 // Returns nullptr if the plan has never been tested at this site.
 [[nodiscard]] const SiteTests* site_tests(const ClusterState& state, const std::string& plan);
 // Returns nullptr unless copies of the plan's VMs may exist.
@@ -34,9 +31,6 @@ namespace clusterd {
 // Returns the boot on which the plan can be tested, or the reason why no test may begin or go on.
 [[nodiscard]] std::variant<NodeBoot, Notice> site_test_host(const ClusterState& state,
                                                             const std::string& plan);
-// Returns why the copies do not fit beside the VMs and the other tests on `node`.
-[[nodiscard]] std::optional<Notice> site_test_memory_blocker(const ClusterState& state,
-                                                             const std::string& plan, NodeId node);
 // Returns why a new test cannot begin, or nullopt if it can.
 [[nodiscard]] std::optional<Notice> site_test_blocker(const ClusterState& state,
                                                       const std::string& plan, bool has_point);

@@ -70,6 +70,13 @@ TEST_CASE_METHOD(TestBench, "A plan is tested only at a standby that has a point
     cluster.vm_state("db").size.memory = 1ULL << 50;
     CHECK(command({"shop"}) == notice::site_test_no_memory);
   }
+  SECTION("a restore test that uses the memory") {
+    cluster.vm("large", {}).vm_state("large").size.memory = 1ULL << 50;
+    BackupJob& job = cluster.state().backups.jobs[OpId{}];
+    job.task = {BackupJobKind::test, cluster.vm_id("large"), "vault"};
+    job.run.emplace().executor = self_boot();
+    CHECK(site_test_blocker(state(), "shop", false) == notice::site_test_no_memory);
+  }
   SECTION("an earlier point of a storage adapter") {
     declared().storage_adapter = "rbd-mirror";
     CHECK(command({.plan = "shop", .point = cluster.now()}) == notice::site_test_no_history);
