@@ -27,7 +27,7 @@ namespace clusterd {
 // Returns what the plan allows one of its members.
 [[nodiscard]] PlanGate gate_of(const PlanState& plan, const PlanMember& member);
 // Returns whether both sites own the plan by confirmations of which neither knew the other, and
-// neither is cleared. Only an operator can tell which site has the newer data then (P3).
+// neither is cleared. Only an operator can decide which site has the newer data then (P3).
 [[nodiscard]] bool is_disputed(const ClusterState& state, const std::string& name);
 // Returns why this site is not cleared for a plan that it owns.
 [[nodiscard]] Notice why_not_cleared(const ClusterState& state, const std::string& name);
