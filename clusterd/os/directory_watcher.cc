@@ -1,7 +1,6 @@
 #include "clusterd/os/directory_watcher.h"
 
 #include <poll.h>
-#include <sys/eventfd.h>
 #include <sys/inotify.h>
 
 #include <algorithm>
@@ -23,10 +22,8 @@ constexpr std::uint32_t kEvents = IN_MODIFY | IN_CREATE | IN_DELETE | IN_MOVE | 
 }  // namespace
 
 DirectoryWatcher::DirectoryWatcher(std::chrono::milliseconds delay, Handler handler)
-    : delay_(delay),
-      handler_(std::move(handler)),
-      wakeup_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-  if (!wakeup_) throw std::system_error(errno, std::generic_category(), "eventfd");
+    : delay_(delay), handler_(std::move(handler)) {
+  if (wakeup_.fd() < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
   thread_ = start_thread_without_signals([this] { run(); });
 }
 
@@ -35,7 +32,7 @@ DirectoryWatcher::~DirectoryWatcher() {
     const std::lock_guard lock(mutex_);
     closing_ = true;
   }
-  wake();
+  wakeup_.wake();
   thread_.join();
 }
 
@@ -43,7 +40,7 @@ void DirectoryWatcher::watch(const std::string& directory) {
   const std::lock_guard lock(mutex_);
   if (!directories_.try_emplace(directory).second) return;
   retry_at_ = {};
-  wake();
+  wakeup_.wake();
 }
 
 void DirectoryWatcher::unwatch(const std::string& directory) {
@@ -52,10 +49,6 @@ void DirectoryWatcher::unwatch(const std::string& directory) {
   if (removed && removed.mapped().watch >= 0) {
     ::inotify_rm_watch(inotify_.get(), removed.mapped().watch);
   }
-}
-
-void DirectoryWatcher::wake() {
-  ::eventfd_write(wakeup_.get(), 1);  // fails only if so many wakeups are pending already
 }
 
 void DirectoryWatcher::run() {
@@ -69,7 +62,7 @@ void DirectoryWatcher::run() {
     if (!deliver_at && has_changes()) deliver_at = Clock::now() + delay_;
     // Events wait in the kernel until the delay is over, so a busy file costs one wakeup.
     std::array<pollfd, 2> inputs{
-        {{wakeup_.get(), POLLIN, 0}, {deliver_at ? -1 : inotify_.get(), POLLIN, 0}}};
+        {{wakeup_.fd(), POLLIN, 0}, {deliver_at ? -1 : inotify_.get(), POLLIN, 0}}};
     lock.unlock();
     if (deliver_at && *deliver_at <= Clock::now()) {
       deliver_at.reset();
@@ -82,8 +75,7 @@ void DirectoryWatcher::run() {
       const auto left = std::chrono::ceil<std::chrono::milliseconds>(*until - Clock::now());
       timeout = static_cast<int>(std::max<std::int64_t>(left.count(), 0));
     }
-    eventfd_t wakeups = 0;
-    if (::poll(inputs.data(), inputs.size(), timeout) > 0) ::eventfd_read(wakeup_.get(), &wakeups);
+    if (::poll(inputs.data(), inputs.size(), timeout) > 0) wakeup_.clear();
   }
 }
 

@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 
 namespace clusterd {
 
@@ -46,7 +47,6 @@ class DirectoryWatcher {
   };
 
   void run();
-  void wake();
   // These three require the mutex. add_watches() releases it while it looks up a path, and returns
   // whether every directory is watched.
   bool add_watches(std::unique_lock<std::mutex>& lock);
@@ -57,7 +57,7 @@ class DirectoryWatcher {
   const std::chrono::milliseconds delay_;
   const Handler handler_;
   Descriptor inotify_;
-  Descriptor wakeup_;
+  Wakeup wakeup_;
   std::mutex mutex_;
   std::map<std::string, Directory> directories_;
   Clock::time_point retry_at_;

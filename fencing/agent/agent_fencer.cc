@@ -1,12 +1,8 @@
 #include "fencing/agent/agent_fencer.h"
 
-#include <sys/eventfd.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <deque>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <thread>
@@ -15,7 +11,7 @@
 #include <vector>
 
 #include "clusterd/base/assert.h"
-#include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 #include "clusterd/os/start_thread.h"
 #include "fencing/agent/fence_test.h"
 #include "fencing/agent/power_run.h"
@@ -25,11 +21,8 @@ namespace clusterd {
 class AgentFencer::Worker {
  public:
   Worker(Sink<FencerEvent>& sink, const AgentFencerOptions& options)
-      : sink_(sink),
-        pause_(options.pause),
-        runner_(agent_search_path(options.search_path)),
-        wake_fd_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-    CLUSTERD_ASSERT(wake_fd_.get() >= 0);
+      : sink_(sink), pause_(options.pause), runner_(agent_search_path(options.search_path)) {
+    CLUSTERD_ASSERT(requests_.fd() >= 0);
     thread_ = start_thread_without_signals([this] { run(); });
   }
 
@@ -43,15 +36,7 @@ class AgentFencer::Worker {
   struct Stop {};
   using Request = std::variant<DispatchPower, OpId, RunFenceTest, Stop>;
 
-  void submit(Request request) {
-    {
-      const std::lock_guard<std::mutex> lock(mutex_);
-      requests_.push_back(std::move(request));
-    }
-    const std::uint64_t one = 1;
-    // The write fails only if the counter is full, and then the descriptor is already readable.
-    static_cast<void>(!::write(wake_fd_.get(), &one, sizeof one));
-  }
+  void submit(Request request) { requests_.post(std::move(request)); }
 
  private:
   struct WaitingTest {
@@ -61,15 +46,8 @@ class AgentFencer::Worker {
 
   void run() {
     while (!stopped_) {
-      runner_.wait_and_run(wake_fd_.get());
-      std::uint64_t count = 0;
-      static_cast<void>(!::read(wake_fd_.get(), &count, sizeof count));
-      std::vector<Request> requests;
-      {
-        const std::lock_guard<std::mutex> lock(mutex_);
-        requests.swap(requests_);
-      }
-      for (Request& request : requests) {
+      runner_.wait_and_run(requests_.fd());
+      for (Request& request : requests_.take()) {
         std::visit([this](auto& what) { handle(what); }, request);
       }
       for (const OpId& op : ended_) operations_.erase(op);
@@ -139,7 +117,6 @@ class AgentFencer::Worker {
   Sink<FencerEvent>& sink_;
   const Duration pause_;
   CallRunner runner_;
-  const Descriptor wake_fd_;
   bool stopped_ = false;
   // Declared after runner_, because their destructors cancel calls in it.
   std::map<OpId, std::unique_ptr<PowerRun>> operations_;
@@ -147,8 +124,7 @@ class AgentFencer::Worker {
   bool testing_ = false;
   std::deque<WaitingTest> waiting_tests_;
   std::set<OpId> ended_;  // operations to destroy once their callbacks have returned
-  std::mutex mutex_;
-  std::vector<Request> requests_;  // guarded by mutex_
+  Mailbox<Request> requests_;
   std::thread thread_;
 };
 

@@ -1,8 +1,5 @@
 #include "resource-agents/probes/reactor.h"
 
-#include <sys/eventfd.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -17,17 +14,15 @@ constexpr int kBatches = 64;  // limits the batches per round, so that timers ar
 
 }  // namespace
 
-Inbox::Inbox() : wake_fd_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-  CLUSTERD_ASSERT(wake_fd_);
+Inbox::Inbox() {
+  CLUSTERD_ASSERT(wake_fd() >= 0);
 }
 
 void Inbox::post(Task task) {
   const std::lock_guard lock(mutex_);
   if (closed_) return;
   tasks_.push_back({Clock::now(), std::move(task)});
-  if (tasks_.size() > 1) return;
-  const std::uint64_t one = 1;
-  [[maybe_unused]] const auto written = ::write(wake_fd(), &one, sizeof one);
+  if (tasks_.size() == 1) wakeup_.wake();
 }
 
 void Inbox::close() {
@@ -35,8 +30,7 @@ void Inbox::close() {
   const std::lock_guard lock(mutex_);
   closed_ = true;
   dropped.swap(tasks_);
-  const std::uint64_t one = 1;
-  [[maybe_unused]] const auto written = ::write(wake_fd(), &one, sizeof one);
+  wakeup_.wake();
 }
 
 bool Inbox::closed() const {
@@ -46,8 +40,7 @@ bool Inbox::closed() const {
 
 std::deque<Inbox::Posted> Inbox::take() {
   const std::lock_guard lock(mutex_);
-  std::uint64_t count = 0;
-  [[maybe_unused]] const auto got = ::read(wake_fd(), &count, sizeof count);
+  wakeup_.clear();
   return std::exchange(tasks_, {});
 }
 

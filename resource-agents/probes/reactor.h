@@ -18,6 +18,7 @@
 
 #include "clusterd/base/time.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 
 namespace clusterd::probes {
 
@@ -40,11 +41,11 @@ class Inbox {
   void close();
   [[nodiscard]] bool closed() const;
 
-  [[nodiscard]] int wake_fd() const { return wake_fd_.get(); }
+  [[nodiscard]] int wake_fd() const { return wakeup_.fd(); }
   [[nodiscard]] std::deque<Posted> take();
 
  private:
-  const Descriptor wake_fd_;
+  Wakeup wakeup_;
   mutable std::mutex mutex_;
   std::deque<Posted> tasks_;
   bool closed_ = false;

@@ -5,7 +5,6 @@
 #include <linux/rtnetlink.h>
 #include <poll.h>
 #include <sched.h>
-#include <sys/eventfd.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -24,6 +23,7 @@
 #include <thread>
 
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 #include "clusterd/os/packet_socket.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/disks/rbd_tool.h"
@@ -115,22 +115,17 @@ class Service {
   // Any thread may call this.
   void announce(std::atomic<bool>& change) {
     change = true;
-    ::eventfd_write(wakeup_.get(), 1);
+    finished_.wake();
   }
 
   void wait(Duration timeout) {
     std::array<pollfd, 4> fds{{{STDIN_FILENO, POLLIN, 0},
-                               {wakeup_.get(), POLLIN, 0},
+                               {finished_.fd(), POLLIN, 0},
                                {mounts_.get(), POLLPRI, 0},
                                {links_.get(), POLLIN, 0}}};
     if (::poll(fds.data(), fds.size(), static_cast<int>(timeout.count())) <= 0) return;
     if (fds[0].revents != 0) receive();
-    if (eventfd_t count = 0; fds[1].revents != 0 && ::eventfd_read(wakeup_.get(), &count) == 0) {
-      std::unique_lock lock(mutex_);
-      const auto finished = std::exchange(finished_, {});
-      lock.unlock();
-      for (const auto& [key, result] : finished) queue_.finish(key, result);
-    }
+    for (const auto& [key, result] : finished_.take()) queue_.finish(key, result);
     if (libvirt_changed_.exchange(false)) note_change(Source::libvirt);
     if (user_changed_.exchange(false) || fds[2].revents != 0) note_change(Source::mounts);
     if (fds[3].revents != 0) {
@@ -185,15 +180,10 @@ class Service {
   }
 
   void start(Digest key, const Need& need) {
-    const auto finish = [this, key](ResourceResult result) {
-      const std::lock_guard lock(mutex_);
-      finished_.emplace_back(key, std::move(result));
-      ::eventfd_write(wakeup_.get(), 1);
-    };
     try {
-      std::thread([this, need, finish] { finish(check(need)); }).detach();
+      std::thread([this, key, need] { finished_.post({key, check(need)}); }).detach();
     } catch (const std::system_error& error) {
-      finish({CheckCause::undetermined, error.what()});
+      finished_.post({key, {CheckCause::undetermined, error.what()}});
     }
   }
 
@@ -280,7 +270,7 @@ class Service {
     if (::send(STDIN_FILENO, packet.data(), packet.size(), MSG_NOSIGNAL) < 0) ::_exit(0);
   }
 
-  const Descriptor wakeup_{::eventfd(0, EFD_CLOEXEC)};
+  Mailbox<std::pair<Digest, ResourceResult>> finished_;
   const Descriptor mounts_{::open("/proc/self/mounts", O_RDONLY | O_CLOEXEC)};
   const Descriptor links_ = watch_links();
   std::atomic<bool> libvirt_changed_ = false;
@@ -298,7 +288,6 @@ class Service {
                      [this](Digest key, const Need& need) { start(key, need); }, report}};
 
   std::mutex mutex_;
-  std::vector<std::pair<Digest, ResourceResult>> finished_;
   std::optional<QemuUser> user_;
   bool finding_user_ = false;
   std::condition_variable user_found_;

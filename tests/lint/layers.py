@@ -25,7 +25,7 @@ REPOSITORY = os.path.realpath(os.path.join(os.path.dirname(__file__), "..", ".."
 PURE = ["clusterd/base", "clusterd/model", "clusterd/notices"]
 EDGE = PURE + ["clusterd/ports"]
 # These need no library, so every adapter may include them.
-HEADER_ONLY = ["clusterd/os/descriptor.h", "clusterd/os/start_thread.h"]
+HEADER_ONLY = ["clusterd/os/descriptor.h", "clusterd/os/mailbox.h", "clusterd/os/start_thread.h"]
 SITE_SHARED = ["resource-agents/site/" + name for name in ("channel", "delta", "https")]
 CORE = PURE + ["clusterd/engine", "clusterd/codec", "clusterd/ports", "clusterd/runtime"]
 

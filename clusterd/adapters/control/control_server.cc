@@ -1,7 +1,6 @@
 #include "clusterd/adapters/control/control_server.h"
 
 #include <poll.h>
-#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -82,7 +81,6 @@ struct ControlServer::Connection {
 ControlServer::ControlServer(ControlServerOptions options, ControlHandlers handlers)
     : options_(std::move(options)),
       handlers_(std::move(handlers)),
-      wake_fd_(::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)),
       next_client_(options_.first_client) {}
 
 ControlServer::~ControlServer() {
@@ -98,11 +96,11 @@ Status ControlServer::start() {
       ClientSocket(Descriptor(::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)));
   const auto* name = reinterpret_cast<const sockaddr*>(&address.value());
   // No client can connect before listen(), so the mode that bind() chooses does not matter.
-  const bool listening = wake_fd_ && listener_ && (::unlink(path) == 0 || errno == ENOENT) &&
-                         ::bind(listener_.get(), name, sizeof(sockaddr_un)) == 0 &&
-                         ::chown(path, 0, group) == 0 &&
-                         ::chmod(path, options_.admin_only ? 0660 : 0666) == 0 &&
-                         ::listen(listener_.get(), SOMAXCONN) == 0;
+  const bool listening =
+      replies_.fd() >= 0 && listener_ && (::unlink(path) == 0 || errno == ENOENT) &&
+      ::bind(listener_.get(), name, sizeof(sockaddr_un)) == 0 && ::chown(path, 0, group) == 0 &&
+      ::chmod(path, options_.admin_only ? 0660 : 0666) == 0 &&
+      ::listen(listener_.get(), SOMAXCONN) == 0;
   if (!listening) {
     return Error{"cannot create the control socket " + options_.path + ": " +
                  std::generic_category().message(errno)};
@@ -113,15 +111,9 @@ Status ControlServer::start() {
 
 void ControlServer::stop() {
   stopping_ = true;
-  wake();
+  replies_.wake();
   if (thread_.joinable()) thread_.join();
   listener_.close();
-}
-
-void ControlServer::wake() const {
-  const std::uint64_t one = 1;
-  // The write fails only if the counter is full, and then the thread wakes up anyway.
-  [[maybe_unused]] const ssize_t written = ::write(wake_fd_.get(), &one, sizeof one);
 }
 
 void ControlServer::reply(ClientId client, const ControlReply& reply) {
@@ -132,11 +124,7 @@ void ControlServer::reply(ClientId client, const ControlReply& reply) {
                                  {notice::control_reply_too_large(Bytes{control::kMaxBody})}};
     outgoing = {client, control::encode(too_large), true};
   }
-  {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    replies_.push_back(std::move(outgoing));
-  }
-  wake();
+  replies_.post(std::move(outgoing));
 }
 
 void ControlServer::run() {
@@ -153,7 +141,7 @@ void ControlServer::wait_and_serve() {
   const bool accepting = Clock::now() >= accept_after_;
   std::optional<Clock::time_point> due;
   if (!accepting) due = accept_after_;
-  std::vector<pollfd> fds{{wake_fd_.get(), POLLIN, 0},
+  std::vector<pollfd> fds{{replies_.fd(), POLLIN, 0},
                           {accepting ? listener_.get() : -1, POLLIN, 0}};
   for (const auto& [id, connection] : connections_) {
     const int events = (connection->phase == Connection::Phase::receiving ? POLLIN : 0) |
@@ -284,14 +272,7 @@ void ControlServer::dispatch(Connection& connection, std::string_view body) {
 }
 
 void ControlServer::take_replies() {
-  std::uint64_t count = 0;
-  [[maybe_unused]] const ssize_t got = ::read(wake_fd_.get(), &count, sizeof count);
-  std::vector<Outgoing> replies;
-  {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    replies.swap(replies_);
-  }
-  for (Outgoing& reply : replies) {
+  for (Outgoing& reply : replies_.take()) {
     const auto found = connections_.find(reply.client);
     if (found == connections_.end()) continue;
     Connection& connection = *found->second;

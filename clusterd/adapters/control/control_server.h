@@ -12,7 +12,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <thread>
 #include <vector>
@@ -21,6 +20,7 @@
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/model/api/permission.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 #include "clusterd/ports/control.h"
 
 namespace clusterd {
@@ -105,18 +105,15 @@ class ControlServer final : public Control {
   void close_finished();
   [[nodiscard]] bool has_room_for(const ControlPeer& peer) const;
   [[nodiscard]] bool may_buffer(const Connection& connection, std::size_t more) const;
-  void wake() const;
 
   const ControlServerOptions options_;
   const ControlHandlers handlers_;
-  const Descriptor wake_fd_;
   ClientSocket listener_;
   // The next three belong to the server's thread.
   std::map<ClientId, std::unique_ptr<Connection>> connections_;
   ClientId next_client_;
   Clock::time_point accept_after_;
-  std::mutex mutex_;
-  std::vector<Outgoing> replies_;  // guarded by mutex_
+  Mailbox<Outgoing> replies_;
   std::atomic<std::size_t> client_count_ = 0;
   std::atomic<bool> stopping_ = false;
   std::thread thread_;

@@ -3,7 +3,6 @@
 #include <microhttpd.h>
 #include <poll.h>
 #include <pthread.h>
-#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -169,8 +168,7 @@ HttpServer::HttpServer(Website& site, HttpServerOptions options)
     : site_(site),
       options_(std::move(options)),
       check_(options_.access),
-      cache_(options_.cache_lifetime),
-      wake_(::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)) {}
+      cache_(options_.cache_lifetime) {}
 
 Status HttpServer::start() {
   auto listening = listen_at(options_.listen);
@@ -188,7 +186,7 @@ Status HttpServer::start() {
       1, MHD_OPTION_NOTIFY_CONNECTION, Callbacks::connection, this, MHD_OPTION_NOTIFY_COMPLETED,
       Callbacks::completed, this, MHD_OPTION_UNESCAPE_CALLBACK, Callbacks::leave_escaped, nullptr,
       MHD_OPTION_ARRAY, tls.data(), MHD_OPTION_END);
-  if (daemon_ == nullptr || !wake_) return Error{"cannot start libmicrohttpd"};
+  if (daemon_ == nullptr || wakeup_.fd() < 0) return Error{"cannot start libmicrohttpd"};
   std::move(listening).value().socket.release();  // libmicrohttpd closes it
   thread_ = start_thread_without_signals([this] { run(); });
   return ok_status();
@@ -208,18 +206,14 @@ HttpServer::~HttpServer() {
 void HttpServer::changed() {
   ++changes_;
   if (changed_.exchange(true) && !stopping_) return;
-  if (!watched_) return;
-  const std::uint64_t one = 1;
-  // A full counter (EAGAIN) means that the thread is already due to wake up.
-  [[maybe_unused]] const ssize_t written = ::write(wake_.get(), &one, sizeof one);
+  if (watched_) wakeup_.wake();
 }
 
 void HttpServer::run() {
   ::setpriority(PRIO_PROCESS, 0, 0);  // affects only this thread; the daemon runs at Nice=-5
   while (!stopping_) {
     wait();
-    std::uint64_t count = 0;
-    [[maybe_unused]] const ssize_t got = ::read(wake_.get(), &count, sizeof count);
+    wakeup_.clear();
     const auto now = Clock::now();
     update_streams(now);
     close_slow_clients(now);
@@ -237,7 +231,7 @@ void HttpServer::run() {
 // occupy its slot until the next heartbeat.
 void HttpServer::wait() {
   const int events = MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->listen_fd;
-  std::vector<pollfd> inputs{{events, POLLIN, 0}, {wake_.get(), POLLIN, 0}};
+  std::vector<pollfd> inputs{{events, POLLIN, 0}, {wakeup_.fd(), POLLIN, 0}};
   for (const Stream& stream : streams_) inputs.push_back({stream.client->fd, POLLRDHUP, 0});
   ::poll(inputs.data(), inputs.size(), poll_timeout());
   auto input = inputs.begin() + 2;

@@ -21,6 +21,7 @@
 #include "clusterd/adapters/http/response_cache.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "clusterd/os/mailbox.h"
 #include "clusterd/ports/website.h"
 
 struct MHD_Connection;
@@ -110,7 +111,7 @@ class HttpServer final {
   AccessCheck check_;
   ResponseCache cache_;
   int port_ = 0;
-  Descriptor wake_;
+  Wakeup wakeup_;
   MHD_Daemon* daemon_ = nullptr;
   std::list<Client> clients_;
   std::list<Stream> streams_;

@@ -1,7 +1,6 @@
 #include "clusterd/adapters/qb/main_loop.h"
 
 #include <poll.h>
-#include <sys/eventfd.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 
@@ -25,13 +24,16 @@ std::chrono::nanoseconds thread_cpu_time() {
 Result<std::unique_ptr<MainLoop>> MainLoop::create() {
   qb_loop_t* loop = qb_loop_create();
   if (loop == nullptr) return Error{"cannot create the libqb main loop"};
-  const int wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   const int timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
-  const std::string why = std::strerror(errno);
-  std::unique_ptr<MainLoop> made(new MainLoop(loop, wake_fd, timer_fd));
-  if (wake_fd < 0 || timer_fd < 0) return Error{"cannot create the main loop: " + why};
+  std::unique_ptr<MainLoop> made(new MainLoop(loop, timer_fd));
   MainLoop* self = made.get();
-  const Status wakes = self->add_fd(wake_fd, [self](FdEvent) { self->run_posted(); });
+  if (self->posted_.fd() < 0 || timer_fd < 0) {
+    return Error{std::strerror(errno)}.in("cannot create the main loop");
+  }
+  // Work that a batch posts runs in the next round, so that it cannot starve other sources.
+  const Status wakes = self->add_fd(self->posted_.fd(), [self](FdEvent) {
+    for (auto& work : self->posted_.take()) work();
+  });
   if (!wakes) return wakes.error();
   const Status expires = self->add_fd(timer_fd, [self](FdEvent) { self->run_due(); });
   if (!expires) return expires.error();
@@ -109,25 +111,7 @@ void MainLoop::run_due() {
 }
 
 void MainLoop::post(std::function<void()> work) {
-  {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    posted_.push_back(std::move(work));
-  }
-  const std::uint64_t one = 1;
-  // A full counter (EAGAIN) means that the loop is already due to wake up.
-  [[maybe_unused]] const ssize_t written = ::write(wake_fd_.get(), &one, sizeof one);
-}
-
-void MainLoop::run_posted() {
-  std::uint64_t count = 0;
-  [[maybe_unused]] const ssize_t got = ::read(wake_fd_.get(), &count, sizeof count);
-  // Work that this batch posts runs in the next round, so that it cannot starve other sources.
-  std::deque<std::function<void()>> batch;
-  {
-    const std::lock_guard<std::mutex> lock(mutex_);
-    batch.swap(posted_);
-  }
-  for (auto& work : batch) work();
+  posted_.post(std::move(work));
 }
 
 Status MainLoop::on_signal(int signal, std::function<void()> on_arrival) {

@@ -9,13 +9,12 @@
 #include <qb/qbloop.h>
 
 #include <chrono>
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 #include "clusterd/ports/loop.h"
 
 namespace clusterd {
@@ -52,16 +51,13 @@ class MainLoop final : public Loop {
   };
   using FdHandler = std::shared_ptr<std::function<void(FdEvent)>>;
 
-  MainLoop(qb_loop_t* loop, int wake_fd, int timer_fd)
-      : loop_(loop), wake_fd_(wake_fd), timer_fd_(timer_fd) {}
-  void run_posted();
+  MainLoop(qb_loop_t* loop, int timer_fd) : loop_(loop), timer_fd_(timer_fd) {}
   void run_due();
   void set_alarm();
   static std::int32_t dispatch_fd(std::int32_t fd, std::int32_t revents, void* self) noexcept;
   static std::int32_t dispatch_signal(std::int32_t signal, void* entry) noexcept;
 
   qb_loop_t* loop_;
-  const Descriptor wake_fd_;
   const Descriptor timer_fd_;  // readable when the first of timers_ is due
   bool stop_requested_ = false;
   std::chrono::nanoseconds longest_turn_{0};
@@ -70,8 +66,7 @@ class MainLoop final : public Loop {
   std::map<Due, std::function<void()>> timers_;
   std::map<TimerId, Due> due_;  // the keys of timers_
   std::map<int, std::unique_ptr<Signal>> signals_;
-  std::mutex mutex_;  // guards posted_
-  std::deque<std::function<void()>> posted_;
+  Mailbox<std::function<void()>> posted_;
 };
 
 }  // namespace clusterd

@@ -2,7 +2,6 @@
 
 #include <fmt/core.h>
 #include <poll.h>
-#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 
@@ -75,11 +74,8 @@ void HandlerGate::close() {
 
 ReceiverService::ReceiverService(ReceiverOptions options, ReceiverSetup setup,
                                  std::shared_ptr<HandlerGate> gate)
-    : options_(std::move(options)),
-      setup_(std::move(setup)),
-      gate_(std::move(gate)),
-      stop_(::eventfd(0, EFD_CLOEXEC)) {
-  if (stop_) {
+    : options_(std::move(options)), setup_(std::move(setup)), gate_(std::move(gate)) {
+  if (stop_.fd() >= 0) {
     thread_ = start_thread_without_signals([this] { supervise(); });
   } else {
     options_.on_problem(Error{"clusterd has run out of descriptors"});
@@ -87,15 +83,14 @@ ReceiverService::ReceiverService(ReceiverOptions options, ReceiverSetup setup,
 }
 
 ReceiverService::~ReceiverService() {
-  if (!stop_) return;
-  ::eventfd_write(stop_.get(), 1);
-  thread_.join();
+  stop_.wake();
+  if (thread_.joinable()) thread_.join();
 }
 
 void ReceiverService::supervise() {
   // This affects only this thread and those of the channels. The daemon runs at Nice=-5.
   ::setpriority(PRIO_PROCESS, 0, 0);
-  pollfd stop{stop_.get(), POLLIN, 0};
+  pollfd stop{stop_.fd(), POLLIN, 0};
   do {
     if (const Status ended = run_receiver(); !ended) options_.on_problem(ended.error());
   } while (::poll(&stop, 1, kReceiverRetryMs) <= 0);
@@ -126,7 +121,7 @@ Status ReceiverService::run_receiver() {
     return Error{"cannot start " + failed->problem};
   }
   passed.clear();  // the threads of the channels now end when the receiver does
-  return watch_receiver(std::get<ChildProcess>(spawned), stop_.get(),
+  return watch_receiver(std::get<ChildProcess>(spawned), stop_.fd(),
                         [this] { options_.on_problem(std::nullopt); });
 }
 

@@ -16,6 +16,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/mailbox.h"
 #include "resource-agents/site/channel/channel.h"
 #include "resource-agents/site/sealed_credentials.h"
 
@@ -69,7 +70,7 @@ class ReceiverService {
   const ReceiverOptions options_;
   const ReceiverSetup setup_;
   const std::shared_ptr<HandlerGate> gate_;
-  Descriptor stop_;  // an eventfd
+  Wakeup stop_;
   std::thread thread_;
 };
 
