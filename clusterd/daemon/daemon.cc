@@ -330,7 +330,7 @@ void Daemon::make_ports() {
       [this](const std::string& line) { log(LogLevel::warning, line); });
   if (!settings_.notify.empty()) {
     notify_ = std::make_unique<ProgramQueue>(
-        ProgramQueueOptions{.program = settings_.notify, .log = warn_from_any_thread()});
+        loop_, ProgramQueueOptions{.program = settings_.notify, .log = warn_from_any_thread()});
   }
   make_control();
 }

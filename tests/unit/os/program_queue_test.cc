@@ -9,6 +9,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "clusterd/adapters/qb/main_loop.h"
 #include "tests/support/catch.h"
 
 namespace program_queue_test {
@@ -33,74 +34,69 @@ struct Folder : test::TemporaryFolder {
   }
 };
 
-struct Log {
-  std::mutex mutex;
-  std::vector<std::string> lines;
-  void add(const std::string& line) {
-    const std::lock_guard lock(mutex);
-    lines.push_back(line);
-  }
-  std::size_t size() {
-    const std::lock_guard lock(mutex);
-    return lines.size();
+struct Bench {
+  std::unique_ptr<MainLoop> loop = MainLoop::create().value();
+  std::vector<std::string> log;
+  std::function<void(const std::string&)> note = [this](const auto& line) { log.push_back(line); };
+
+  // Runs the loop until `condition` is true. Returns false if that takes more than ten seconds.
+  bool run_until(const std::function<bool()>& condition) {
+    const auto end = std::chrono::steady_clock::now() + 10s;
+    std::function<void()> check = [&] {
+      if (condition() || std::chrono::steady_clock::now() > end) return loop->stop();
+      loop->add_timer(5ms, check);
+    };
+    loop->post(check);
+    loop->run();
+    return condition();
   }
 };
-
-template <class Condition>
-bool within(std::chrono::seconds limit, Condition condition) {
-  const auto end = std::chrono::steady_clock::now() + limit;
-  while (!condition()) {
-    if (std::chrono::steady_clock::now() > end) return false;
-    std::this_thread::sleep_for(5ms);
-  }
-  return true;
-}
 
 }  // namespace
 
 TEST_CASE("program queue: runs are sequential, and each has its own environment") {
   const Folder folder;
-  Log log;
-  ProgramQueue queue({folder.script("echo \"$WHAT $HOME\" >> " + folder.path + "/out"),
-                      [&](const std::string& line) { log.add(line); }});
+  Bench bench;
+  ProgramQueue queue(
+      *bench.loop, {folder.script("echo \"$WHAT $HOME\" >> " + folder.path + "/out"), bench.note});
   queue.run({"WHAT=one"});
   queue.run({"WHAT=two"});
-  CHECK(within(10s, [&] { return folder.read("out") == "one /root\ntwo /root\n"; }));
-  CHECK(log.size() == 0);
+  CHECK(bench.run_until([&] { return folder.read("out") == "one /root\ntwo /root\n"; }));
+  CHECK(bench.log.size() == 0);
 }
 
 TEST_CASE("program queue: a program that fails, hangs or is missing is logged") {
   const Folder folder;
-  Log log;
-  const auto noted = [&](const std::string& line) { log.add(line); };
+  Bench bench;
   SECTION("fails") {
-    ProgramQueue queue({folder.script("echo no mail here; exit 3"), noted});
+    ProgramQueue queue(*bench.loop, {folder.script("echo no mail here; exit 3"), bench.note});
     queue.run({});
-    REQUIRE(within(10s, [&] { return log.size() == 1; }));
-    CHECK(log.lines[0].ends_with("3: no mail here\n"));
+    REQUIRE(bench.run_until([&] { return bench.log.size() == 1; }));
+    CHECK(bench.log[0].ends_with("3: no mail here\n"));
   }
   SECTION("hangs") {
-    ProgramQueue queue({folder.script("sleep 60"), noted, Duration(200)});
+    ProgramQueue queue(*bench.loop, {folder.script("sleep 60"), bench.note, Duration(200)});
     queue.run({});
     queue.run({});
-    REQUIRE(within(10s, [&] { return log.size() == 2; }));
-    CHECK(log.lines[0].find("0.2 s") != std::string::npos);
+    REQUIRE(bench.run_until([&] { return bench.log.size() == 2; }));
+    CHECK(bench.log[0].find("0.2 s") != std::string::npos);
   }
   SECTION("does not exist") {
-    ProgramQueue queue({"/nowhere/program", noted});
+    ProgramQueue queue(*bench.loop, {"/nowhere/program", bench.note});
     queue.run({});
-    REQUIRE(within(10s, [&] { return log.size() == 1; }));
+    REQUIRE(bench.run_until([&] { return bench.log.size() == 1; }));
   }
 }
 
 TEST_CASE("program queue: the destructor does not wait for a running program") {
   const Folder folder;
+  Bench bench;
   const auto begun = std::chrono::steady_clock::now();
   {
-    ProgramQueue queue(
-        {folder.script("touch " + folder.path + "/began; sleep 60"), [](const std::string&) {}});
+    ProgramQueue queue(*bench.loop,
+                       {folder.script("touch " + folder.path + "/began; sleep 60"), bench.note});
     queue.run({});
-    REQUIRE(within(10s, [&] { return std::filesystem::exists(folder.path + "/began"); }));
+    REQUIRE(bench.run_until([&] { return std::filesystem::exists(folder.path + "/began"); }));
   }
   CHECK(std::chrono::steady_clock::now() - begun < 15s);
 }
