@@ -95,6 +95,17 @@ Status write_file(const std::string& path, std::string_view bytes, const SyncFun
   return file.value().sync(sync_data);
 }
 
+Result<std::vector<std::string>> list_directory(const std::string& path, IfMissing missing) {
+  std::vector<std::string> names;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(path, error), end; !error && entry != end;
+       entry.increment(error)) {
+    names.push_back(entry->path().filename());
+  }
+  if (!error || (error.value() == ENOENT && missing == IfMissing::empty)) return names;
+  return system_error("cannot list " + path, error.value());
+}
+
 Status sync_folder(const std::string& path) {
   auto folder = File::open(path, O_RDONLY | O_DIRECTORY);
   if (!folder) return folder.error();

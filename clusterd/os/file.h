@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
@@ -44,6 +45,10 @@ class File {
 // Creates or replaces the file and syncs its content. A new name is durable after sync_folder().
 [[nodiscard]] Status write_file(const std::string& path, std::string_view bytes,
                                 const SyncFunction& sync_data);
+enum class IfMissing { fail, empty };
+// Returns the names in a directory, unordered and without "." and "..". Fails if it is unreadable.
+[[nodiscard]] Result<std::vector<std::string>> list_directory(const std::string& path,
+                                                              IfMissing missing = IfMissing::fail);
 // Makes the names in the directory `path` durable.
 [[nodiscard]] Status sync_folder(const std::string& path);
 // Makes the creation or removal of the file `path` durable.

@@ -11,6 +11,7 @@
 #include <mutex>
 #include <type_traits>
 
+#include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 
 namespace clusterd::libvirt::firmware {
@@ -84,17 +85,16 @@ Result<KeyRing> KeyRing::load(const std::string& key_file, const std::string& di
   ring.key_file_ = key_file;
   ring.directory_ = directory;
   if (const Status made = make_directories(directory, 0700); !made) return made.error();
-  std::error_code error;
-  for (std::filesystem::directory_iterator next(directory, error), end; !error && next != end;
-       next.increment(error)) {
-    const auto stored = read_stable(next->path());
+  const auto names = list_directory(directory);
+  if (!names) return names.error();
+  for (const std::string& name : names.value()) {
+    const auto stored = read_stable(directory + "/" + name);
     if (!stored) return stored.error();
     if (!stored.value() || stored.value()->bytes.size() != kKeySize) continue;
     const auto id = id_of_key(stored.value()->bytes);
     if (!id) return id.error();
     ring.keys_[id.value()] = stored.value()->bytes;
   }
-  if (error) return Error{"cannot read " + directory + ": " + error.message()};
   const auto secret = read_stable(key_file);
   if (!secret) return secret.error();
   if (!secret.value() || secret.value()->bytes.size() < kMinKeyFile) return ring;

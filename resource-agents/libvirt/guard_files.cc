@@ -1,6 +1,5 @@
 #include "resource-agents/libvirt/guard_files.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,7 +9,6 @@
 #include <charconv>
 #include <cstring>
 #include <fstream>
-#include <memory>
 #include <utility>
 #include <vector>
 
@@ -59,24 +57,9 @@ Status add_file(const std::string& directory, const std::string& name) {
   return sync_folder(directory);
 }
 
-// Returns the names in a directory, or none if it does not exist.
-Result<std::vector<std::string>> names_in(const std::string& path) {
-  std::vector<std::string> names;
-  const std::unique_ptr<DIR, int (*)(DIR*)> directory(::opendir(path.c_str()), ::closedir);
-  if (!directory && errno == ENOENT) return names;
-  if (!directory) return guard_error("read " + path);
-  errno = 0;
-  while (const dirent* entry = ::readdir(directory.get())) {
-    names.emplace_back(entry->d_name);
-    errno = 0;
-  }
-  if (errno != 0) return guard_error("read " + path);
-  return names;
-}
-
 // Returns the VMs whose UUID is the name of a file in the directory, apart from an extension.
 Result<std::set<VmId>> vms_in(const std::string& directory) {
-  const auto names = names_in(directory);
+  const auto names = list_directory(directory, IfMissing::empty);
   if (!names) return names.error();
   std::set<VmId> vms;
   for (const auto& name : names.value()) {
@@ -100,12 +83,11 @@ Status remove_guard_file(const std::string& path) {
 }  // namespace
 
 Status Grants::clear() {
-  const auto names = names_in(directory_);
+  const auto names = list_directory(directory_, IfMissing::empty);
   if (!names) return names.error();
   const std::lock_guard lock(mutex_);
   for (const auto& name : names.value()) {
     const std::string path = directory_ + "/" + name;
-    if (name == "." || name == "..") continue;
     if (::unlink(path.c_str()) != 0 && errno != ENOENT) return guard_error("remove " + path);
   }
   return ok_status();
@@ -139,7 +121,7 @@ Status Grants::revoke(VmId vm, OpId op) {
 }
 
 Status Protection::load() {
-  const auto names = names_in(directory_);
+  const auto names = list_directory(directory_, IfMissing::empty);
   if (!names) return names.error();
   const std::lock_guard lock(mutex_);
   for (const auto& name : names.value()) {
@@ -204,7 +186,7 @@ Status HookRecords::add_qemu_user(uid_t user) const {
 }
 
 Result<std::set<uid_t>> HookRecords::qemu_users() const {
-  const auto names = names_in(users_);
+  const auto names = list_directory(users_, IfMissing::empty);
   if (!names) return names.error();
   std::set<uid_t> users;
   for (const auto& name : names.value()) {

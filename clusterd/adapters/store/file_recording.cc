@@ -1,6 +1,5 @@
 #include "clusterd/adapters/store/file_recording.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <signal.h>
@@ -145,16 +144,15 @@ Status FileRecording::scan_folder() {
   if (::mkdir(folder_.c_str(), 0700) != 0 && errno != EEXIST) {
     return system_error(folder_ + " cannot be created", errno);
   }
-  DIR* list = ::opendir(folder_.c_str());
-  if (list == nullptr) return system_error(folder_, errno);
-  while (const dirent* entry = ::readdir(list)) {
-    const auto number = number_of(entry->d_name);
+  const auto names = list_directory(folder_);
+  if (!names) return names.error();
+  for (const std::string& name : names.value()) {
+    const auto number = number_of(name);
     struct stat info {};
     if (!number || ::stat(path(*number).c_str(), &info) != 0) continue;
     sizes_[*number] = static_cast<std::uint64_t>(info.st_size);
     total_ += sizes_[*number];
   }
-  ::closedir(list);
   scanned_ = true;
   return ok_status();
 }

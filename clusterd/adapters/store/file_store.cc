@@ -1,6 +1,5 @@
 #include "clusterd/adapters/store/file_store.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -76,18 +75,16 @@ Status FileStore::make_folder() const {
 }
 
 Result<FileStore::Folder> FileStore::scan_folder() const {
-  DIR* list = ::opendir(folder_.c_str());
-  if (list == nullptr) return system_error(folder_, errno);
+  const auto names = list_directory(folder_);
+  if (!names) return names.error();
   Folder folder;
-  while (const dirent* entry = ::readdir(list)) {
-    const std::string name = entry->d_name;
+  for (const std::string& name : names.value()) {
     if (name == kMarker) folder.marker = true;
     if (const auto generation = generation_of(name)) {
       folder.logs.push_back(name);
       folder.newest = std::max(folder.newest, *generation);
     }
   }
-  ::closedir(list);
   return folder;
 }
 

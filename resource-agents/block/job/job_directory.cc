@@ -9,6 +9,7 @@
 #include <fstream>
 #include <system_error>
 
+#include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/block/capture/capture.h"
@@ -63,14 +64,10 @@ Result<std::vector<std::string>> list_job_directories(const std::string& scratch
   std::vector<std::string> found;
   // No job runs in a directory that other users control, and its records must not be believed.
   if (!check_scratch_dir(scratch_dir)) return found;
-  std::error_code error;
-  for (std::filesystem::directory_iterator entry(scratch_dir, error), end; !error && entry != end;
-       entry.increment(error)) {
-    const std::string name = entry->path().filename();
+  const auto names = list_directory(scratch_dir, IfMissing::empty);
+  if (!names) return names.error();
+  for (const std::string& name : names.value()) {
     if (name.starts_with(kJobPrefix)) found.push_back(scratch_dir + "/" + name);
-  }
-  if (error && error != std::errc::no_such_file_or_directory) {
-    return Error{error.message()}.in("cannot list " + scratch_dir);
   }
   return found;
 }

@@ -23,17 +23,16 @@ Status note_journal(const std::string& state_dir, const VmId& vm, const std::str
 Result<std::map<VmId, std::string>> noted_journals(const std::string& state_dir) {
   const std::filesystem::path notes = journal_notes_in(state_dir);
   std::map<VmId, std::string> journals;
-  std::error_code error;
-  for (std::filesystem::directory_iterator note(notes, error), end; !error && note != end;
-       note.increment(error)) {
-    const auto uuid = Uuid::parse(note->path().filename().string());
+  const auto names = list_directory(notes, IfMissing::empty);
+  if (!names) return names.error();
+  for (const std::string& name : names.value()) {
+    const auto uuid = Uuid::parse(name);
     if (!uuid) continue;  // the temporary file of an interrupted replace_file()
-    const auto directory = read_file(note->path());
+    const auto directory = read_file(notes / name);
     if (!directory) return directory.error();
     if (directory.value()) journals[VmId{*uuid}] = journal_path(*directory.value(), VmId{*uuid});
   }
-  if (!error || error == std::errc::no_such_file_or_directory) return journals;
-  return system_error("cannot list " + notes.string(), error.value());
+  return journals;
 }
 
 Status remove_noted_journal(const std::string& state_dir, const VmId& vm, const std::string& path) {

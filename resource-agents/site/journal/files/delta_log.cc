@@ -72,16 +72,14 @@ Result<std::optional<Trailer>> read_trailer(const std::string& journal, std::uin
 }
 
 Result<std::set<std::uint64_t>> list_deltas(const std::string& journal) {
+  const auto names = list_directory(journal + "/deltas");
+  if (!names) return names.error();
   std::set<std::uint64_t> numbers;
-  std::error_code error;
-  for (std::filesystem::directory_iterator entry(journal + "/deltas", error), end;
-       !error && entry != end; entry.increment(error)) {
-    const std::string name = entry->path().filename();
+  for (const std::string& name : names.value()) {
     std::uint64_t number = 0;
     std::from_chars(name.data(), name.data() + name.size(), number);
     if (name == std::to_string(number)) numbers.insert(number);
   }
-  if (error) return Error{error.message()}.in("cannot list the deltas in " + journal);
   return numbers;
 }
 
