@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cerrno>
+#include <cstdio>
 #include <filesystem>
 #include <utility>
 
@@ -54,15 +55,20 @@ Result<std::string> File::read_all() const {
   return bytes;
 }
 
-Status File::write_at(std::uint64_t offset, std::string_view bytes) const {
+bool write_fully(int fd, std::uint64_t offset, std::string_view bytes) {
   while (!bytes.empty()) {
-    const ssize_t put = ::pwrite(fd_.get(), bytes.data(), bytes.size(), static_cast<off_t>(offset));
+    const ssize_t put = ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset));
     if (put < 0 && errno == EINTR) continue;
-    if (put <= 0) return error("cannot be written", put < 0 ? errno : ENOSPC);
+    if (put == 0) errno = ENOSPC;
+    if (put <= 0) return false;
     bytes.remove_prefix(static_cast<std::size_t>(put));
     offset += static_cast<std::uint64_t>(put);
   }
-  return ok_status();
+  return true;
+}
+
+Status File::write_at(std::uint64_t offset, std::string_view bytes) const {
+  return write_fully(fd_.get(), offset, bytes) ? ok_status() : error("cannot be written", errno);
 }
 
 Status File::truncate(std::uint64_t size) const {
@@ -93,6 +99,14 @@ Status write_file(const std::string& path, std::string_view bytes, const SyncFun
   if (!file) return file.error();
   if (auto status = file.value().write_at(0, bytes); !status) return status;
   return file.value().sync(sync_data);
+}
+
+Status publish_file(const std::string& path, const std::string& draft, std::string_view bytes) {
+  const auto file = File::open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW);
+  Status done = file ? file.value().write_at(0, bytes) : file.error();
+  if (done && ::rename(draft.c_str(), path.c_str()) != 0) done = system_error(path, errno);
+  if (!done) ::unlink(draft.c_str());
+  return done;
 }
 
 Result<std::vector<std::string>> list_directory(const std::string& path, IfMissing missing) {

@@ -17,6 +17,9 @@ namespace clusterd {
 // Returns an error such as "WHAT: No space left on device" for the errno `number`.
 [[nodiscard]] Error system_error(const std::string& what, int number);
 
+// Writes all of `bytes` at `offset`. Returns false and sets errno if it cannot.
+[[nodiscard]] bool write_fully(int fd, std::uint64_t offset, std::string_view bytes);
+
 // fdatasync(), or a replacement for it.
 using SyncFunction = std::function<int(int)>;
 
@@ -45,6 +48,10 @@ class File {
 // Creates or replaces the file and syncs its content. A new name is durable after sync_folder().
 [[nodiscard]] Status write_file(const std::string& path, std::string_view bytes,
                                 const SyncFunction& sync_data);
+// Writes `draft` and renames it to `path`, so that no reader sees a part. Nothing is synced; see
+// replace_file() for that. A failure leaves `path` unchanged.
+[[nodiscard]] Status publish_file(const std::string& path, const std::string& draft,
+                                  std::string_view bytes);
 enum class IfMissing { fail, empty };
 // Returns the names in a directory, unordered and without "." and "..". Fails if it is unreadable.
 [[nodiscard]] Result<std::vector<std::string>> list_directory(const std::string& path,

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd {
 namespace {
@@ -102,15 +103,6 @@ Result<FileContent> read_once(const Descriptor& file, const std::string& path) {
   return content;
 }
 
-Status write_all(const Descriptor& file, std::string_view bytes, const std::string& path) {
-  while (!bytes.empty()) {
-    const ssize_t written = ::write(file.get(), bytes.data(), bytes.size());
-    if (written < 0) return failed("write", path);
-    bytes.remove_prefix(static_cast<std::size_t>(written));
-  }
-  return ::fsync(file.get()) == 0 ? ok_status() : failed("sync", path);
-}
-
 }  // namespace
 
 Result<std::optional<FileContent>> read_stable(const std::string& path) {
@@ -155,7 +147,8 @@ Status replace_file(const std::string& path, std::string_view bytes) {
   if (::fchown(file.get(), owner.st_uid, owner.st_gid) != 0 && errno != EPERM) {
     return failed("set the owner of", path);
   }
-  if (Status written = write_all(file, bytes, path); !written) return written;
+  if (!write_fully(file.get(), 0, bytes)) return failed("write", path);
+  if (::fsync(file.get()) != 0) return failed("sync", path);
   if (::renameat(directory, temporary.c_str(), directory, entry.name.c_str()) != 0) {
     return failed("replace", path);
   }

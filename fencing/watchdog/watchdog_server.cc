@@ -21,6 +21,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/packet_socket.h"
 
 namespace clusterd {
@@ -33,17 +34,6 @@ Instant instant(std::int64_t ms) {
 ClusterTime wall_time() {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
   return ClusterTime{std::chrono::duration_cast<Duration>(now).count()};
-}
-
-void write_durably(const std::string& file, const std::string& text) {
-  const Descriptor fd(::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-  const auto size = static_cast<ssize_t>(text.size());
-  if (!fd || ::write(fd.get(), text.data(), text.size()) != size || fsync(fd.get()) != 0) {
-    std::perror(file.c_str());
-  }
-  const std::string folder = std::filesystem::path(file).parent_path();
-  const Descriptor parent(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!parent || fsync(parent.get()) != 0) std::perror(folder.c_str());
 }
 
 }  // namespace
@@ -178,9 +168,11 @@ void WatchdogServer::record_reset(bool imminent) {
     if (number != writer->newest) return;
     if (text.empty()) {
       unlink(file.c_str());
-    } else {
-      write_durably(file, text);
+      return;
     }
+    Status written = write_file(file, text, ::fsync);
+    if (written) written = sync_directory_of(file);
+    if (!written) std::fprintf(stderr, "%s\n", written.error().message.c_str());
   }).detach();
 }
 

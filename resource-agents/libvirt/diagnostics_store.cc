@@ -15,7 +15,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
-#include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -136,14 +136,9 @@ Status DiagnosticsStore::write(VmId vm, const std::string& set_name, const std::
   const fs::path folder = fs::path(path_of(vm)) / set_name;
   const std::string path = folder / file;
   if (size_of(folder) + content.size() > kMaxSetSize) return Error{file + " is too large"};
-  const Descriptor out(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (!out) return Error{path + ": " + std::strerror(errno)};
-  Status written = ok_status();
-  while (!content.empty() && written) {
-    const ssize_t some = ::write(out.get(), content.data(), content.size());
-    if (some > 0) content.remove_prefix(static_cast<std::size_t>(some));
-    if (some < 0 && errno != EINTR) written = Error{path + ": " + std::strerror(errno)};
-  }
+  const auto out = File::open(path, O_WRONLY | O_CREAT | O_EXCL);
+  if (!out) return out.error();
+  Status written = out.value().write_at(0, content);
   if (!written) ::unlink(path.c_str());
   return written;
 }

@@ -12,7 +12,6 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/os/descriptor.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 
@@ -38,21 +37,17 @@ Status make_directory(const std::string& path) {
   return sync_folder(parent);
 }
 
-Status write_whole(const std::string& path, const std::string& content, bool durable) {
-  const Descriptor file(
-      ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
-  if (!file) return guard_error("create " + path);
-  const auto written = ::write(file.get(), content.data(), content.size());
-  if (written != static_cast<ssize_t>(content.size())) return guard_error("write " + path);
-  if (durable && ::fsync(file.get()) != 0) return guard_error("fsync " + path);
-  return ok_status();
+Status create_empty_file(const std::string& path, bool durable) {
+  const auto file = File::open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW);
+  if (!file) return file.error();
+  return durable ? file.value().sync(::fsync) : ok_status();
 }
 
 // Creates the empty file `name` in `directory`, durably.
 Status add_file(const std::string& directory, const std::string& name) {
   Status made = make_directory(directory);
   if (!made) return made;
-  Status written = write_whole(directory + "/" + name, "", true);
+  Status written = create_empty_file(directory + "/" + name, true);
   if (!written) return written;
   return sync_folder(directory);
 }
@@ -99,13 +94,10 @@ Status Grants::issue(VmId vm, OpId op) {
   if (op <= record.revoked) return Error{"operation " + op.str() + " was revoked"};
   Status made = make_directory(directory_);
   if (!made) return made;
-  // The rename ensures that the hook never reads a partial grant.
-  const std::string draft = path_of(vm) + ".new";
-  Status written = write_whole(draft, op.str() + "\n", false);
-  if (!written) return written;
-  if (::rename(draft.c_str(), path_of(vm).c_str()) != 0) return guard_error("rename " + draft);
-  record.issued = op;
-  return ok_status();
+  // The hook must never read a partial grant.
+  Status written = publish_file(path_of(vm), path_of(vm) + ".new", op.str() + "\n");
+  if (written) record.issued = op;
+  return written;
 }
 
 Status Grants::revoke(VmId vm, OpId op) {
@@ -148,7 +140,7 @@ Status Protection::write() {
   if (unwritten_.empty()) return ok_status();
   Status written = make_directory(directory_);
   for (const VmId& vm : unwritten_) {
-    if (written) written = write_whole(directory_ + "/" + vm.str(), "", false);
+    if (written) written = create_empty_file(directory_ + "/" + vm.str(), false);
   }
   if (written) written = sync_folder(directory_);
   if (!written) return written.error().in("cannot register VMs with the libvirt hook");

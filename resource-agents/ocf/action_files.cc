@@ -1,10 +1,10 @@
 #include "resource-agents/ocf/action_files.h"
 
-#include <filesystem>
 #include <fstream>
 #include <iterator>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd {
 namespace {
@@ -23,15 +23,7 @@ template <class T>
 Status write_action_file(const std::string& path, const T& value) {
   StringSink sink;
   write(sink, value);
-  const std::string draft = path + "." + value.id;
-  std::ofstream file(draft, std::ios::binary);
-  file << std::move(sink).take();
-  file.close();
-  std::error_code error;
-  if (file) std::filesystem::rename(draft, path, error);
-  if (file && !error) return ok_status();
-  std::filesystem::remove(draft, error);
-  return Error{"cannot write " + path};
+  return publish_file(path, path + "." + value.id, std::move(sink).take());
 }
 
 template <class T>

@@ -10,6 +10,7 @@
 #include <system_error>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd::files {
 namespace {
@@ -32,13 +33,7 @@ Status set_attributes(int fd, const GuestFile& file) {
 // Leaves a hole instead of writing zeros.
 Status write_sparse(int fd, std::string_view bytes, std::uint64_t offset) {
   if (bytes.find_first_not_of('\0') == std::string_view::npos) return ok_status();
-  while (!bytes.empty()) {
-    const ssize_t written = ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset));
-    if (written < 0) return local_error();
-    bytes.remove_prefix(static_cast<std::size_t>(written));
-    offset += static_cast<std::uint64_t>(written);
-  }
-  return ok_status();
+  return write_fully(fd, offset, bytes) ? ok_status() : local_error();
 }
 
 struct Extraction {
