@@ -260,4 +260,10 @@ ChildProcess::Ended ChildProcess::reap() {
   return {info.si_code != CLD_EXITED, info.si_status};
 }
 
+ChildProcess::OutputHandler append_to(std::string& output, std::size_t limit) {
+  return [&output, limit](std::string_view more) {
+    output.append(more.substr(0, limit - output.size()));
+  };
+}
+
 }  // namespace clusterd

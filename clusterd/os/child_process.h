@@ -50,6 +50,8 @@ class ChildProcess {
   struct Ended {
     bool by_signal = false;
     int code = 0;  // the exit status, or the signal number
+
+    [[nodiscard]] bool succeeded() const { return !by_signal && code == 0; }
   };
   using OutputHandler = std::function<void(std::string_view)>;
 
@@ -93,5 +95,8 @@ class ChildProcess {
   Descriptor output_;
   bool leaves_daemons_ = false;
 };
+
+// Returns a handler that appends to `output`, until that has `limit` bytes.
+[[nodiscard]] ChildProcess::OutputHandler append_to(std::string& output, std::size_t limit);
 
 }  // namespace clusterd

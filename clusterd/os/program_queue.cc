@@ -30,13 +30,10 @@ Status run_queued_program(const ProgramQueueOptions& options, std::vector<std::s
   auto& process = std::get<ChildProcess>(spawned);
   const auto deadline = Clock::now() + options.timeout;
   std::string output;
-  const auto collect = [&](std::string_view more) {
-    output.append(more.substr(0, kMaxLoggedOutput - output.size()));
-  };
   while (process.exit_fd() >= 0 && Clock::now() < deadline && !stopping) {
-    const auto ended = process.wait(kStopCheckInterval, collect);
+    const auto ended = process.wait(kStopCheckInterval, append_to(output, kMaxLoggedOutput));
     if (!ended) continue;
-    if (!ended->by_signal && ended->code == 0) return ok_status();
+    if (ended->succeeded()) return ok_status();
     return Error{fmt::format("{} {} {}{}{}", options.program,
                              ended->by_signal ? "was killed by signal" : "exited with status",
                              ended->code, output.empty() ? "" : ": ", output)};

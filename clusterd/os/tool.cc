@@ -40,11 +40,10 @@ Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout, 
   auto spawned = ChildProcess::spawn(request);
   if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
   std::string output;
-  const auto ended = std::get<ChildProcess>(spawned).wait(timeout, [&](std::string_view more) {
-    output.append(more.substr(0, kMaxToolOutput - output.size()));
-  });
+  const auto ended =
+      std::get<ChildProcess>(spawned).wait(timeout, append_to(output, kMaxToolOutput));
   if (!ended) return Error{fmt::format("{} timed out after {}", name, format_duration(timeout))};
-  return ToolResult{!ended->by_signal && ended->code == 0, std::move(output)};
+  return ToolResult{ended->succeeded(), std::move(output)};
 }
 
 }  // namespace clusterd

@@ -92,7 +92,7 @@ Status InstantServer::launch(const std::string& program, const mover::Request& r
   std::string messages;
   const auto ended = std::get<ChildProcess>(spawned).wait(
       kServerLaunchTimeout, [&](std::string_view bytes) { messages = bytes; });
-  if (ended && !ended->by_signal && ended->code == 0) return ok_status();
+  if (ended && ended->succeeded()) return ok_status();
   return Error{command.front() + " has failed: " + messages};
 }
 

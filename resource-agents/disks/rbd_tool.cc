@@ -8,7 +8,6 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/helper/sandbox.h"
-#include "clusterd/os/helper/supervise.h"
 #include "resource-agents/libvirt/secrets.h"
 
 namespace clusterd::disks {
@@ -103,12 +102,12 @@ Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const c
   if (!launched) return launched.error();
   ChildProcess process = std::move(launched).value();
   std::string output;
-  const auto ended = process.wait(kRbdToolTimeout, helper::append_to(output, kMaxRbdOutput));
+  const auto ended = process.wait(kRbdToolTimeout, append_to(output, kMaxRbdOutput));
   if (!ended) return Error{"Ceph did not respond in time"};
   std::vector<std::string> lines;
   std::istringstream text(output);
   for (std::string line; std::getline(text, line);) lines.push_back(line);
-  if (!ended->by_signal && ended->code == 0 && !lines.empty()) return lines;
+  if (ended->succeeded() && !lines.empty()) return lines;
   if (!lines.empty() && lines.back().starts_with(kErrorPrefix)) {
     return Error{lines.back().substr(kErrorPrefix.size())};
   }

@@ -37,19 +37,11 @@ Duration StallDetector::processor_time() const {
   return Duration(used.tv_sec * 1000 + used.tv_nsec / 1'000'000);
 }
 
-ChildProcess::OutputHandler append_to(std::string& output, std::size_t limit) {
-  return [&output, limit](std::string_view more) {
-    output.append(more.substr(0, limit - output.size()));
-  };
-}
-
 Result<bool> supervise(ChildProcess& process, const ChildProcess::OutputHandler& on_output,
                        const std::function<Status()>& check) {
   while (process.exit_fd() >= 0) {
     if (const Status going = check(); !going) return going.error();
-    if (const auto ended = process.wait(Duration(20), on_output)) {
-      return !ended->by_signal && ended->code == 0;
-    }
+    if (const auto ended = process.wait(Duration(20), on_output)) return ended->succeeded();
   }
   return Error{"cannot watch a program: out of file descriptors"};
 }

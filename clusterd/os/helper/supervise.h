@@ -34,9 +34,6 @@ class StallDetector {
   Duration work_{0};
 };
 
-// Returns a handler that appends to `output`, until that has `limit` bytes.
-[[nodiscard]] ChildProcess::OutputHandler append_to(std::string& output, std::size_t limit);
-
 // Waits until the program has exited, and returns whether its exit status was 0. Calls `check`
 // every 20 ms, and fails as soon as that does; the program is then still running.
 [[nodiscard]] Result<bool> supervise(ChildProcess& process,

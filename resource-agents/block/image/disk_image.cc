@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <signal.h>
-#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -19,6 +18,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/helper/supervise.h"
+#include "clusterd/os/memory_file.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/libvirt/pool_volumes.h"
 #include "resource-agents/libvirt/secrets.h"
@@ -183,10 +183,8 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
   SpawnRequest request{.command = head};
   std::vector<Descriptor> files;
   for (const auto& [id, value] : image.secrets) {
-    const Descriptor& file = files.emplace_back(::memfd_create("secret", MFD_CLOEXEC));
-    if (::write(file.get(), value.data(), value.size()) != static_cast<ssize_t>(value.size())) {
-      return Error{"cannot pass a secret to " + head.front()};
-    }
+    const Descriptor& file = files.emplace_back(file_in_memory(value));
+    if (!file) return Error{"cannot pass a secret to " + head.front()};
     request.command.push_back(
         fmt::format("--object=secret,id={},format=base64,file=/proc/self/fd/{}", id,
                     3 + request.pass_fds.size()));
@@ -273,7 +271,7 @@ Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& ima
   ChildProcess process = std::move(spawned).value();
   std::string output;
   const auto succeeded =
-      helper::supervise(process, helper::append_to(output, kMaxQemuOutput),
+      helper::supervise(process, append_to(output, kMaxQemuOutput),
                         watch_qemu_tool(context, process, "qemu-img " + command));
   if (!succeeded) return succeeded.error();
   if (succeeded.value()) return output;
@@ -365,7 +363,7 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
   const auto check = watch_qemu_tool(context, server.process_, "qemu-nbd");
   while (server.process_.exit_fd() >= 0) {
     if (const Status going = check(); !going) return going.error();
-    if (server.process_.wait(kQemuToolPoll, helper::append_to(output, kMaxQemuOutput))) {
+    if (server.process_.wait(kQemuToolPoll, append_to(output, kMaxQemuOutput))) {
       return Error{fmt::format("cannot open the disk {}: {}", image.target, trimmed(output))};
     }
     if (::access(ready.c_str(), F_OK) == 0 && ::access(socket.c_str(), F_OK) == 0) {
@@ -385,8 +383,8 @@ DiskImage DiskServer::as_image() const {
 Status DiskServer::stop() {
   ::syscall(SYS_pidfd_send_signal, process_.exit_fd(), SIGTERM, nullptr, 0U);
   std::string output;
-  const auto ended = process_.wait(timeout_, helper::append_to(output, kMaxQemuOutput));
-  if (ended && !ended->by_signal && ended->code == 0) return ok_status();
+  const auto ended = process_.wait(timeout_, append_to(output, kMaxQemuOutput));
+  if (ended && ended->succeeded()) return ok_status();
   return Error{fmt::format("qemu-nbd did not close the disk: {}", trimmed(output))};
 }
 

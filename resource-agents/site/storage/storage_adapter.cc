@@ -123,7 +123,7 @@ Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
   std::string output;
   const auto deadline = libvirt::Clock::now() + kAdapterTimeout;
   const auto succeeded =
-      helper::supervise(process, helper::append_to(output, kMaxAdapterOutput), [&]() -> Status {
+      helper::supervise(process, append_to(output, kMaxAdapterOutput), [&]() -> Status {
         if (context.cancelled()) return Error{what + " was interrupted"};
         return libvirt::Clock::now() > deadline ? Error{what + " has timed out"} : ok_status();
       });
