@@ -192,6 +192,25 @@ ClientId delete_vm(SimSite& site, const SimNode& via) {
   return site.cluster().send(via.id(), change);
 }
 
+// Acts on the guest of vm1 with virsh, if it runs at the site. libvirt may reject the action.
+Start with_virsh(void (*action)(SimHypervisor&)) {
+  return [action](SimSite& site, const SimNode&) {
+    for (const NodeId node : site.cluster().active_on(1)) {
+      action(site.cluster().node(node).hypervisor());
+    }
+    return ClientId{};
+  };
+}
+
+void take_external_snapshot(SimHypervisor& libvirt) {
+  libvirt.change_device(vm_id(1), "disk/vda", "/san/vm1.snapshot");
+}
+
+void revert_to_snapshot(SimHypervisor& libvirt) {
+  libvirt.take_snapshot(vm_id(1));
+  libvirt.revert(vm_id(1), std::chrono::milliseconds(20), false);
+}
+
 // Returns the node that executes an open task, or else that of vm1.
 NodeId busy_node(const ClusterState& state) {
   for (const auto& [id, task] : state.tasks.open) {
@@ -246,6 +265,8 @@ std::vector<Operation> all_operations() {
                                                               NodeCommandKind::drain, true});
            }},
           {"vm_deletion", {}, delete_vm},
+          {"external_snapshot", {}, with_virsh(take_external_snapshot)},
+          {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
           {"cancellation",
            {},
            [](SimSite& site, const SimNode& via) {
