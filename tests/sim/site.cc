@@ -142,7 +142,7 @@ void SimSite::write(NodeId node, VmId vm) {
   own.storage = node;
   own.content = new_number();
   own.expendable = false;
-  truth_.current[vm] = {own.content};
+  if (!superseded_) truth_.current[vm] = {own.content};
 }
 
 void SimSite::claim_replica(NodeId node, VmId vm) {
@@ -195,11 +195,11 @@ void SimSite::check_only_site(const std::string& subject, VmId vm) {
 
 void SimSite::on_active(const SimHost& host, VmId vm) {
   const std::string subject = name_of(vm) + " becomes active on " + name_of(host.id);
-  check_only_site(subject, vm);
+  if (!superseded_ && !peer_->superseded_) check_only_site(subject, vm);
   const SimSiteDisk& own = disk(vm);
   if (own.writer) fail("D6", subject + " while " + name_of(*own.writer) + " may write its disks");
   if (own.replica) fail("D6", subject + " from a replica that has not been activated");
-  if (!is_current(vm, own.content)) {
+  if (!superseded_ && !is_current(vm, own.content)) {
     fail("D9", subject + " without its last write, and no operator has accepted that");
   }
   write(host.id, vm);

@@ -97,6 +97,10 @@ class SimSite final : public WorldObserver {
   // ---- the operator ----
   // Sends the request. Its confirmations count as the operator's consent to lose data.
   ClientId command(NodeId via, const SiteCommand& request);
+  // Declares that the other site has taken the plans over by a false confirmation, and that this
+  // site may still run their VMs. Meanwhile D1 is not checked, and this site's writes count as
+  // given up (D9). All other rules still apply.
+  void set_superseded(bool superseded) { superseded_ = superseded; }
 
   // ---- the disks ----
   // Lets the guest write. A guest has no timer; it writes whenever that could matter.
@@ -137,6 +141,7 @@ class SimSite final : public WorldObserver {
   SimSiteTruth& truth_;
   SimSite* peer_ = nullptr;
   SimSiteFaults faults_;
+  bool superseded_ = false;
   std::map<VmId, SimSiteDisk> disks_;
   std::map<NodeId, std::unique_ptr<SimSiteLink>> links_;
   std::map<NodeId, std::unique_ptr<SimReplication>> adapters_;

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/model/api/names.h"
@@ -26,11 +27,11 @@ using std::chrono::seconds;
 
 constexpr const char* kPlan = "shop";
 constexpr const char* kRepository = "vault";
-constexpr SimTime kUrgentDelay = seconds(5);  // by which a task may delay a forced stop or a fence
+constexpr SimTime kUrgentDelay = seconds(5);  // by which a task may delay an urgent operation
 // A phase must last this long for the conflict with a second task to be observable.
 constexpr SimTime kObservable = seconds(2);
 
-SimOptions site_options(bool is_home, std::size_t trace_lines) {
+SimOptions site_options(bool is_home, std::size_t trace_lines, bool slow_shutdown = false) {
   SimOptions sim;
   sim.seed = is_home ? 1 : 2;
   sim.nodes = 3;
@@ -38,7 +39,7 @@ SimOptions site_options(bool is_home, std::size_t trace_lines) {
   sim.backups = 0;
   sim.admission = Admission::warn;
   sim.trace_lines = trace_lines;
-  sim.adjust = [is_home](Declarations& all) {
+  sim.adjust = [is_home, slow_shutdown](Declarations& all) {
     all.cluster->parallel_backups_per_node = 4;
     for (const char* name : {kRepository, "offsite"}) {
       Repository& repository = all.repositories[name] = simulated_repository(name);
@@ -52,6 +53,7 @@ SimOptions site_options(bool is_home, std::size_t trace_lines) {
     for (auto& [name, vm] : all.vms.edit_all()) {
       declare_restorable_image(all, name);
       plan.vms.insert(name);
+      if (slow_shutdown) vm.policy.shutdown_timeout = minutes(1);
     }
     BackupPolicy& policy = all.vms["vm1"].policy.backup.emplace();
     policy.repository = kRepository;
@@ -63,8 +65,9 @@ SimOptions site_options(bool is_home, std::size_t trace_lines) {
 }
 
 struct Bench {
-  explicit Bench(std::size_t trace_lines)
-      : home(site_options(true, trace_lines)), sites(home, site_options(false, trace_lines)) {}
+  Bench(std::size_t trace_lines, bool slow_shutdown)
+      : home(site_options(true, trace_lines, slow_shutdown)),
+        sites(home, site_options(false, trace_lines)) {}
 
   void require(bool holds, const std::string& problem) {
     if (!holds) home.checkers().fail("V7", problem);
@@ -111,7 +114,12 @@ struct Operation {
   bool at_home = true;  // where its task runs
   // For an urgent operation, returns whether it has taken effect on the node that it was aimed at.
   std::function<bool(SimSite&, NodeId)> is_done = {};
+  bool confirms_falsely = false;  // the other site declares this one down
 };
+
+bool is_on_plan(const Operation& operation) {
+  return operation.kind >= TaskKind::plan_test && operation.kind < TaskKind::migration;
+}
 
 std::string oldest_point(SimSite& site) {
   const auto& points =
@@ -190,6 +198,32 @@ ClientId delete_vm(SimSite& site, const SimNode& via) {
   ApplyConfiguration change{.base = config.version, .delete_vms = {"vm1"}};
   (change.upsert.recovery_plans[kPlan] = config.recovery_plans.at(kPlan)).vms.erase("vm1");
   return site.cluster().send(via.id(), change);
+}
+
+// Makes the other site accept a false confirmation at once. This site still receives its views, and
+// so can begin a switchover. Its guests ignore a shutdown, so only their destruction is in time.
+void prepare_plan_loss(SimSite& site) {
+  site.faults().cut = true;
+  for (std::uint32_t node = 1; node <= 3; ++node) {
+    site.cluster().node(node).hypervisor().set_shutdowns_ignored(true);
+  }
+  site.cluster().run_for(kSiteSilence + seconds(10));
+}
+
+ClientId lose_plan(SimSite& site, const SimNode&) {
+  site.set_superseded(true);
+  SimSite& other = site.peer();
+  return other.command(
+      other.cluster().authority()->id(),
+      {.plan = kPlan, .kind = SiteOpKind::failover, .confirm_down = site.name(), .wait = false});
+}
+
+// P3. A start that is already in the log may still create a guest, so no holder may remain either.
+bool has_lost_plan(SimSite& site, NodeId) {
+  const PlanState* plan = plan_at(site, kPlan);
+  SimCluster& cluster = site.cluster();
+  return plan != nullptr && !plan->is_owner() && is_vacated(cluster.authority()->state(), *plan) &&
+         cluster.active_on(1).empty() && cluster.active_on(2).empty();
 }
 
 // Acts on the guest of vm1 with virsh, if it runs at the site. libvirt may reject the action.
@@ -277,6 +311,10 @@ std::vector<Operation> all_operations() {
           {.name = "forced_stop",
            .start = to_vm(VmCommandKind::force_stop),
            .is_done = [](SimSite& site, NodeId) { return site.cluster().active_on(1).empty(); }},
+          {.name = "plan_loss",
+           .start = lose_plan,
+           .is_done = has_lost_plan,
+           .confirms_falsely = true},
           {.name = "node_loss",
            .start =
                [](SimSite& site, const SimNode& via) {
@@ -327,8 +365,8 @@ bool has_worked(const Task* task) {
 // One simulation: the preparation of the first operation, and then one or both operations.
 class Run {
  public:
-  Run(const Operation& first, std::size_t trace_lines)
-      : bench_(trace_lines),
+  Run(const Operation& first, std::size_t trace_lines, bool loses_plan = false)
+      : bench_(trace_lines, loses_plan),
         first_(first),
         site_(first.at_home ? bench_.sites.home() : bench_.sites.recovery()) {
     const std::string problem = bench_.sites.bootstrap();
@@ -340,6 +378,7 @@ class Run {
       job(BackupJobKind::backup)(bench_.sites.home(), *bench_.home.authority());
       bench_.settle();
     }
+    if (loses_plan) prepare_plan_loss(site_);
     if (first.prepare && !bench_.home.violated()) first.prepare(bench_);
   }
 
@@ -360,14 +399,15 @@ class Run {
     return phases;
   }
 
-  // Starts the first operation, and runs until it is in its phase number `wanted`.
+  // Starts the first operation, and runs until it is in its phase number `wanted`. A cut link
+  // changes the timing, so the task may also end without a very short phase.
   void reach_phase(std::size_t wanted) {
     std::optional<Phase> current;
     std::size_t count = 0;
     run_first([&](const Task& task) {
       const Phase phase{task.status->activity, task.status->phase};
       if (std::exchange(current, phase) != phase) ++count;
-      return count > wanted;
+      return count > wanted || task.ended.has_value();
     });
   }
 
@@ -377,7 +417,9 @@ class Run {
     const NodeId node = busy_node(via.state());
     const SimTime began = bench_.home.now();
     urgent.start(site_, via);
-    bench_.home.run_until([&] { return urgent.is_done(site_, node); }, minutes(10));
+    const auto is_done = [&] { return urgent.is_done(site_, node); };
+    bench_.require(bench_.home.run_until(is_done, minutes(10)), "the urgent operation hangs");
+    site_.set_superseded(false);
     return bench_.home.now() - began;
   }
 
@@ -415,6 +457,7 @@ class Run {
 
   // Repairs all faults, and requires that every task ends and leaves nothing behind.
   void finish() {
+    site_.faults().cut = false;
     bench_.home.run_for(minutes(2));
     for (SimSite* site : bench_.sites.both()) bench_.set_power(*site, true);
     bench_.home.run_for(minutes(2));
@@ -521,18 +564,21 @@ class PairTest {
                                            second.name, same_site ? "." : " elsewhere");
       if (name.find(filter_) == name.npos) continue;
       // The other site takes part only in the operations on the plan.
-      const auto on_plan = [](const Operation& one) {
-        return one.kind >= TaskKind::plan_test && one.kind < TaskKind::migration;
-      };
-      if (!same_site && !on_plan(first) && !on_plan(second)) continue;
+      if (!same_site && !is_on_plan(first) && !is_on_plan(second)) continue;
+      // Of the tasks on the plan, only a switchover begins at an owner that has guests and a
+      // running other site. Its later phases need that site's replies.
+      const bool can_lose_plan =
+          same_site && (!is_on_plan(first) || (first.kind == TaskKind::switchover && number == 0));
+      if (second.confirms_falsely && !can_lose_plan) continue;
       ++cases_;
-      Run run(first, trace_lines());
+      Run run(first, trace_lines(), second.confirms_falsely);
       run.reach_phase(number);
       const bool lasts = activity == TaskActivity::running && phase.second >= kObservable;
       if (run.bench().home.violated()) {
         // The report below describes it.
       } else if (same_site && second.is_done) {
-        const SimTime delay = run.time_urgent(second) - Run(first, 0).time_urgent(second);
+        const SimTime delay =
+            run.time_urgent(second) - Run(first, 0, second.confirms_falsely).time_urgent(second);
         run.bench().require(delay <= kUrgentDelay,
                             fmt::format("it is delayed by {} s", delay / seconds(1)));
       } else if (same_site && second.kind && lasts && is_comparable(first, second)) {
