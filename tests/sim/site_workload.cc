@@ -70,7 +70,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"any_operation", &SiteWorkload::any_operation, 5, 700},
       {"interrupted_operation", &SiteWorkload::interrupted_operation, 20, 600},
       {"test_plan", &SiteWorkload::test_plan, 10, 500},
-      {"change_plan", &SiteWorkload::change_plan, 30, 300}};
+      {"change_plan", &SiteWorkload::change_plan, 30, 300},
+      {"delete_member", &SiteWorkload::delete_member, 60, 300}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -235,6 +236,36 @@ void SiteWorkload::change_plan(Prng& prng) {
     change.upsert.recovery_plans[name] = std::move(plan);
   }
   home_.send(via.id(), std::move(change));
+}
+
+// Stops and deletes the last VM of a plan, and later declares it again. The deletions of Workload
+// are rejected for a VM that is in a plan.
+void SiteWorkload::delete_member(Prng& prng) {
+  const SimNode& via = any_node_of(sites_.home(), prng);
+  const std::string& name = any_plan(prng);
+  RecoveryPlan plan = home_.declarations().recovery_plans.at(name);
+  const std::string vm = plan.vms.extract(std::prev(plan.vms.end())).value();
+  plan.after_start.erase(vm);
+  ApplyConfiguration deletion{.delete_vms = {vm}};
+  if (plan.vms.empty()) {
+    deletion.delete_recovery_plans.insert(name);
+  } else {
+    deletion.upsert.recovery_plans[name] = std::move(plan);
+  }
+  const auto apply_later = [&](SimTime delay, ApplyConfiguration change) {
+    later(delay, [this, &via, change]() mutable {
+      if (!via.running()) return;
+      change.base = via.state().config.version;
+      home_.send(via.id(), change);
+    });
+  };
+  home_.send(via.id(), VmCommand{vm, VmCommandKind::force_stop, false});
+  apply_later(seconds(3), std::move(deletion));
+  const SimTime absence = between(prng, seconds(4), seconds(90));
+  apply_later(absence, {.upsert = home_.declarations()});
+  later(absence + seconds(1), [this, &via, vm] {
+    home_.send(via.id(), VmCommand{vm, VmCommandKind::start, false});
+  });
 }
 
 // ---- the end of a run --------------------------------------------------------------------------

@@ -49,6 +49,7 @@ class SiteWorkload {
   void any_operation(Prng& prng);
   void interrupted_operation(Prng& prng);
   void change_plan(Prng& prng);
+  void delete_member(Prng& prng);
   void test_plan(Prng& prng);
 
   SimSitePair& sites_;
