@@ -25,7 +25,10 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
   job.result.untouched = false;
   libvirt_.manual_destroy(vm);
   observer_.on_restore_begins(host_, job);
-  if (env_.site != nullptr) env_.site->restore(host_.id, vm);
+  if (env_.site != nullptr) {
+    env_.site->restore(host_.id, vm);
+    env_.site->disk(vm).outdated_overlay = false;
+  }
   SimDisk& disk = world_.disks[job.disk];
   disk = {.content = disk.content, .partial = true};
   env_.world.firmware_promises.erase(vm);
@@ -39,6 +42,7 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
 void SimBackups::resume_restore(Serial serial, SimJob& job) {
   const SimDisk& disk = world_.disks[job.disk];
   if (!libvirt_.available()) return end(serial, BackupError::disk_failed);
+  if (env_.site != nullptr) env_.site->check_merge(host_.id, job.request.vm.id);
   if (!disk.partial) return end(serial, std::nullopt);
   const bool local = world_.raw.contains(job.request.vm.id);
   if (!disk.overlay || (local && disk.overlay_host != host_.id)) {

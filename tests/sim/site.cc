@@ -105,12 +105,16 @@ NodeId SimSite::storage_of(NodeId node) const {
   return fault != env_.need_faults.end() && fault->second == SimNeedFault::copy ? node : NodeId();
 }
 
+bool SimSite::has_disks(NodeId node, VmId vm) {
+  return storage_of(node) == storage_of(disk(vm).storage);
+}
+
 SimVersion SimSite::read(NodeId node, VmId vm) {
   const SimSiteDisk& own = disk(vm);
   const auto& restored = env_.world.backups.disks;
   const auto image = restored.find("/san/" + name_of(vm));
   if (image != restored.end() && image->second.partial) return kStaleVersion;
-  return storage_of(node) == storage_of(own.storage) ? own.content : kStaleVersion;
+  return has_disks(node, vm) ? own.content : kStaleVersion;
 }
 
 bool SimSite::is_current(VmId vm, SimVersion version) const {
@@ -129,6 +133,15 @@ void SimSite::restore(NodeId node, VmId vm) {
   if (image != images.end() && image->second.overlay) return;
   // Disks that have diverged stay so, and the other site's remain the current ones.
   if (is_current(vm, own.content)) write(node, vm);
+}
+
+void SimSite::check_merge(NodeId node, VmId vm) {
+  // After an operator has accepted an untrusted state, the cluster may have forgotten anything
+  // (R10).
+  if (!disk(vm).outdated_overlay || cluster_.node(node).state().untrusted_since != ClusterTime{}) {
+    return;
+  }
+  fail("V5", name_of(node) + " merges an earlier restore of " + name_of(vm) + " into newer disks");
 }
 
 void SimSite::check_not_older(const std::string& point, SimVersion version, bool was_current,
@@ -154,7 +167,6 @@ void SimSite::claim_replica(NodeId node, VmId vm) {
   if (!env_.world.active_on(vm).empty()) fail("D6", subject + " while the VM is active");
   if (!own.replica && !own.expendable) fail("D8", subject + ", which are the only copy of a write");
   own.writer = node;
-  own.storage = node;
   own.replica = true;
 }
 

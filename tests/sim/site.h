@@ -44,7 +44,9 @@ struct SimSiteDisk {
   ClusterTime since;
   bool activated = false;
   std::optional<NodeId> writer;  // the node whose adapter may write the disks
-  NodeId storage;  // the node that has written them last, which may have a copy of its own
+  // The node that has last run the VM or received all of its data. It may have a copy of its own.
+  NodeId storage;
+  bool outdated_overlay = false;  // an instant restore has left one for an earlier content
 };
 
 // Probabilities in thousandths.
@@ -105,6 +107,8 @@ class SimSite final : public WorldObserver {
   // ---- the disks ----
   // Lets the guest write. A guest has no timer; it writes whenever that could matter.
   void write(NodeId node, VmId vm);
+  // Returns whether the node reaches the storage that has the disks, and not an outdated copy.
+  [[nodiscard]] bool has_disks(NodeId node, VmId vm);
   // Returns the version that a reader on the node gets.
   [[nodiscard]] SimVersion read(NodeId node, VmId vm);
   // Returns whether the VM may boot from this version: it has the last write, or an operator has
@@ -112,6 +116,8 @@ class SimSite final : public WorldObserver {
   [[nodiscard]] bool is_current(VmId vm, SimVersion version) const;
   // Records that a restore has replaced the content. D6: the disks are not a replica.
   void restore(NodeId node, VmId vm);
+  // V5: replication has not replaced the content since the overlay was created.
+  void check_merge(NodeId node, VmId vm);
   // V5: a new restore or recovery point must not be older than the newest one before it, unless the
   // disks themselves have gone back by an operator's order.
   void check_not_older(const std::string& point, SimVersion version, bool was_current,

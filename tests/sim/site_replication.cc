@@ -271,6 +271,7 @@ void SimReplication::receive(const Delta& delta) {
   if (receiver->second.generation != delta.generation) return;
   if (newest_point_id(disk) != delta.base) return;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
+  if (disk.journal.empty()) disk.storage = host_.id;
   site_.add_point(delta.vm, delta.point);
   if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
   SimSite& peer = site_.peer();
@@ -303,12 +304,14 @@ void SimReplication::activate(const RunReplicationTask& request) {
   if (!is_journal_of(disk, receiver->second.vm)) return end_task(request.task, "a later journal");
   if (!disk.activated) {
     env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
-    disk.content = point->content;
+    disk.content = site_.has_disks(host_.id, request.vm) ? point->content : kStaleVersion;
     disk.replica = false;
     disk.expendable = true;
     disk.activated = true;
     disk.writer.reset();
-    env_.world.backups.disks.erase("/san/" + name_of(request.vm));  // with what a restore has left
+    // This replaces what a restore has written, but the file of its overlay remains.
+    const auto former = env_.world.backups.disks.extract("/san/" + name_of(request.vm));
+    if (former && former.mapped().overlay) disk.outdated_overlay = true;
   }
   post_(ReplicationTaskEnded{request.task, std::nullopt, point->time});
 }
