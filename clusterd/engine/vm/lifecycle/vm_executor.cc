@@ -30,10 +30,12 @@ Activation awaited_activation(const StepContext& context, const VmState& vm) {
   return activation_of(context.state(), vm, operation.executor.node);
 }
 
-// Ends the wait for the guest if `vm stop --force` has followed the stop. may_begin() holds only
-// when that command is durable, so a guest is not destroyed for a command that is then lost.
+// Ends the wait for the guest if `vm stop --force` or the loss of its plan (P3) has followed the
+// stop. may_begin() holds only when that is durable, so a guest is not destroyed for an entry that
+// is lost.
 void skip_shutdown_if_forced(StepContext& context, const VmState& vm, LocalVmOperation& local) {
-  if (!vm.restraints.forced_off || !local.awaits_guest) return;
+  const bool urgent = vm.restraints.forced_off || vm.restraints.plan == PlanGate::evicted;
+  if (!urgent || !local.awaits_guest) return;
   if (local.phase != LocalPhase::executing || !context.may_begin(vm.operation->id)) return;
   local.awaits_guest = false;
   context.emit(SkipShutdown{vm.operation->id, local.vm});
