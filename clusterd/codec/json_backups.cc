@@ -28,7 +28,7 @@ static void describe(JsonObject& out, const BackupResult& result) {
   out("checks", result.checks);
 }
 
-static void describe(JsonObject& out, const BackupJobReport& job) {
+void describe(JsonObject& out, const BackupJobReport& job) {
   out.component("BackupJob", "A backup job. The result is null until it has ended.");
   out("id", job.id);
   out("kind", job.kind);

@@ -116,7 +116,7 @@ class JsonObject {
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
       return of_type("string", "format", "date-time");
     } else if constexpr (std::is_enum_v<T>) {
-      return schema_of(named(value, enum_name<T>), components);
+      return schema_of(named(value, public_name<T>), components);
     } else if constexpr (is_optional<T>::value) {
       return nullable(schema_of(typename T::value_type(), components), components);
     } else if constexpr (is_list<T>::value) {
@@ -170,7 +170,7 @@ class JsonObject {
     } else if constexpr (std::is_same_v<T, ClusterTime>) {
       append_plain(text, format_time(value));
     } else if constexpr (std::is_enum_v<T>) {
-      append_plain(text, enum_name(value));
+      append_plain(text, public_name(value));
     } else if constexpr (is_optional<T>::value) {
       value ? append(text, *value) : append_plain(text, nullptr);
     } else if constexpr (is_list<T>::value) {
@@ -212,15 +212,6 @@ class JsonObject {
     }
   }
 
-  template <class Enum>
-  static std::string_view enum_name(Enum value) {
-    if constexpr (schema::NamedEnum<Enum>) {
-      return yaml_value(value);
-    } else {
-      return name_of(value);
-    }
-  }
-
   static void append_plain(std::string& text, const Json& value);
   // Appends a comma, unless an object or an array has just begun. Returns `text`.
   static std::string& separate(std::string& text);
@@ -240,7 +231,10 @@ class JsonObject {
 // The descriptions that several files use.
 void describe(JsonObject& out, const Notice& notice);
 void describe(JsonObject& out, const BackupProgress& progress);
+void describe(JsonObject& out, const BackupJobReport& job);
 void describe(JsonObject& out, const BackupReport& report);
+void describe(JsonObject& out, const FinishedSiteTest& test);
+void describe(JsonObject& out, const RecoveryPlanReport& plan);
 void describe(JsonObject& out, const DisasterRecoveryReport& report);
 void describe(JsonObject& out, const TaskReport& report);
 void describe(JsonObject& out, const MigrationReport& migration);

@@ -87,7 +87,7 @@ static void describe(JsonObject& out, const VoteStatus& votes) {
   out("device_needs_half", votes.device_needs_half, "The device uses ffsplit.");
 }
 
-static void describe(JsonObject& out, const NodeReport::Watchdog& watchdog) {
+static void describe(JsonObject& out, const WatchdogReport& watchdog) {
   out("armed", watchdog.armed);
   out("trusted", watchdog.trusted, "The other nodes may rely on it to reset this node.");
   out("device", watchdog.device);
@@ -211,7 +211,7 @@ static void describe(JsonObject& out, const VmReport::Disks& disks) {
   out("problems", problems);
 }
 
-static void describe(JsonObject& out, const VmReport::MigrationProgress& progress) {
+static void describe(JsonObject& out, const MigrationProgressReport& progress) {
   out("percent", progress.percent);
   out("remaining", progress.remaining, "Bytes of memory that remain to be copied.");
 }
@@ -367,10 +367,10 @@ static void describe(JsonObject& out, const StatusReport& report) {
   out("coverage", report.coverage, "How many of the active VMs are protected.");
 }
 
-static void describe_tasks(JsonObject& out, const std::vector<TaskReport>& tasks, bool synced) {
+static void describe(JsonObject& out, const TaskListReport& list) {
   out.component("Tasks");
-  out("synced", synced, "False if the tasks may be outdated.");
-  out("tasks", tasks);
+  out("synced", list.synced, "False if the tasks may be outdated.");
+  out("tasks", list.tasks);
 }
 
 // Forecasts.
@@ -593,35 +593,32 @@ std::string api_schemas() {
   add(StatusReport{});
   add(ForecastReport{});
   add([](JsonObject& out) { describe(out, ExplainReport{}, Configuration{}); });
-  add([](JsonObject& out) { describe_tasks(out, {}, false); });
+  add(TaskListReport{});
   add([](JsonObject& out) { describe_history(out, {}, false); });
   add([](JsonObject& out) { describe_failovers(out, ClusterState{}, std::nullopt, Duration(0)); });
   return components.dump();
 }
 
-std::string to_json(const StatusReport& report) {
+template <class Report>
+std::string to_json(const Report& report) {
   return JsonObject::encode(report);
 }
-
-std::string to_json(const ExplainReport& report) {
-  return JsonObject::encode(report);
-}
-
-std::string to_json(const ReserveReport& report) {
-  return JsonObject::encode(report);
-}
-
-std::string to_json(const std::vector<TaskReport>& tasks, bool synced) {
-  return JsonObject::encode([&](JsonObject& out) { describe_tasks(out, tasks, synced); });
-}
-
-std::string to_json(const ForecastReport& report) {
-  return JsonObject::encode(report);
-}
-
-std::string to_json(const RebalanceReport& report) {
-  return JsonObject::encode(report);
-}
+template std::string to_json(const BackupJobReport&);
+template std::string to_json(const BackupReport&);
+template std::string to_json(const CoverageReport&);
+template std::string to_json(const DisasterRecoveryReport&);
+template std::string to_json(const ExplainReport&);
+template std::string to_json(const FinishedSiteTest&);
+template std::string to_json(const ForecastReport&);
+template std::string to_json(const RebalanceReport&);
+template std::string to_json(const RecoveryPlanReport&);
+template std::string to_json(const ReserveReport&);
+template std::string to_json(const StatusReport&);
+template std::string to_json(const TaskListReport&);
+template std::string to_json(const TaskReport&);
+template std::string to_json(const std::vector<NodeReport>&);
+template std::string to_json(const std::vector<UndeclaredReport>&);
+template std::string to_json(const std::vector<ViolationReport>&);
 
 HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
   const NamedEvent line = with_names(event, &state);

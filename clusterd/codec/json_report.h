@@ -15,13 +15,9 @@ namespace clusterd {
 
 struct ClusterState;
 
-[[nodiscard]] std::string to_json(const StatusReport& report);
-[[nodiscard]] std::string to_json(const ExplainReport& report);
-[[nodiscard]] std::string to_json(const ForecastReport& report);
-[[nodiscard]] std::string to_json(const RebalanceReport& report);
-[[nodiscard]] std::string to_json(const ReserveReport& report);
-// `synced` is false if the replica of the reporting node may be outdated.
-[[nodiscard]] std::string to_json(const std::vector<TaskReport>& tasks, bool synced);
+// Returns the JSON of one of the types that json_report.cc lists. Cannot fail.
+template <class Report>
+[[nodiscard]] std::string to_json(const Report& report);
 [[nodiscard]] HistoryLine history_line(const ClusterState& state, const HistoryEvent& event);
 // Returns the matching events of the state, oldest first. Returns wanted.limit() + 1 events if
 // there are more matches than requested.

@@ -1,5 +1,4 @@
-#include "clusterd/codec/json_sites.h"
-
+// Describes the part of the status about disaster recovery.
 #include "clusterd/codec/json_object.h"
 
 namespace clusterd {
@@ -32,7 +31,7 @@ static void describe(JsonObject& out, const EndedSiteOperation& operation) {
   out("failure", operation.failure);
 }
 
-static void describe(JsonObject& out, const FinishedSiteTest& test) {
+void describe(JsonObject& out, const FinishedSiteTest& test) {
   const auto tested_vm = [&](JsonObject& item, const TestedVm& vm) {
     item("name", vm.name);
     item("outcome", vm.outcome);
@@ -52,7 +51,7 @@ static void describe(JsonObject& out, const FinishedSiteTest& test) {
   out("vms", each(test.result.vms, tested_vm));
 }
 
-static void describe(JsonObject& out, const RecoveryPlanReport& plan) {
+void describe(JsonObject& out, const RecoveryPlanReport& plan) {
   out.component("RecoveryPlan", "A recovery plan, as this site knows it.");
   out("name", plan.name);
   out("peer", plan.peer);
@@ -91,10 +90,6 @@ void describe(JsonObject& out, const DisasterRecoveryReport& report) {
   out.component("DisasterRecovery", "The other sites and the recovery plans.");
   out("sites", report.sites);
   out("plans", report.plans);
-}
-
-nlohmann::ordered_json site_test_json(const FinishedSiteTest& test) {
-  return nlohmann::ordered_json::parse(JsonObject::encode(test));
 }
 
 }  // namespace clusterd

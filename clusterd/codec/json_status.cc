@@ -190,7 +190,7 @@ class StatusReader {
     if (const auto capacity = object.object("capacity")) node.capacity = capacity->resources();
     node.fenceable = object.boolean("fenceable", true);
     if (const auto watchdog = object.object("watchdog")) {
-      node.watchdog = NodeReport::Watchdog{.trusted = watchdog->boolean("trusted", false)};
+      node.watchdog = WatchdogReport{.trusted = watchdog->boolean("trusted", false)};
     }
     if (const auto votes = object.object("votes")) {
       const auto count = [&](const char* key) {

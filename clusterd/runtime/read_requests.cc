@@ -29,6 +29,11 @@ ControlReply payload_reply(std::string payload) {
   return {ReplyCode::done, {}, std::move(payload)};
 }
 
+template <class Report>
+ControlReply report_reply(const Report& report, bool binary) {
+  return payload_reply(binary ? to_bytes(report) : to_json(report));
+}
+
 ControlReply explain_reply(const ExplainVm& request, const ClusterState& state,
                            const LocalView& local, ClusterTime now) {
   const auto report = explain_vm(state, local, request.name, now);
@@ -46,22 +51,21 @@ ControlReply domain_reply(const ExportDomain& request, const ClusterState& state
                                                  state.vms.at(domain.uuid).definition.changes}));
 }
 
-ControlReply status_reply(const ClusterState& state, const LocalView& local, ClusterTime now,
-                          ReserveWatch& reserve) {
+ControlReply status_reply(const GetStatus& request, const ClusterState& state,
+                          const LocalView& local, ClusterTime now, ReserveWatch& reserve) {
   const auto& known = reserve.current(state, now);
   const StatusReport report = report_current_status(state, local, now, known ? &*known : nullptr);
-  return payload_reply(to_json(report));
+  return report_reply(report, request.binary);
 }
 
 ControlReply tasks_reply(const GetTasks& request, const ClusterState& state, const LocalView& local,
                          ClusterTime now) {
-  if (!request.id) {
-    return payload_reply(to_json(report_tasks(state, local, now, kEndedTaskLimit), local.active));
-  }
+  const auto reply = [&](std::vector<TaskReport> tasks) {
+    return report_reply(TaskListReport{std::move(tasks), local.active}, request.binary);
+  };
+  if (!request.id) return reply(report_tasks(state, local, now, kEndedTaskLimit));
   const Task* task = find_task(state, *request.id);
-  if (task != nullptr) {
-    return payload_reply(to_json({report_task(state, local, *task, now)}, local.active));
-  }
+  if (task != nullptr) return reply({report_task(state, local, *task, now)});
   // An outdated replica may not have the task yet.
   if (local.active) return {ReplyCode::rejected, {notice::task_unknown(request.id->str())}};
   return {ReplyCode::unavailable, {local.waiting.value_or(notice::request_node_unavailable())}};
@@ -157,7 +161,7 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
   }
   return std::visit(
       overloaded{
-          [&](const GetStatus&) { return status_reply(state, local, now, reserve); },
+          [&](const GetStatus& query) { return status_reply(query, state, local, now, reserve); },
           [&](const GetConfiguration&) { return payload_reply(configuration_json(state.config)); },
           [&](const ExplainVm& query) { return explain_reply(query, state, local, now); },
           [&](const GetHistory& query) { return history_reply(query, state, archive); },

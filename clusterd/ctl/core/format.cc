@@ -48,6 +48,11 @@ std::string colourize(std::string_view text, Colour colour, bool enabled) {
   return fmt::format("\033[{}m{}\033[0m", code, text);
 }
 
+std::string outdated_note(bool synced, bool colour) {
+  const std::string label = colourize("This node is not synced", Colour::yellow, colour);
+  return synced ? "" : label + ": the following information may be outdated\n";
+}
+
 std::string format_reserve(std::string_view label, const Json& reserve, bool colour) {
   if (reserve.is_null()) return "";
   const Json& limit = reserve.at("limit");

@@ -1,5 +1,5 @@
-// Formats the parts of the daemon's JSON (docs/reference/api.md) that several commands print. Like
-// all format_*() functions of clusterctl, these throw Json::exception if a key is missing.
+// Formats the parts of reports that several commands print. The functions that take JSON
+// (docs/reference/api.md) throw Json::exception if a key is missing.
 #pragma once
 
 #include <cstdint>
@@ -7,9 +7,27 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/session.h"
+#include "clusterd/model/api/names.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
+
+// Returns the JSON of a report, for --json.
+template <class Report>
+[[nodiscard]] Json json_of(const Report& report) {
+  return Json::parse(to_json(report));
+}
+
+template <class Enum>
+[[nodiscard]] std::string text_of(Enum value) {
+  return std::string(public_name(value));
+}
+
+[[nodiscard]] inline std::string or_dash(const std::string& text) {
+  return text.empty() ? "-" : text;
+}
 
 // Returns the value at `key` as text. A notice becomes its message, and null becomes `if_null`.
 [[nodiscard]] std::string field(const Json& object, const char* key, std::string_view if_null = "");
@@ -27,6 +45,9 @@ enum class Colour : std::uint8_t { green, yellow, red };
 
 // Wraps the text in terminal escape sequences if `enabled` is true.
 [[nodiscard]] std::string colourize(std::string_view text, Colour colour, bool enabled);
+
+// Returns a warning line unless the reporting node is `synced`.
+[[nodiscard]] std::string outdated_note(bool synced, bool colour);
 
 // Describes how many node failures the cluster tolerates, in lines of which the first begins with
 // `label`. Returns an empty string if `reserve` is null.

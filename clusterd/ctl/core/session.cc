@@ -83,6 +83,14 @@ ControlReply send_to_local_daemon(const Options& options, const ControlRequest& 
   return {ReplyCode::unavailable, {notice::ctl_query_timed_out()}};
 }
 
+template <class T>
+std::variant<T, ControlReply> fetch_decoded(const Options& options, const ControlRequest& request) {
+  const ControlReply reply = send_request(options, request);
+  if (reply.code != ReplyCode::done) return reply;
+  if (auto value = from_bytes<T>(reply.payload)) return std::move(*value);
+  return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+}
+
 }  // namespace
 
 void print_text(std::string_view text) {
@@ -94,6 +102,10 @@ void print_json(const Json& json) {
   std::string text = json.dump(-1, ' ', false, Json::error_handler_t::replace);
   if (needs_escaping(text)) text = json.dump(-1, ' ', true, Json::error_handler_t::replace);
   print_text(text + "\n");
+}
+
+void print_json_text(const std::string& text) {
+  needs_escaping(text) ? print_json(Json::parse(text)) : print_text(text + "\n");
 }
 
 void print_error(std::string_view line) {
@@ -138,22 +150,21 @@ int run_query(const Options& options, const ControlRequest& request,
   const ControlReply reply = send_request(options, request);
   // A negative result, such as an infeasible `what-if`, is a rejection that has a payload.
   if (reply.payload.empty()) return finish(options, reply);
-  if (options.json && needs_escaping(reply.payload)) {
-    print_json(Json::parse(reply.payload));
-  } else {
-    print_text(options.json ? reply.payload + "\n" : format(Json::parse(reply.payload)));
-  }
+  options.json ? print_json_text(reply.payload) : print_text(format(Json::parse(reply.payload)));
   return exit_code(reply.code);
 }
 
+std::variant<StatusReport, ControlReply> fetch_status(const Options& options) {
+  return fetch_decoded<StatusReport>(options, GetStatus{.binary = true});
+}
+
+std::variant<TaskListReport, ControlReply> fetch_tasks(const Options& options,
+                                                       std::optional<TaskId> id) {
+  return fetch_decoded<TaskListReport>(options, GetTasks{.id = id, .binary = true});
+}
+
 std::variant<Configuration, ControlReply> fetch_configuration(const Options& options) {
-  ControlReply reply = send_request(options, ExportConfiguration{});
-  if (reply.code != ReplyCode::done) return reply;
-  Configuration config;
-  Reader reader(reply.payload);
-  reader.read(config);
-  if (reader.complete()) return config;
-  return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+  return fetch_decoded<Configuration>(options, ExportConfiguration{});
 }
 
 std::string prompt(const Options& options, std::string_view question) {

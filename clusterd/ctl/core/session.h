@@ -9,6 +9,7 @@
 
 #include "clusterd/base/time.h"
 #include "clusterd/model/api/control.h"
+#include "clusterd/model/api/report.h"
 
 namespace clusterd::ctl {
 
@@ -31,6 +32,8 @@ using Json = nlohmann::ordered_json;
 void print_text(std::string_view text);
 // Writes one line to standard output.
 void print_json(const Json& json);
+// The same for the text of a document.
+void print_json_text(const std::string& text);
 // Writes one line to standard error.
 void print_error(std::string_view line);
 
@@ -58,6 +61,11 @@ void print_error(std::string_view line);
 // result of `format` otherwise. Throws Json::exception if the JSON is not as expected.
 [[nodiscard]] int run_query(const Options& options, const ControlRequest& request,
                             const std::function<std::string(const Json&)>& format);
+
+// Return the report, or the failed reply. Without an `id`, the report has all tasks.
+[[nodiscard]] std::variant<StatusReport, ControlReply> fetch_status(const Options& options);
+[[nodiscard]] std::variant<TaskListReport, ControlReply> fetch_tasks(const Options& options,
+                                                                     std::optional<TaskId> id);
 
 // Returns the stored configuration including its confidential values, or the failed reply.
 [[nodiscard]] std::variant<Configuration, ControlReply> fetch_configuration(const Options& options);

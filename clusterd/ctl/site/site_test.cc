@@ -6,7 +6,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/units.h"
-#include "clusterd/codec/json_sites.h"
+#include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/site/site.h"
@@ -21,9 +21,9 @@ Table site_test_table(const FinishedSiteTest& test) {
   };
   Table table({"VM", "RESULT", "RECOVERY POINT", "DATA AGE", "STARTED", "HEALTHY", "DETAIL"});
   for (const TestedVm& vm : test.result.vms) {
-    table.add({vm.name, std::string(yaml_value(vm.outcome)),
-               vm.point ? format_time(*vm.point) : "-", text(data_age(test, vm)),
-               text(vm.started_after), text(vm.healthy_after), vm.detail});
+    table.add({vm.name, text_of(vm.outcome), vm.point ? format_time(*vm.point) : "-",
+               text(data_age(test, vm)), text(vm.started_after), text(vm.healthy_after),
+               vm.detail});
   }
   return table;
 }
@@ -48,7 +48,7 @@ int run_plan_test(const Options& options, const SiteTestRequest& request, const 
   if (!decoded) return finish(options, reply);
   const FinishedSiteTest& test = *decoded;
   Json json{{"plan", request.plan}};
-  json.update(site_test_json(test));
+  json.update(json_of(test));
   if (!file.empty()) {
     const Status written =
         write_new_file(file, file.ends_with(".json") ? json.dump(2) + "\n"

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/data/backup_state.h"
 
@@ -38,6 +39,8 @@ struct BackupJobReport {
   std::optional<Notice> reason;  // why it waits, or why it has not succeeded
   BackupProgress progress;
   std::optional<BackupResult> result;
+  CLUSTERD_FIELDS(s.id, s.kind, s.vm, s.repository, s.copy_to, s.state, s.node, s.since, s.ended,
+                  s.reason, s.progress, s.result);
 };
 
 // The condition of one kind of recurring job, from the worst to the best.
@@ -63,6 +66,7 @@ struct BackupSeriesReport {
   std::uint32_t failures = 0;           // consecutive
   std::optional<BackupJobReport> success;
   std::optional<BackupJobReport> failure;  // the latest one since that success
+  CLUSTERD_FIELDS(s.state, s.reason, s.deadline, s.failures, s.success, s.failure);
 };
 
 struct VmBackupReport {
@@ -75,6 +79,8 @@ struct VmBackupReport {
   std::optional<ClusterTime> next;          // when the next backup is due
   std::optional<ClusterTime> frozen_since;  // set if a freeze may have lasted abnormally long
   BackupTotals totals;
+  CLUSTERD_FIELDS(s.name, s.repository, s.copy_to, s.backup, s.test, s.copy, s.next, s.frozen_since,
+                  s.totals);
 };
 
 // Returns whether the VM has scheduled backups and a restore point that is as recent as they imply.
@@ -88,6 +94,7 @@ struct RepositoryReport {
   std::string name;
   BackupSeriesReport prune;
   BackupSeriesReport check;
+  CLUSTERD_FIELDS(s.name, s.prune, s.check);
 };
 
 struct BackupReport {
@@ -95,6 +102,7 @@ struct BackupReport {
   std::vector<RepositoryReport> repositories;
   std::vector<BackupJobReport> jobs;      // waiting or running
   std::vector<BackupJobReport> finished;  // the latest ones, oldest first
+  CLUSTERD_FIELDS(s.vms, s.repositories, s.jobs, s.finished);
 };
 
 }  // namespace clusterd

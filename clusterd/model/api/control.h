@@ -11,6 +11,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/data/backup.h"
@@ -21,10 +22,8 @@
 namespace clusterd {
 
 struct GetStatus {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  bool binary = false;  // the payload is the encoding of a StatusReport instead of its JSON
+  CLUSTERD_FIELDS(s.binary);
 };
 struct GetConfiguration {
   template <class Self, class F>
@@ -226,10 +225,8 @@ struct CancelBackup {
 
 struct GetTasks {
   std::optional<TaskId> id;  // nullopt: all
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id);
-  }
+  bool binary = false;       // the payload is the encoding of a TaskListReport instead of its JSON
+  CLUSTERD_FIELDS(s.id, s.binary);
 };
 // Cancels an open task, and replies when that is durable or, with `wait`, when the task has ended.
 struct CancelTask {

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/cause.h"
 
@@ -41,6 +42,7 @@ struct ViolationReport {
   Repair repair = Repair::impossible;
   Notice reason;       // the violation, and what repairs it or prevents that
   bool alarm = false;  // the repair is impossible, or its last migration has failed
+  CLUSTERD_FIELDS(s.vm, s.node, s.rule, s.repair, s.reason, s.alarm);
 };
 
 // A planned live migration.

@@ -30,6 +30,24 @@ namespace clusterd {
   return yaml_value(cause);
 }
 
+// Returns the public name of any enumerator in a report.
+template <class Enum>
+[[nodiscard]] std::string_view public_name(Enum value) {
+  if constexpr (schema::NamedEnum<Enum>) {
+    return yaml_value(value);
+  } else {
+    return name_of(value);
+  }
+}
+
+// Returns the names of reports, such as those of StatusReport::nodes.
+template <class Report>
+[[nodiscard]] std::vector<std::string> names_in(const std::vector<Report>& reports) {
+  std::vector<std::string> names;
+  for (const Report& report : reports) names.push_back(report.name);
+  return names;
+}
+
 // Returns all enumerators of an enum that has enum_last(), in the order of their declaration.
 template <class Enum>
 [[nodiscard]] constexpr auto all_values() {

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/api/load_report.h"
@@ -33,6 +34,7 @@ struct LimitReport {
   std::vector<std::string> down;  // the failed nodes; empty if the limit applies to any failure
   std::string node;               // the node that cannot be fenced; empty for other limits
   Notice reason;                  // the condition and the next step
+  CLUSTERD_FIELDS(s.cause, s.down, s.node, s.reason);
 };
 
 // Whether the search determined if the required number of node failures is tolerated (`exact`), or
@@ -56,11 +58,13 @@ struct ReserveReport {
     std::uint32_t tolerated = 0;
     bool at_least = false;
     bool ok = false;
+    CLUSTERD_FIELDS(s.tolerated, s.at_least, s.ok);
   };
   Capacity capacity;
   struct Blocking {
     std::vector<std::string> down;  // a set of nodes whose failure is not tolerated
     std::string vm;  // a VM that then fits nowhere; empty if the search was undecided
+    CLUSTERD_FIELDS(s.down, s.vm);
   };
   std::vector<Blocking> blocking;
   std::optional<Notice> remedy;  // the smallest known change that would restore the reserve
@@ -71,8 +75,11 @@ struct ReserveReport {
     std::vector<std::string> nodes;
     std::optional<LimitReport> limit = {};  // why the loss of these nodes would not be recovered
     std::string vm = {};                    // a VM that would then fit nowhere, if there is one
+    CLUSTERD_FIELDS(s.label, s.value, s.nodes, s.limit, s.vm);
   };
   std::vector<Domain> domains = {};
+  CLUSTERD_FIELDS(s.required, s.tolerated, s.at_least, s.ok, s.proof, s.limit, s.capacity,
+                  s.blocking, s.remedy, s.domains);
 };
 
 enum class NodeStatus : std::uint8_t {
@@ -91,6 +98,15 @@ enum class NodeStatus : std::uint8_t {
 constexpr NodeStatus enum_last(NodeStatus) {
   return NodeStatus::unknown;
 }
+
+struct WatchdogReport {
+  bool armed = false;    // now, or when the node was lost
+  bool trusted = false;  // the survivors may rely on it to reset the node
+  std::string device;
+  std::optional<Notice> problem;  // why it is not armed or not safe
+  Duration wait{0};               // from the last sign of life until the node is confirmed dead
+  CLUSTERD_FIELDS(s.armed, s.trusted, s.device, s.problem, s.wait);
+};
 
 struct NodeReport {
   NodeId id;
@@ -113,6 +129,7 @@ struct NodeReport {
     Duration duration{0};   // of the last status query; 0 if there was none
     std::vector<std::string> unreachable_from;  // nodes that get no reply, while others do
     bool fence_failed = false;                  // its last fence did not end with "off"
+    CLUSTERD_FIELDS(s.name, s.power, s.verified, s.duration, s.unreachable_from, s.fence_failed);
   };
   std::vector<Device> fence_devices;
   std::string cpu_vendor;  // the three CPU fields are empty if unknown
@@ -121,24 +138,22 @@ struct NodeReport {
   bool fenceable = false;    // the node could be confirmed dead without an operator
   bool quarantined = false;  // the node failed too often within the last hour
   VoteStatus votes;
-  struct Watchdog {
-    bool armed = false;    // now, or when the node was lost
-    bool trusted = false;  // the survivors may rely on it to reset the node
-    std::string device;
-    std::optional<Notice> problem;  // why it is not armed or not safe
-    Duration wait{0};               // from the last sign of life until the node is confirmed dead
-  };
-  std::optional<Watchdog> watchdog;
+  std::optional<WatchdogReport> watchdog;
   struct Storage {
     std::string name;
     bool lost = false;  // VMs that require it do not start on this node
     std::optional<Notice> problem;
     std::vector<std::string> missing_heartbeats;  // members whose heartbeat this node does not find
+    CLUSTERD_FIELDS(s.name, s.lost, s.problem, s.missing_heartbeats);
   };
   std::vector<Storage> storages;    // those with heartbeats that the node provides
   std::string version;              // of clusterd; empty if unknown
   std::uint32_t feature_level = 0;  // the highest that the daemon supports; 0 if it is absent
   std::optional<Notice> restart_blocked_by;  // why the daemon should not be restarted now
+  CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
+                  s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
+                  s.cpu_vendor, s.cpu_model, s.cpu_pool, s.fenceable, s.quarantined, s.votes,
+                  s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by);
 };
 
 // The predicted downtime of a VM if its node lost power now, by phase.
@@ -151,6 +166,7 @@ struct DowntimeReport {
 
   [[nodiscard]] Duration total() const { return detected + agreed + fenced + started + locked; }
   friend bool operator==(const DowntimeReport&, const DowntimeReport&) = default;
+  CLUSTERD_FIELDS(s.detected, s.agreed, s.fenced, s.started, s.locked);
 };
 
 // A failed start of a VM on one node.
@@ -159,6 +175,7 @@ struct StartErrorReport {
   std::string node;
   std::string message;  // the end of libvirt's message; may be empty
   ClusterTime at;
+  CLUSTERD_FIELDS(s.error, s.node, s.message, s.at);
 };
 
 // Why a VM that should run has not started yet, although the cluster has tried to start it.
@@ -166,6 +183,7 @@ struct StartBlockedReport {
   StartErrorReport cause;
   ClusterTime since;           // the first failed start
   std::uint32_t attempts = 0;  // failed starts from then on
+  CLUSTERD_FIELDS(s.cause, s.since, s.attempts);
 };
 
 // Why no node starts a VM that may have migrated out of the cluster (model/vm/hold.h).
@@ -173,6 +191,7 @@ struct HoldReport {
   HoldCause cause = HoldCause::migrated;
   std::string node;  // the node that the VM left
   ClusterTime since;
+  CLUSTERD_FIELDS(s.cause, s.node, s.since);
 };
 
 enum class VmStatus : std::uint8_t {
@@ -205,8 +224,10 @@ struct ReadinessReport {
     std::string kind;  // a NeedKind; empty if the node has not reported yet
     std::string resource;
     Notice reason;
+    CLUSTERD_FIELDS(s.node, s.cause, s.kind, s.resource, s.reason);
   };
   std::vector<Problem> problems;
+  CLUSTERD_FIELDS(s.best, s.ready, s.problems);
 };
 
 enum class FirmwareStatus : std::uint8_t {
@@ -224,6 +245,7 @@ struct FirmwareReport {
   std::uint64_t size = 0;                // bytes in the cluster state
   std::optional<Notice> reason;          // set unless it is replicated
   std::optional<ClusterTime> changed{};  // the last change to its files that the cluster knows
+  CLUSTERD_FIELDS(s.state, s.size, s.reason, s.changed);
 };
 
 // How a VM differs from its declaration (model/vm/definition.h).
@@ -232,10 +254,18 @@ struct DefinitionReport {
     std::string device;                   // its key, such as disk/vda
     std::optional<std::string> declared;  // the source; nullopt if there is no such device
     std::optional<std::string> running;
+    CLUSTERD_FIELDS(s.device, s.declared, s.running);
   };
   std::vector<Difference> drift;    // changed while the VM ran; every start repeats the change
   std::vector<Difference> pending;  // changed in the declaration; takes effect at the next start
   std::optional<Notice> start_blocked_by;
+  CLUSTERD_FIELDS(s.drift, s.pending, s.start_blocked_by);
+};
+
+struct MigrationProgressReport {
+  std::uint64_t percent = 0;    // of the memory
+  std::uint64_t remaining = 0;  // bytes
+  CLUSTERD_FIELDS(s.percent, s.remaining);
 };
 
 struct VmReport {
@@ -254,11 +284,7 @@ struct VmReport {
   std::optional<Duration> rto;                // the configured recovery time objective
   std::optional<DowntimeReport> downtime;     // nullopt if the VM is not active, or if unknown
   std::optional<Duration> measured_downtime;  // of its last failover, if that was within a day
-  struct MigrationProgress {
-    std::uint64_t percent = 0;    // of the memory
-    std::uint64_t remaining = 0;  // bytes
-  };
-  std::optional<MigrationProgress> migration_progress;
+  std::optional<MigrationProgressReport> migration_progress;
   std::optional<StartBlockedReport> start_blocked{};
   std::optional<HoldReport> hold{};
   DefinitionReport definition{};
@@ -267,11 +293,16 @@ struct VmReport {
     std::optional<Duration> lock_lease = Duration(0);
     std::vector<Notice> io_problems;
     std::vector<Notice> lock_problems;
+    CLUSTERD_FIELDS(s.lock_lease, s.io_problems, s.lock_problems);
   };
   Disks disks{};
   std::optional<ReadinessReport> readiness{};  // nullopt if the VM needs nothing that is checked
   std::optional<FirmwareReport> firmware{};    // nullopt if the VM has neither UEFI nor a TPM
   std::vector<std::string> defined_on{};       // nodes that a persistent definition excludes
+  CLUSTERD_FIELDS(s.name, s.uuid, s.desired, s.declared, s.size, s.preemptible, s.group, s.state,
+                  s.node, s.health, s.priority, s.reason, s.rto, s.downtime, s.measured_downtime,
+                  s.migration_progress, s.start_blocked, s.hold, s.definition, s.disks, s.readiness,
+                  s.firmware, s.defined_on);
 };
 
 // Returns whether the VM should run, but stays off because its guest has powered itself off.
@@ -286,6 +317,7 @@ struct UndeclaredReport {
   std::string node;
   Resources size;
   std::string os;  // empty if unknown
+  CLUSTERD_FIELDS(s.name, s.uuid, s.node, s.size, s.os);
 };
 
 // How many of the active VMs have each kind of HA coverage.
@@ -298,6 +330,8 @@ struct CoverageReport {
   std::vector<std::string> without_backup = {};  // the other declared VMs, active or not
   std::size_t replicated = 0;  // have a recovery point within the RPO at another site
   std::map<std::string, std::size_t> unprotected = {};  // would not be recovered, by reason
+  CLUSTERD_FIELDS(s.active, s.recovered, s.checked, s.placed, s.backed_up, s.without_backup,
+                  s.replicated, s.unprotected);
 };
 
 enum class OperationKind : std::uint8_t {
@@ -323,6 +357,7 @@ struct OperationReport {
   ClusterTime since;
   bool unknown = false;  // the executor could not determine the outcome yet
   Notice cause;
+  CLUSTERD_FIELDS(s.id, s.kind, s.vm, s.node, s.executor, s.since, s.unknown, s.cause);
 };
 
 struct ResourceReport {
@@ -334,8 +369,10 @@ struct ResourceReport {
     std::string node;
     ResourceState state = ResourceState::probing;
     std::optional<Notice> problem = {};
+    CLUSTERD_FIELDS(s.node, s.state, s.problem);
   };
   std::vector<Holder> holders = {};
+  CLUSTERD_FIELDS(s.name, s.agent, s.exclusive, s.duplicate, s.holders);
 };
 
 struct StatusReport {
@@ -366,9 +403,14 @@ struct StatusReport {
   struct Scheduling {
     std::vector<ViolationReport> violations;
     LoadReport load;
+    CLUSTERD_FIELDS(s.violations, s.load);
   };
   Scheduling scheduling;
   std::vector<TaskReport> tasks;  // the open ones, and then those that have ended last
+  CLUSTERD_FIELDS(s.name, s.uuid, s.initialized, s.quorate, s.synced, s.epoch, s.coordinator,
+                  s.members, s.armed, s.wait_for_all, s.blocked_by, s.alarms, s.reserve, s.nodes,
+                  s.vms, s.operations, s.config_version, s.feature_level, s.time, s.undeclared,
+                  s.coverage, s.resources, s.backups, s.disaster_recovery, s.scheduling, s.tasks);
 };
 
 enum class ActionKind : std::uint8_t {

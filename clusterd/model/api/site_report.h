@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/data/site_state.h"
@@ -43,6 +44,7 @@ struct ReplicaReport {
   std::optional<Duration> age{};        // of `newest`
   std::uint64_t bytes = 0;              // on the link; restarts when another node takes over
   BackupProgress transfer{};            // of a large delta
+  CLUSTERD_FIELDS(s.plan, s.vm, s.state, s.reason, s.newest, s.oldest, s.age, s.bytes, s.transfer);
 };
 
 struct SiteOperationReport {
@@ -51,6 +53,7 @@ struct SiteOperationReport {
   SitePhase phase = SitePhase::stopping;
   ClusterTime since{};
   std::vector<Notice> errors{};  // of tasks that are being retried
+  CLUSTERD_FIELDS(s.id, s.kind, s.phase, s.since, s.errors);
 };
 
 struct RecoveryPlanReport {
@@ -75,6 +78,10 @@ struct RecoveryPlanReport {
   std::optional<ClusterTime> test_since{};   // set while the copies of a test may exist
   std::optional<FinishedSiteTest> last_test{};
   std::vector<ReplicaReport> vms{};  // by name
+  CLUSTERD_FIELDS(s.name, s.peer, s.home, s.owner, s.generation, s.cleared, s.peer_reachable,
+                  s.blocked_by, s.rpo, s.state, s.reason, s.receiving_node, s.operation,
+                  s.last_operation, s.problems, s.after_start_errors, s.test_state, s.test_reason,
+                  s.test_since, s.last_test, s.vms);
 };
 
 // Returns the age of a VM's data at the start of a test. A later point has the age 0.
@@ -91,11 +98,14 @@ struct PeerSiteReport {
   std::optional<ClusterTime> certificate_expires{};  // nullopt: the sites are not paired
   std::optional<Notice> reason{};                    // why it is unreachable
   std::vector<Notice> refused_plans{};               // new plans that it has offered
+  CLUSTERD_FIELDS(s.name, s.reachable, s.last_contact, s.certificate_expires, s.reason,
+                  s.refused_plans);
 };
 
 struct DisasterRecoveryReport {
   std::vector<PeerSiteReport> sites;
   std::vector<RecoveryPlanReport> plans;
+  CLUSTERD_FIELDS(s.sites, s.plans);
 };
 
 }  // namespace clusterd

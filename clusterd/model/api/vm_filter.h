@@ -17,6 +17,11 @@ struct VmRow {
   DesiredState desired = DesiredState::running;
 };
 
+// The result points into `vm`.
+[[nodiscard]] inline VmRow row_of(const VmReport& vm) {
+  return {vm.name, vm.node, vm.state, vm.health, vm.desired};
+}
+
 // Returns whether the VM's state or health needs attention. An operation in progress does not.
 [[nodiscard]] bool has_problem(const VmRow& vm);
 

@@ -27,7 +27,7 @@ HEADER = struct.Struct("<4sII")
 MAGIC, VERSION = b"CLD1", 2
 REJECTED = 1
 REQUESTS = {
-    "status": b"\x00",
+    "status": b"\x00\x00",
     "configuration": b"\x01",
     "fence-test": b"\x0a" + bytes(4),
     "what-if": b"\x0b" + struct.pack("<II2sI", 1, 2, b"n2", 0),

@@ -94,11 +94,11 @@ TEST_CASE("json: a status has the documented shape") {
   report.nodes[0].capacity = {1, 1};
   report.nodes[0].votes = {1, 2};
   report.nodes[0].fence_devices.push_back({"bmc", Power::on, true});
-  report.nodes[0].watchdog = NodeReport::Watchdog{};
+  report.nodes[0].watchdog = WatchdogReport{};
   report.nodes[0].storages.emplace_back();
   report.vms.resize(1);
   report.vms[0].downtime = DowntimeReport{};
-  report.vms[0].migration_progress = VmReport::MigrationProgress{};
+  report.vms[0].migration_progress = MigrationProgressReport{};
   report.vms[0].start_blocked.emplace();
   report.vms[0].hold.emplace();
   report.vms[0].firmware.emplace();

@@ -46,8 +46,8 @@ inline void read_listed_members(const std::filesystem::path& header, ListedMembe
       structs[indent + 2] =
           (indent == 0 ? space : structs[indent]) + "::" + word_at(line, indent + first.size() + 1);
     }
-    if (line.find("static void fields(") == indent || line.find("CLUSTERD_KEYS(") == indent) {
-      list = &all[structs[indent]];
+    for (const char* start : {"static void fields(", "CLUSTERD_FIELDS(", "CLUSTERD_KEYS("}) {
+      if (line.find(start) == indent) list = &all[structs[indent]];
     }
     if (list == nullptr) continue;
     for (auto at = line.find("s."); at != std::string::npos; at = line.find("s.", at + 1)) {

@@ -3,6 +3,7 @@
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/codec/site_message.h"
 #include "clusterd/codec/wire.h"
+#include "clusterd/model/api/report.h"
 #include "clusterd/model/state.h"
 #include "fencing/storage/heartbeat_protocol.h"
 #include "fencing/storage/slots.h"
@@ -44,7 +45,8 @@ TEST_CASE("formats: the records of a journal grow only at their end") {
 
 // These protocols ignore known_at, so a new configuration key changes those that carry it.
 TEST_CASE("formats: a protocol changes only together with its version") {
-  check_kept("layout-control.txt", layout_of<ControlRequest, ControlReply>(Growth::never),
+  check_kept("layout-control.txt",
+             layout_of<ControlRequest, ControlReply, StatusReport, TaskListReport>(Growth::never),
              "version " + std::to_string(control::kVersion));
   const std::string message = encode(SiteMessage{});  // its magic is followed by a zero byte
   check_kept("layout-site.txt", layout_of<SiteMessage>(Growth::never),

@@ -11,6 +11,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/components.h"
+#include "clusterd/model/api/report.h"
 #include "clusterd/model/effect.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
@@ -147,6 +148,8 @@ TEST_CASE("fields: every struct that is sent, stored or recorded lists all its m
   walk.visit<NodeIdentity>();
   walk.visit<DedupKey>();
   walk.visit<Components>();
+  walk.visit<StatusReport>();
+  walk.visit<TaskListReport>();
   CHECK(walk.count() > 100);
 }
 

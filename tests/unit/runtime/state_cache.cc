@@ -6,6 +6,8 @@
 #include <thread>
 
 #include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/codec/json_report.h"
 #include "clusterd/runtime/query_worker.h"
 #include "clusterd/runtime/read_requests.h"
 #include "tests/support/catch.h"
@@ -53,6 +55,16 @@ nlohmann::json cluster_status(StateCache& cache) {
 }
 
 }  // namespace
+
+TEST_CASE("queries: the binary status has the same content as its JSON") {
+  ClusterBuilder cluster;
+  const ClusterState& state = cluster.node("n1").node("n2").vm("a", {.on = "n1"}).state();
+  ReserveWatch reserve;
+  const auto payload = [&](bool binary) {
+    return serve_query(GetStatus{binary}, state, synced_view(), state.time, reserve).payload;
+  };
+  CHECK(to_json(from_bytes<StatusReport>(payload(true)).value()) == payload(false));
+}
 
 TEST_CASE("state cache: each reply reflects the latest state of the loop") {
   ClusterBuilder cluster;

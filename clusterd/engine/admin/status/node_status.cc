@@ -86,14 +86,13 @@ NodeCondition non_member_condition(const ClusterState& state, NodeId id, Cluster
   return {dead, node.power_on_due ? notice::node_powering_on(confirmation) : confirmation};
 }
 
-std::optional<NodeReport::Watchdog> report_watchdog(const ClusterState& state,
-                                                    const NodeState& node) {
+std::optional<WatchdogReport> report_watchdog(const ClusterState& state, const NodeState& node) {
   const auto& status = node.watchdog;
   if (!status || (!status->armed && !status->problem)) return std::nullopt;
   std::optional<Notice> problem = status->problem;
   if (!problem && !status->unsafe.empty()) problem = notice::external_message(status->unsafe);
-  return NodeReport::Watchdog{status->armed, has_trusted_watchdog(state, node), status->device,
-                              std::move(problem), watchdog_expiry_wait(state, *status)};
+  return WatchdogReport{status->armed, has_trusted_watchdog(state, node), status->device,
+                        std::move(problem), watchdog_expiry_wait(state, *status)};
 }
 
 NodeReport::Device report_device(const ClusterState& state, const NodeState& node,
