@@ -13,17 +13,16 @@
 namespace clusterd::ctl {
 namespace {
 
-// Returns the job from the status, or null if the daemon is unavailable or no longer lists it.
-Json find_backup_job(const Options& options, const std::string& id) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return nullptr;
-  const Json status = Json::parse(reply.payload);
-  for (const char* list : {"jobs", "finished"}) {
-    for (const Json& job : status.at("backups").at(list)) {
-      if (job.at("id") == id) return job;
-    }
+// Returns the job from the status, or nullopt if the daemon is unavailable or no longer lists it.
+std::optional<BackupJobReport> find_backup_job(const Options& options, const std::string& id) {
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  if (status == nullptr) return std::nullopt;
+  for (const auto* jobs : {&status->backups.jobs, &status->backups.finished}) {
+    const auto job = std::ranges::find(*jobs, id, &BackupJobReport::id);
+    if (job != jobs->end()) return *job;
   }
-  return nullptr;
+  return std::nullopt;
 }
 
 // Only one command runs, so the subcommands share the storage of their arguments.
@@ -97,9 +96,9 @@ ControlReply follow_backup_job(const Options& options, const ControlRequest& req
 
 int run_backup_job(const Options& options, const ControlRequest& request) {
   const ControlReply reply = follow_backup_job(options, request);
-  const Json job = reply.payload.empty() ? Json() : find_backup_job(options, reply.payload);
-  if (!job.is_null() && !options.json) print_text(format_test_checks(job));
-  return finish(options, reply, {{"job", job}});
+  const auto job = reply.payload.empty() ? std::nullopt : find_backup_job(options, reply.payload);
+  if (job && !options.json) print_text(format_test_checks(*job));
+  return finish(options, reply, {{"job", job ? json_of(*job) : Json()}});
 }
 
 Commands backup_commands() {

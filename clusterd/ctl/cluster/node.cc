@@ -101,7 +101,7 @@ int command_nodes(const Options& options, NodeCommand request, const NameSelecti
   if (names.size() != 1) {
     const auto selected = query_selected(options, Selectable::nodes, selection);
     if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
-    for (const Json& node : std::get<Json>(selected).at("nodes")) names.insert(field(node, "name"));
+    names = selected_names(std::get<StatusReport>(selected), Selectable::nodes);
     if (names.empty()) return reject(options, notice::ctl_selector_no_match(selection.selector));
   }
   if (drains) return drain_nodes(options, request, names, dry_run);

@@ -66,17 +66,18 @@ std::map<std::string, std::string> selector_keys(const Json& config, Selectable 
 }
 
 // `key` has its unambiguous form. Returns an empty string if the object does not have the label.
-std::string selector_value(const Json& config, Selectable kind, const Json& object,
-                           const std::string& key) {
-  if (key == "group" || key == "node") return field(object, key.c_str());
-  const std::string label = key.substr(key.find('/') + 1);
-  if (key.starts_with("node/")) {
-    const std::string name = field(object, kind == Selectable::vms ? "node" : "name");
-    const Json& node = member_or_empty(member_or_empty(config, "nodes"), name);
-    return member_or_empty(node, "labels").value(label, "");
-  }
-  const Json& vm = member_or_empty(member_or_empty(config, "vms"), field(object, "name"));
-  return (key == "profile" ? vm : labels_of_vm(config, vm)).value(label, "");
+std::string node_label(const Json& config, const std::string& name, const std::string& key) {
+  const Json& node = member_or_empty(member_or_empty(config, "nodes"), name);
+  return member_or_empty(node, "labels").value(key.substr(key.find('/') + 1), "");
+}
+
+std::string vm_selector_value(const Json& config, const VmReport& vm, const std::string& key) {
+  if (key == "group") return vm.group;
+  if (key == "node") return vm.node;
+  if (key.starts_with("node/")) return node_label(config, vm.node, key);
+  const Json& declared = member_or_empty(member_or_empty(config, "vms"), vm.name);
+  if (key == "profile") return declared.value(key, "");
+  return labels_of_vm(config, declared).value(key.substr(key.find('/') + 1), "");
 }
 
 // Returns the VMs that another site has declared here.
@@ -92,7 +93,7 @@ std::set<std::string> received_vms(const Json& config) {
 }  // namespace
 
 std::variant<std::set<std::string>, Notice> match_selector(const Json& config, Selectable kind,
-                                                           const Json& objects,
+                                                           const StatusReport& status,
                                                            std::vector<SelectorTerm> terms) {
   const auto keys = selector_keys(config, kind);
   for (SelectorTerm& term : terms) {
@@ -106,17 +107,19 @@ std::variant<std::set<std::string>, Notice> match_selector(const Json& config, S
     term.key = keys.at(term.key);
   }
   const std::set<std::string> received = received_vms(config);
+  const bool of_vms = kind == Selectable::vms;
   std::set<std::string> names;
-  for (const Json& object : objects) {
+  for (std::size_t i = 0; i < (of_vms ? status.vms.size() : status.nodes.size()); ++i) {
+    const std::string& name = of_vms ? status.vms[i].name : status.nodes[i].name;
     const auto holds = [&](const SelectorTerm& term) {
-      const std::string value = selector_value(config, kind, object, term.key);
+      const std::string value = of_vms ? vm_selector_value(config, status.vms[i], term.key)
+                                       : node_label(config, name, term.key);
       // The VM may have this label at its home site, so `env!=prod` must not select it here.
       const bool is_unknown = value.empty() && term.key != "node" &&
-                              !term.key.starts_with("node/") &&
-                              received.contains(field(object, "name"));
+                              !term.key.starts_with("node/") && received.contains(name);
       return !is_unknown && (value == term.value) != term.negated;
     };
-    if (std::ranges::all_of(terms, holds)) names.insert(field(object, "name"));
+    if (std::ranges::all_of(terms, holds)) names.insert(name);
   }
   return names;
 }
@@ -128,23 +131,22 @@ Argument selector_argument(NameSelection& selection) {
           .excludes = {"name"}};
 }
 
-Json& objects_in(Json& status, Selectable kind) {
-  return status.at(kind == Selectable::vms ? "vms" : "nodes");
+std::set<std::string> selected_names(const StatusReport& status, Selectable kind) {
+  const auto names = kind == Selectable::vms ? names_in(status.vms) : names_in(status.nodes);
+  return {names.begin(), names.end()};
 }
 
-std::variant<Json, ControlReply> query_selected(const Options& options, Selectable kind,
-                                                const NameSelection& selection) {
+std::variant<StatusReport, ControlReply> query_selected(const Options& options, Selectable kind,
+                                                        const NameSelection& selection) {
   if (!selection.is_set()) return ControlReply{ReplyCode::usage, {notice::ctl_selection_missing()}};
   const auto terms = parse_selector(selection.selector);
   if (!terms && !selection.selector.empty()) {
     return ControlReply{ReplyCode::usage, {notice::ctl_selector_invalid(selection.selector)}};
   }
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return reply;
-  Json status = Json::parse(reply.payload);
-  Json& objects = objects_in(status, kind);
-  std::set<std::string> known;
-  for (const Json& object : objects) known.insert(field(object, "name"));
+  auto fetched = fetch_status(options);
+  auto* status = std::get_if<StatusReport>(&fetched);
+  if (status == nullptr) return fetched;
+  const std::set<std::string> known = selected_names(*status, kind);
   ControlReply result;
   for (const std::string& name : selection.names) {
     if (known.contains(name)) continue;
@@ -157,15 +159,16 @@ std::variant<Json, ControlReply> query_selected(const Options& options, Selectab
   if (terms) {
     const ControlReply config = send_request(options, GetConfiguration{});
     if (config.code != ReplyCode::done) return config;
-    const auto matched = match_selector(Json::parse(config.payload), kind, objects, *terms);
+    const auto matched = match_selector(Json::parse(config.payload), kind, *status, *terms);
     if (const auto* problem = std::get_if<Notice>(&matched)) {
       return ControlReply{ReplyCode::rejected, {*problem}};
     }
     names = std::get<0>(matched);
   }
-  std::erase_if(objects.get_ref<Json::array_t&>(),
-                [&](const Json& object) { return !names.contains(field(object, "name")); });
-  return std::variant<Json, ControlReply>(std::in_place_type<Json>, std::move(status));
+  const auto is_omitted = [&](const auto& object) { return !names.contains(object.name); };
+  if (kind == Selectable::vms) std::erase_if(status->vms, is_omitted);
+  if (kind == Selectable::nodes) std::erase_if(status->nodes, is_omitted);
+  return fetched;
 }
 
 }  // namespace clusterd::ctl

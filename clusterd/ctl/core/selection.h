@@ -25,23 +25,23 @@ struct SelectorTerm {
   bool negated = false;
 };
 
-// Returns the names of the `objects`, from the status JSON, for which all terms hold. `config` is
+// Returns the names of the objects of `kind` for which all terms hold. `config` is
 // the JSON of the configuration. Returns a notice if a key is unknown or ambiguous.
 [[nodiscard]] std::variant<std::set<std::string>, Notice> match_selector(
-    const Json& config, Selectable kind, const Json& objects, std::vector<SelectorTerm> terms);
+    const Json& config, Selectable kind, const StatusReport& status,
+    std::vector<SelectorTerm> terms);
 
 // Returns the option --selector, which excludes the earlier argument "name". `selection` must have
 // static storage duration.
 [[nodiscard]] Argument selector_argument(NameSelection& selection);
 
-// Returns the array of the VMs or the nodes in the status JSON.
-[[nodiscard]] Json& objects_in(Json& status, Selectable kind);
+// Returns the names of the VMs or the nodes in the status.
+[[nodiscard]] std::set<std::string> selected_names(const StatusReport& status, Selectable kind);
 
 // Queries the status, and returns it with only the selected objects of `kind`. A selector may match
 // nothing. Returns the failed reply if a query fails, if a name or a label does not exist, or if
 // the selection is empty or malformed.
-[[nodiscard]] std::variant<Json, ControlReply> query_selected(const Options& options,
-                                                              Selectable kind,
-                                                              const NameSelection& selection);
+[[nodiscard]] std::variant<StatusReport, ControlReply> query_selected(
+    const Options& options, Selectable kind, const NameSelection& selection);
 
 }  // namespace clusterd::ctl

@@ -5,11 +5,11 @@
 
 #include <set>
 
+#include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/reached.h"
 #include "clusterd/ctl/site/site_status.h"
-#include "clusterd/model/api/site_report.h"
 #include "clusterd/notices/site_status.h"
 
 namespace clusterd::ctl {
@@ -19,25 +19,25 @@ namespace {
 SiteCommand site_request;
 
 // Returns the names of the VMs whose disks a reprotect at this site would overwrite.
-std::string diverged_vms(const Json& plan) {
-  Json names = Json::array();
-  for (const Json& vm : plan.at("vms")) {
-    if (vm.at("state") == yaml_value(ReplicaCondition::diverged)) names.push_back(vm.at("name"));
+std::string diverged_vms(const RecoveryPlanReport& plan) {
+  std::string names;
+  for (const ReplicaReport& vm : plan.vms) {
+    if (vm.state == ReplicaCondition::diverged) add_to_list(names, vm.vm);
   }
-  return join_names(names);
+  return names;
 }
 
 // Describes a failover or a resume at a site that is not cleared.
-std::string describe_claim(const SiteCommand& request, const Json& plan) {
-  const std::string peer = field(plan, "peer");
-  const bool from_replicas = request.kind == SiteOpKind::failover && plan.at("role") == "standby";
+std::string describe_claim(const SiteCommand& request, const RecoveryPlanReport& plan) {
+  const std::string& peer = plan.peer;
+  const bool from_replicas = request.kind == SiteOpKind::failover && !plan.owner;
   const std::string text =
       from_replicas ? format_data_loss(plan, request.point)
                     : fmt::format(
                           "The VMs start from this site's disks. If {} has taken the plan "
                           "over, they lack all that was written there.\n",
                           peer);
-  if (!plan.at("peer_reachable").get<bool>()) return text;
+  if (!plan.peer_reachable) return text;
   return text + fmt::format(
                     "Site {} was in contact a few seconds ago. The operation is rejected if "
                     "it responds again.\n",
@@ -46,16 +46,16 @@ std::string describe_claim(const SiteCommand& request, const Json& plan) {
 
 // Returns what the operation would do and destroy. It is empty if the command only follows an
 // operation that an earlier command has begun.
-std::string describe_consequences(const SiteCommand& request, const Json& plan) {
+std::string describe_consequences(const SiteCommand& request, const RecoveryPlanReport& plan) {
   using enum SiteOpKind;
   if (request.kind == failover || request.kind == resume) {
-    return plan.at("cleared").get<bool>() ? "" : describe_claim(request, plan);
+    return plan.cleared ? "" : describe_claim(request, plan);
   }
-  const bool owner = plan.at("role") == "owner";
-  if (!plan.at("operation").is_null() || owner != (request.kind == switchover)) return "";
-  const std::string peer = field(plan, "peer");
-  const std::string vms = join_names(plan.at("vms"), "name");
-  if (owner) return fmt::format("Stop here, and start at {} with all data: {}\n", peer, vms);
+  if (plan.operation || plan.owner != (request.kind == switchover)) return "";
+  const std::string& peer = plan.peer;
+  std::string vms;
+  for (const ReplicaReport& vm : plan.vms) add_to_list(vms, vm.vm);
+  if (plan.owner) return fmt::format("Stop here, and start at {} with all data: {}\n", peer, vms);
   std::string text;
   if (const std::string diverged = diverged_vms(plan); !diverged.empty()) {
     text = fmt::format(
@@ -69,16 +69,17 @@ std::string describe_consequences(const SiteCommand& request, const Json& plan) 
 
 // Asks for the confirmation that the request lacks, and adds it. If the operator does not give it,
 // the daemon rejects the request and names the missing option.
-void ask_for_confirmation(const Options& options, const Json& plan, SiteCommand& request) {
+void ask_for_confirmation(const Options& options, const RecoveryPlanReport& plan,
+                          SiteCommand& request) {
   const SiteOpKind kind = request.kind;
   if (kind == SiteOpKind::failover || kind == SiteOpKind::resume) {
-    if (!request.confirm_down.empty() || plan.at("cleared").get<bool>()) return;
+    if (!request.confirm_down.empty() || plan.cleared) return;
     request.confirm_down =
         prompt(options, fmt::format("If a host of {0} is still running, the VMs will run twice.\n"
                                     "Type {0} to confirm that all of its hosts are off: ",
-                                    field(plan, "peer")));
+                                    plan.peer));
   } else if (kind == SiteOpKind::reprotect || kind == SiteOpKind::failback) {
-    if (request.overwrite || plan.at("role") == "owner" || diverged_vms(plan).empty()) return;
+    if (request.overwrite || plan.owner || diverged_vms(plan).empty()) return;
     request.overwrite = prompt(options, fmt::format("Type {} to overwrite its disks: ",
                                                     request.plan)) == request.plan;
   }
@@ -87,8 +88,8 @@ void ask_for_confirmation(const Options& options, const Json& plan, SiteCommand&
 int run_site_operation(const Options& options, SiteCommand request) {
   const auto fetched = fetch_plan(options, request.plan);
   if (const auto* failure = std::get_if<ControlReply>(&fetched)) return finish(options, *failure);
-  const Json& plan = std::get<Json>(fetched);
-  const Json details{{"plan", plan}};
+  const auto& plan = std::get<RecoveryPlanReport>(fetched);
+  const Json details{{"plan", json_of(plan)}};
   // The operator is not asked to confirm an operation that would be rejected anyway.
   SiteCommand trial = request;
   trial.dry_run = true;

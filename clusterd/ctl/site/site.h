@@ -17,10 +17,9 @@ namespace clusterd::ctl {
 // Returns the required positional argument PLAN. `target` must have static storage duration.
 [[nodiscard]] Argument plan_argument(std::string& target);
 
-// Returns the plan's object in the status (docs/reference/api.md), or the reply that explains why
-// there is none.
-[[nodiscard]] std::variant<Json, ControlReply> fetch_plan(const Options& options,
-                                                          const std::string& plan);
+// Returns the plan from the status, or the reply that explains why there is none.
+[[nodiscard]] std::variant<RecoveryPlanReport, ControlReply> fetch_plan(const Options& options,
+                                                                        const std::string& plan);
 
 // Sends a request that waits for an operation of a plan, and returns the final reply. Meanwhile it
 // prints each new progress notice to standard error, or each progress reply with --json. The

@@ -52,7 +52,7 @@ int list_recovery_points(const Options& options, const std::string& name) {
     return reject(options, notice::ctl_plan_unknown(name, ""));
   }
   const RecoveryPlan& plan = config.recovery_plans.at(name);
-  if (std::get<Json>(status).at("role") == "owner") {
+  if (std::get<RecoveryPlanReport>(status).owner) {
     return reject(options, notice::ctl_points_at_standby(name, plan.site));
   }
   if (!plan.storage_adapter.empty()) {

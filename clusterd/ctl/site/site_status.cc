@@ -5,135 +5,119 @@
 
 #include <algorithm>
 
-#include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/site/site.h"
-#include "clusterd/model/api/site_report.h"
 #include "clusterd/notices/site_status.h"
 
 namespace clusterd::ctl {
 namespace {
 
-std::string format_open_operation(const Json& plan) {
-  const Json& open = plan.at("operation");
-  return open.is_null() ? "-" : fmt::format("{} ({})", field(open, "kind"), field(open, "phase"));
+std::string format_open_operation(const RecoveryPlanReport& plan) {
+  const auto& open = plan.operation;
+  return open ? fmt::format("{} ({})", text_of(open->kind), text_of(open->phase)) : "-";
 }
 
-std::string format_plan_role(const Json& plan) {
-  const bool reachable = plan.at("peer_reachable").get<bool>();
-  const char* role = plan.at("role") != "owner" ? "standby for"
-                     : reachable                ? "replicated to"
-                                                : "not replicating to";
-  return fmt::format("{} {}{}", role, field(plan, "peer"), reachable ? "" : " (unreachable)");
+std::string format_plan_role(const RecoveryPlanReport& plan) {
+  const bool reachable = plan.peer_reachable;
+  const char* role = !plan.owner ? "standby for"
+                     : reachable ? "replicated to"
+                                 : "not replicating to";
+  return fmt::format("{} {}{}", role, plan.peer, reachable ? "" : " (unreachable)");
 }
 
-std::string format_plan_test(const Json& plan) {
-  if (plan.at("test_state").is_null()) return "see " + field(plan, "peer");
-  const Json& last = plan.at("last_test");
-  const std::string open = plan.at("test_since").is_null() ? "" : "; a test is open";
-  if (last.is_null()) return "never" + open;
-  return fmt::format("{}, {}{}", field(last, "outcome"), field(last, "ended"), open);
+std::string format_plan_test(const RecoveryPlanReport& plan) {
+  if (!plan.test_state) return "see " + plan.peer;
+  const auto& last = plan.last_test;
+  const std::string open = plan.test_since ? "; a test is open" : "";
+  if (!last) return "never" + open;
+  return fmt::format("{}, {}{}", text_of(last->result.outcome), format_time(last->ended), open);
 }
 
-std::string format_replica_detail(const Json& replica) {
-  if (!replica.at("reason").is_null()) return field(replica, "reason");
-  const auto total = replica.at("transfer").at("total").get<std::uint64_t>();
-  const auto done = replica.at("transfer").at("done").get<std::uint64_t>();
+std::string format_replica_detail(const ReplicaReport& replica) {
+  if (replica.reason) return render(replica.reason);
+  const auto [done, total] = replica.transfer;
   return total == 0 ? "" : format_progress("of " + format_size(total), done, total, 60);
 }
 
-std::string format_site_problems(const Json& recovery, bool colour) {
+std::string format_site_problems(const DisasterRecoveryReport& recovery, bool colour) {
   std::string text;
   const std::string label = colourize("Problem", Colour::red, colour);
-  const auto add = [&](const Json& problem, const std::string& prefix = "") {
-    if (problem.is_null()) return;
-    text += fmt::format("{}: {}{}\n", label, prefix, field(problem, "message"));
+  const auto add = [&](const std::optional<Notice>& problem, const std::string& prefix = "") {
+    if (problem) text += fmt::format("{}: {}{}\n", label, prefix, render(problem));
   };
-  for (const Json& plan : recovery.at("plans")) add(plan.at("blocked_by"));
-  for (const Json& site : recovery.at("sites")) {
-    add(site.at("reason"));
-    for (const Json& refusal : site.at("refused_plans")) add(refusal);
+  for (const RecoveryPlanReport& plan : recovery.plans) add(plan.blocked_by);
+  for (const PeerSiteReport& site : recovery.sites) {
+    add(site.reason);
+    for (const Notice& refusal : site.refused_plans) add(refusal);
   }
-  for (const Json& plan : recovery.at("plans")) {
-    const std::string prefix = field(plan, "name") + ": ";
-    add(plan.at("reason"));
-    if (const Json& open = plan.at("operation"); !open.is_null()) {
-      for (const Json& error : open.at("errors")) add(error);
-    } else if (const Json& last = plan.at("last_operation"); !last.is_null()) {
-      const Json& failure = last.at("failure");
-      if (!failure.is_null()) {
-        text += fmt::format("Note: {}the last operation, a {}, ended at {}: {}\n", prefix,
-                            field(last, "kind"), field(last, "ended"), field(failure, "message"));
-      }
+  for (const RecoveryPlanReport& plan : recovery.plans) {
+    const std::string prefix = plan.name + ": ";
+    add(plan.reason);
+    if (plan.operation) {
+      for (const Notice& error : plan.operation->errors) add(error);
+    } else if (const auto& last = plan.last_operation; last && last->failure) {
+      text += fmt::format("Note: {}the last operation, a {}, ended at {}: {}\n", prefix,
+                          text_of(last->kind), format_time(last->ended), render(last->failure));
     }
-    for (const Json& error : plan.at("after_start_errors")) add(error);
-    for (const Json& problem : plan.at("problems")) add(problem, prefix);
-    add(plan.at("test_reason"));
+    for (const Notice& error : plan.after_start_errors) add(error);
+    for (const Notice& problem : plan.problems) add(problem, prefix);
+    add(plan.test_reason);
   }
   return text.empty() ? "" : text + "\n";
 }
 
 // Returns the status, with only the plan `name` and its site unless `name` is empty.
-std::variant<Json, ControlReply> fetch_site_status(const Options& options,
-                                                   const std::string& name) {
-  ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return reply;
-  Json status = Json::parse(reply.payload);
-  if (name.empty()) return status;
-  Json& recovery = status.at("disaster_recovery");
-  const std::string declared = join_names(recovery.at("plans"), "name");
-  const auto keep = [&](const char* list, const std::string& wanted) {
-    std::erase_if(recovery.at(list).get_ref<Json::array_t&>(),
-                  [&](const Json& item) { return item.at("name") != wanted; });
-  };
-  keep("plans", name);
-  if (recovery.at("plans").empty()) {
+std::variant<StatusReport, ControlReply> fetch_site_status(const Options& options,
+                                                           const std::string& name) {
+  auto fetched = fetch_status(options);
+  auto* status = std::get_if<StatusReport>(&fetched);
+  if (status == nullptr || name.empty()) return fetched;
+  DisasterRecoveryReport& recovery = status->disaster_recovery;
+  const std::string declared = joined(names_in(recovery.plans));
+  std::erase_if(recovery.plans, [&](const auto& plan) { return plan.name != name; });
+  if (recovery.plans.empty()) {
     return ControlReply{ReplyCode::rejected, {notice::ctl_plan_unknown(name, declared)}};
   }
-  keep("sites", field(recovery.at("plans").front(), "peer"));
-  return status;
+  const std::string& peer = recovery.plans.front().peer;
+  std::erase_if(recovery.sites, [&](const auto& site) { return site.name != peer; });
+  return fetched;
 }
 
 int show_site_status(const Options& options, const std::string& name) {
   const auto fetched = fetch_site_status(options, name);
   if (const auto* failure = std::get_if<ControlReply>(&fetched)) return finish(options, *failure);
-  const Json& status = std::get<Json>(fetched);
+  const auto& status = std::get<StatusReport>(fetched);
   if (options.json) {
-    print_json(status.at("disaster_recovery"));
+    print_json(json_of(status.disaster_recovery));
     return 0;
   }
-  if (!status.at("cluster").at("synced").get<bool>()) {
-    print_text(colourize("This node is not synced", Colour::yellow, options.terminal) +
-               ": the following information may be outdated\n");
-  }
-  print_text(format_disaster_recovery(status.at("disaster_recovery"), options.terminal));
+  print_text(outdated_note(status.synced, options.terminal));
+  print_text(format_disaster_recovery(status.disaster_recovery, options.terminal));
   return 0;
 }
 
 }  // namespace
 
-std::string format_disaster_recovery(const Json& recovery, bool colour) {
+std::string format_disaster_recovery(const DisasterRecoveryReport& recovery, bool colour) {
   Table sites({"SITE", "REACHABLE", "PAIRED UNTIL"});
-  for (const Json& site : recovery.at("sites")) {
-    sites.add({field(site, "name"), site.at("reachable").get<bool>() ? "yes" : "no",
-               field(site, "certificate_expires", "not paired")});
+  for (const PeerSiteReport& site : recovery.sites) {
+    sites.add({site.name, site.reachable ? "yes" : "no",
+               site.certificate_expires ? format_time(*site.certificate_expires) : "not paired"});
   }
   Table plans({"PLAN", "ROLE", "OTHER SITE", "GENERATION", "STATE", "RPO", "OPERATION", "TEST"});
   Table vms({"VM", "PLAN", "REPLICA", "AGE", "TRAFFIC", "DETAIL"});
-  for (const Json& plan : recovery.at("plans")) {
-    plans.add({field(plan, "name"),
-               field(plan, "role") + (plan.at("blocked_by").is_null() ? "" : ", blocked"),
-               field(plan, "peer"), field(plan, "generation"), field(plan, "state"),
-               format_duration(duration_field(plan, "rpo_ms").value_or(Duration(0))),
+  for (const RecoveryPlanReport& plan : recovery.plans) {
+    const std::string role = plan.owner ? "owner" : "standby";
+    plans.add({plan.name, role + (plan.blocked_by ? ", blocked" : ""), plan.peer,
+               std::to_string(plan.generation), text_of(plan.state), format_duration(plan.rpo),
                format_open_operation(plan), format_plan_test(plan)});
-    for (const Json& vm : plan.at("vms")) {
-      const auto age = duration_field(vm, "age_ms");
-      vms.add({field(vm, "name"), field(plan, "name"), field(vm, "state"),
-               age ? format_duration(*age) : "-",
-               format_size(vm.at("bytes_sent").get<std::uint64_t>()), format_replica_detail(vm)});
+    for (const ReplicaReport& vm : plan.vms) {
+      vms.add({vm.vm, plan.name, text_of(vm.state), vm.age ? format_duration(*vm.age) : "-",
+               format_size(vm.bytes), format_replica_detail(vm)});
     }
   }
   if (sites.empty() && plans.empty()) return "No other site is declared, so no VM is replicated\n";
@@ -142,59 +126,49 @@ std::string format_disaster_recovery(const Json& recovery, bool colour) {
          (vms.empty() ? "" : "\n" + vms.str());
 }
 
-std::string format_plan_summaries(const Json& status, bool colour) {
-  if (!status.contains("disaster_recovery")) return "";
+std::string format_plan_summaries(const StatusReport& status, bool colour) {
   std::string text;
-  for (const Json& plan : status.at("disaster_recovery").at("plans")) {
-    const Json& vms = plan.at("vms");
-    const auto current = std::count_if(vms.begin(), vms.end(), [](const Json& vm) {
-      return vm.at("state") == yaml_value(ReplicaCondition::ok);
-    });
-    const std::string share = fmt::format("{} of {}", current, count_of(vms.size(), "VM"));
-    text += fmt::format(
-        "Plan {}: {}, {} within the RPO{}{}. See `clusterctl site status`\n", field(plan, "name"),
-        format_plan_role(plan),
-        colourize(share, Colour::yellow, colour && !plan.at("protected").get<bool>()),
-        plan.at("state") == yaml_value(ReplicaCondition::not_ready) ? ", not ready for a failover"
-                                                                    : "",
-        plan.at("operation").is_null() ? "" : ", " + format_open_operation(plan));
+  for (const RecoveryPlanReport& plan : status.disaster_recovery.plans) {
+    const auto current = std::ranges::count(plan.vms, ReplicaCondition::ok, &ReplicaReport::state);
+    const std::string share = fmt::format("{} of {}", current, count_of(plan.vms.size(), "VM"));
+    text +=
+        fmt::format("Plan {}: {}, {} within the RPO{}{}. See `clusterctl site status`\n", plan.name,
+                    format_plan_role(plan),
+                    colourize(share, Colour::yellow, colour && plan.state != ReplicaCondition::ok),
+                    plan.state == ReplicaCondition::not_ready ? ", not ready for a failover" : "",
+                    plan.operation ? ", " + format_open_operation(plan) : "");
   }
   return text;
 }
 
-std::string format_data_loss(const Json& plan, std::optional<ClusterTime> point) {
+std::string format_data_loss(const RecoveryPlanReport& plan, std::optional<ClusterTime> point) {
   Table table({"VM", "RECOVERY POINT", "AGE", "DETAIL"});
-  for (const Json& vm : plan.at("vms")) {
-    const std::string name = field(vm, "name");
-    const auto newest = parse_time(field(vm, "point_time"));
-    const auto oldest = parse_time(field(vm, "oldest_point_time"));
-    const Duration age = duration_field(vm, "age_ms").value_or(Duration(0));
-    if (!newest && vm.at("state") == yaml_value(ReplicaCondition::unknown)) {
-      table.add({name, "unknown", "-", "the receiving node has not reported its points"});
-    } else if (!newest) {
-      table.add({name, "none", "-", "this VM cannot be recovered"});
-    } else if (!point || *point >= *newest) {
-      table.add({name, format_time(*newest), format_duration(age), ""});
-    } else if (oldest && *oldest > *point) {
-      table.add({name, "none", "-", "its oldest point is " + format_time(*oldest)});
+  for (const ReplicaReport& vm : plan.vms) {
+    const Duration age = vm.age.value_or(Duration(0));
+    if (!vm.newest && vm.state == ReplicaCondition::unknown) {
+      table.add({vm.vm, "unknown", "-", "the receiving node has not reported its points"});
+    } else if (!vm.newest) {
+      table.add({vm.vm, "none", "-", "this VM cannot be recovered"});
+    } else if (!point || *point >= *vm.newest) {
+      table.add({vm.vm, format_time(*vm.newest), format_duration(age), ""});
+    } else if (vm.oldest && *vm.oldest > *point) {
+      table.add({vm.vm, "none", "-", "its oldest point is " + format_time(*vm.oldest)});
     } else {
-      table.add({name, "up to " + format_time(*point),
-                 "at least " + format_duration(age + (*newest - *point)),
-                 "its points until " + format_time(*newest) + " are not used"});
+      table.add({vm.vm, "up to " + format_time(*point),
+                 "at least " + format_duration(age + (*vm.newest - *point)),
+                 "its points until " + format_time(*vm.newest) + " are not used"});
     }
   }
-  return table.str() + fmt::format(
-                           "\nEach VM loses all that it wrote at {} after its recovery "
-                           "point.\n",
-                           field(plan, "peer"));
+  return fmt::format("{}\nEach VM loses all that it wrote at {} after its recovery point.\n",
+                     table.str(), plan.peer);
 }
 
-std::variant<Json, ControlReply> fetch_plan(const Options& options, const std::string& plan) {
+std::variant<RecoveryPlanReport, ControlReply> fetch_plan(const Options& options,
+                                                          const std::string& plan) {
   if (plan.empty()) return ControlReply{ReplyCode::usage, {notice::ctl_plan_unknown(plan, "")}};
-  auto fetched = fetch_site_status(options, plan);
-  const Json* status = std::get_if<Json>(&fetched);
-  if (status == nullptr) return fetched;
-  return status->at("disaster_recovery").at("plans").front();
+  const auto fetched = fetch_site_status(options, plan);
+  if (const auto* failure = std::get_if<ControlReply>(&fetched)) return *failure;
+  return std::get<StatusReport>(fetched).disaster_recovery.plans.front();
 }
 
 Command site_status_command() {

@@ -1,4 +1,4 @@
-// Formats the key `disaster_recovery` of the status (docs/reference/api.md).
+// Formats the part of the status about disaster recovery.
 #pragma once
 
 #include <optional>
@@ -9,13 +9,15 @@
 namespace clusterd::ctl {
 
 // Returns the problems, followed by the tables of sites, plans and VMs.
-[[nodiscard]] std::string format_disaster_recovery(const Json& recovery, bool colour);
+[[nodiscard]] std::string format_disaster_recovery(const DisasterRecoveryReport& recovery,
+                                                   bool colour);
 
 // Returns one line for each plan of the whole status.
-[[nodiscard]] std::string format_plan_summaries(const Json& status, bool colour);
+[[nodiscard]] std::string format_plan_summaries(const StatusReport& status, bool colour);
 
 // Returns what each VM of the plan would lose in a failover to its newest recovery point or, with
 // `point`, to the newest one that is not later.
-[[nodiscard]] std::string format_data_loss(const Json& plan, std::optional<ClusterTime> point);
+[[nodiscard]] std::string format_data_loss(const RecoveryPlanReport& plan,
+                                           std::optional<ClusterTime> point);
 
 }  // namespace clusterd::ctl

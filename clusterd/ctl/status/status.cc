@@ -21,99 +21,78 @@
 namespace clusterd::ctl {
 namespace {
 
-std::string format_cluster_summary(const Json& cluster, bool colour) {
+std::string format_cluster_summary(const StatusReport& status, bool colour) {
   const auto warning = [&](std::string_view text) {
     return colourize(text, Colour::yellow, colour);
   };
-  const std::string blocker = field(cluster, "blocked_by");
-  if (!cluster.at("initialized").get<bool>()) {
-    return fmt::format("{}: {}\n", warning("No cluster"), blocker);
-  }
-  std::string text = fmt::format(
-      "Cluster {}: {}, epoch {}, coordinator {}, members {}{}\n", field(cluster, "name"),
-      cluster.at("quorate").get<bool>() ? colourize("quorate", Colour::green, colour)
-                                        : colourize("NOT QUORATE", Colour::red, colour),
-      field(cluster, "epoch"), field(cluster, "coordinator", "-"),
-      joined(cluster.at("members").get<std::vector<std::string>>(), " "),
-      cluster.at("armed").get<bool>() ? "" : ", " + warning("DISARMED"));
-  if (!cluster.at("synced").get<bool>()) {
-    text += warning("This node is not synced") + ": the following information may be outdated\n";
-  }
+  const std::string blocker = render(status.blocked_by);
+  if (!status.initialized) return fmt::format("{}: {}\n", warning("No cluster"), blocker);
+  std::string text =
+      fmt::format("Cluster {}: {}, epoch {}, coordinator {}, members {}{}\n", status.name,
+                  status.quorate ? colourize("quorate", Colour::green, colour)
+                                 : colourize("NOT QUORATE", Colour::red, colour),
+                  status.epoch, or_dash(status.coordinator), joined(status.members, " "),
+                  status.armed ? "" : ", " + warning("DISARMED"));
+  text += outdated_note(status.synced, colour);
   if (!blocker.empty()) text += fmt::format("{}: {}\n", warning("Blocked"), blocker);
   return text;
 }
 
 // Returns, for example, "bmc-n1:ok watchdog:off".
-std::string format_fence_methods(const Json& node) {
+std::string format_fence_methods(const NodeReport& node) {
   std::string text;
-  for (const Json& device : node.at("fence_devices")) {
-    const bool verified = device.at("verified").get<bool>();
-    const std::string state = device.value("fence_failed", false) ? "failed"
-                              : verified                          ? "ok"
-                                                                  : field(device, "power");
-    add_to_list(text, field(device, "name") + ":" + state, " ");
-    for (const Json& other : device.at("unreachable_from")) {
-      text += ",unreachable-from-" + other.get<std::string>();
-    }
+  for (const NodeReport::Device& device : node.fence_devices) {
+    const std::string state = device.verified ? "ok" : text_of(device.power);
+    add_to_list(text, device.name + ":" + (device.fence_failed ? "failed" : state), " ");
+    for (const std::string& other : device.unreachable_from) text += ",unreachable-from-" + other;
   }
-  if (const Json& watchdog = node.at("watchdog"); !watchdog.is_null()) {
-    const char* state = !watchdog.at("trusted").get<bool>() ? "watchdog:off"
-                        : watchdog.at("problem").is_null()  ? "watchdog:ok"
-                                                            : "watchdog:unsafe";
-    add_to_list(text, state, " ");
+  if (node.watchdog) {
+    const char* state = node.watchdog->problem ? "watchdog:unsafe" : "watchdog:ok";
+    add_to_list(text, node.watchdog->trusted ? state : "watchdog:off", " ");
   }
-  return text.empty() ? "-" : text;
+  return or_dash(text);
 }
 
 // Returns an empty string if no node has a measured load.
-std::string format_load(const Json& status) {
+std::string format_load(const StatusReport& status) {
   Table table(
       {"NODE", "MEASURED CPU", "MEASURED MEMORY", "CPU PRESSURE", "MEMORY PRESSURE", "LOAD"});
-  for (const Json& node : status.at("load").at("nodes")) {
-    const auto percent = [&](const char* key) {
-      return fmt::format("{:.0f}%", node.at(key).get<double>() * 100);
-    };
-    table.add({field(node, "name"), percent("cpu"), percent("memory"), percent("cpu_pressure"),
-               percent("memory_pressure"),
-               node.at("overloaded").get<bool>() ? "overloaded" : "ok"});
+  const auto percent = [](double share) { return fmt::format("{:.0f}%", share / 1e6 * 100); };
+  for (const LoadReport::Node& node : status.scheduling.load.nodes) {
+    table.add({node.name, percent(node.use.cpu), percent(node.use.memory),
+               percent(node.pressure.cpu), percent(node.pressure.memory),
+               node.overloaded ? "overloaded" : "ok"});
   }
   return table.empty() ? "" : "\n" + table.str();
 }
 
-std::string format_nodes(const Json& status, bool with_cpu) {
+std::string format_nodes(const StatusReport& status, bool with_cpu) {
   std::vector<std::string> header{"NODE", "STATE", "ROLE", "VMS", "MEMORY", "FENCING"};
   if (with_cpu) header.emplace_back("CPU POOL");
   header.emplace_back("REASON");
   Table table(header);
-  for (const Json& node : status.at("nodes")) {
+  for (const NodeReport& node : status.nodes) {
+    const std::string memory =
+        format_size(node.memory_used) + " of " + format_size(node.memory_total);
     std::vector<std::string> row{
-        field(node, "name"),
-        field(node, "state"),
-        field(node, "role"),
-        field(node, "vms"),
-        fmt::format("{} of {}", format_size(node.at("memory_used").get<std::uint64_t>()),
-                    format_size(node.at("memory_total").get<std::uint64_t>())),
-        format_fence_methods(node)};
-    if (with_cpu) {
-      const std::string cpu = field(node, "cpu_pool", field(node, "cpu_model"));
-      row.push_back(cpu.empty() ? "-" : cpu);
-    }
-    row.push_back(field(node, "reason"));
+        node.name, text_of(node.state),       text_of(node.role), std::to_string(node.vms),
+        memory,    format_fence_methods(node)};
+    if (with_cpu) row.push_back(or_dash(node.cpu_pool.empty() ? node.cpu_model : node.cpu_pool));
+    row.push_back(render(node.reason));
     table.add(std::move(row));
   }
   return table.str();
 }
 
 // Returns a table with a leading empty line, or nothing if no resource is declared.
-std::string format_resources(const Json& status) {
+std::string format_resources(const StatusReport& status) {
   Table table({"RESOURCE", "AGENT", "STATE"});
-  for (const Json& resource : status.value("resources", Json::array())) {
+  for (const ResourceReport& resource : status.resources) {
     std::string holders;
-    for (const Json& holder : resource.at("holders")) {
-      add_to_list(holders, field(holder, "state") + " on " + field(holder, "node"), ", ");
+    for (const ResourceReport::Holder& holder : resource.holders) {
+      add_to_list(holders, text_of(holder.state) + " on " + holder.node);
     }
-    table.add({field(resource, "name"), field(resource, "agent"),
-               holders.empty() ? "inactive" : holders});
+    table.add({resource.name, resource.agent, holders.empty() ? "inactive" : holders});
   }
   return table.empty() ? "" : "\n" + table.str();
 }
@@ -155,14 +134,13 @@ int get_selected(const Options& options, const std::string& section, const NameS
   const Selectable kind = section == "vms" ? Selectable::vms : Selectable::nodes;
   auto selected = query_selected(options, kind, selection);
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
-  Json& status = std::get<Json>(selected);
-  ExportScope scope{section, {}};
-  for (const Json& object : objects_in(status, kind)) scope.names.insert(field(object, "name"));
+  const auto& status = std::get<StatusReport>(selected);
+  const ExportScope scope{section, selected_names(status, kind)};
   if (scope.names.empty())
     return reject(options, notice::ctl_selector_no_match(selection.selector));
   if (yaml) return print_declarations(options, scope);
   if (options.json) {
-    print_json(status);
+    print_json_text(to_json(status));
   } else {
     print_text(kind == Selectable::vms ? format_vms(status, {{}, true})
                                        : format_nodes(status, true));
@@ -184,7 +162,7 @@ int run_get(Options options, std::string kind, const VmFilter& filter, const Nam
   if (named.is_set()) return get_selected(options, kind, named, yaml);
   if (yaml) return print_declarations(options, {kind == "config" ? "" : kind, {}});
   if (kind == "config") return run_query(options, GetConfiguration{}, format_configuration);
-  return print_status(options, filter, [&](const Json& status) {
+  return print_status(options, filter, [&](const StatusReport& status) {
     return kind == "nodes" ? format_nodes(status, true) + format_load(status)
                            : format_vms(status, {filter, true});
   });
@@ -192,46 +170,42 @@ int run_get(Options options, std::string kind, const VmFilter& filter, const Nam
 
 }  // namespace
 
-std::string format_status(const Json& status, bool colour, const VmSelection& selection) {
-  const Json& cluster = status.at("cluster");
-  std::string text = format_cluster_summary(cluster, colour);
+std::string format_status(const StatusReport& status, bool colour, const VmSelection& selection) {
+  std::string text = format_cluster_summary(status, colour);
   const std::size_t limit = selection.all ? SIZE_MAX : VmSelection::kMaxRows;
-  const auto omitted = [&](const char* key) -> std::string {
-    const std::size_t count = status.at(key).size();
+  const auto omitted = [&](std::size_t count, const char* noun) -> std::string {
     if (count <= limit) return "";
-    return fmt::format("... and {} more {}. --all lists all of them\n", count - limit, key);
+    return fmt::format("... and {} more {}. --all lists all of them\n", count - limit, noun);
   };
   std::size_t alarms = 0;
-  for (const Json& alarm : status.at("alarms")) {
+  for (const Notice& alarm : status.alarms) {
     if (++alarms > limit) break;
-    text +=
-        fmt::format("{}: {}\n", colourize("Alarm", Colour::red, colour), field(alarm, "message"));
+    text += fmt::format("{}: {}\n", colourize("Alarm", Colour::red, colour), render(alarm));
   }
-  text += omitted("alarms");
-  if (!cluster.at("initialized").get<bool>()) return text;
-  if (const std::string violations = format_violations(status.at("violations"));
-      !violations.empty()) {
-    text += "\n" + violations;
+  text += omitted(status.alarms.size(), "alarms");
+  if (!status.initialized) return text;
+  if (const auto& violations = status.scheduling.violations; !violations.empty()) {
+    text += "\n" + format_violations(json_of(violations));
   }
-  text += format_reserve("Reserve", cluster.at("reserve"), colour);
+  if (status.reserve) text += format_reserve("Reserve", json_of(*status.reserve), colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
   text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +
           format_vms(status, selection);
   text += format_resources(status);
-  if (const Json& undeclared = status.at("undeclared"); !undeclared.empty()) {
+  if (!status.undeclared.empty()) {
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
-                        count_of(undeclared.size(), "undeclared VM"));
+                        count_of(status.undeclared.size(), "undeclared VM"));
   }
   Table operations({"OPERATION", "KIND", "VM", "NODE", "EXECUTOR", "SINCE", "CAUSE"});
   std::size_t listed = 0;
-  for (const Json& operation : status.at("operations")) {
+  for (const OperationReport& one : status.operations) {
     if (++listed > limit) break;
-    operations.add({field(operation, "id"), field(operation, "kind"), field(operation, "vm", "-"),
-                    field(operation, "node"), field(operation, "executor"),
-                    field(operation, "since"), field(operation, "cause")});
+    operations.add({one.id, text_of(one.kind), or_dash(one.vm), one.node, one.executor,
+                    format_time(one.since), render(one.cause)});
   }
-  return operations.empty() ? text : text + "\n" + operations.str() + omitted("operations");
+  if (operations.empty()) return text;
+  return text + "\n" + operations.str() + omitted(status.operations.size(), "operations");
 }
 
 Commands status_commands() {
@@ -243,8 +217,8 @@ Commands status_commands() {
   static std::string output;
   const auto status = [](const Options& options) {
     if (watch) return watch_status(options, selection);
-    return print_status(options, selection.filter, [&](const Json& json) {
-      return format_status(json, options.terminal, selection);
+    return print_status(options, selection.filter, [&](const StatusReport& report) {
+      return format_status(report, options.terminal, selection);
     });
   };
   const auto with_filters = [](std::vector<Argument> arguments) {

@@ -8,8 +8,8 @@
 
 namespace clusterd::ctl {
 
-// Returns the output of `status` for the daemon's status JSON.
-[[nodiscard]] std::string format_status(const Json& status, bool colour,
+// Returns the output of `status`.
+[[nodiscard]] std::string format_status(const StatusReport& status, bool colour,
                                         const VmSelection& selection = {});
 
 }  // namespace clusterd::ctl

@@ -5,7 +5,6 @@
 
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
-#include "clusterd/model/api/names.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -14,30 +13,31 @@ namespace {
 constexpr Duration kWaitPollInterval{500};
 
 // While the daemon of a node is down, the status has only the last known state of its VMs.
-bool is_only_last_known(const Json& status, const Json& vm) {
-  const Json host = vm.value("node", Json());
-  return std::ranges::any_of(status.at("nodes"), [&](const Json& node) {
-    return node.at("name") == host && node.at("state") != "online" &&
-           node.at("state") != "maintenance";
+bool is_only_last_known(const StatusReport& status, const VmReport& vm) {
+  if (vm.state != VmStatus::running && vm.state != VmStatus::paused) return false;
+  return std::ranges::any_of(status.nodes, [&](const NodeReport& node) {
+    return node.name == vm.node && node.state != NodeStatus::online &&
+           node.state != NodeStatus::maintenance;
   });
 }
 
 // Returns one notice for each reason why the condition is not known to hold.
-std::vector<Notice> unmet_conditions(const Json& status, const Json& objects,
+std::vector<Notice> unmet_conditions(const StatusReport& status, Selectable kind,
                                      const std::string& condition) {
-  const Json& cluster = status.at("cluster");
-  if (!cluster.at("synced").get<bool>() || !cluster.at("quorate").get<bool>()) {
-    return {notice::ctl_wait_state_outdated()};
-  }
+  if (!status.synced || !status.quorate) return {notice::ctl_wait_state_outdated()};
   std::vector<Notice> unmet;
-  for (const Json& object : objects) {
-    std::string state = field(object, "state");
-    if ((state == "running" || state == "paused") && is_only_last_known(status, object))
-      state = "unknown";
-    if (condition == "healthy" && state == "running") state = field(object, "health");
-    if (state == condition) continue;
-    unmet.push_back(
-        notice::ctl_wait_pending(field(object, "name"), state, field(object, "reason")));
+  const auto check = [&](const auto& object, std::string_view state) {
+    if (state == condition) return;
+    unmet.push_back(notice::ctl_wait_pending(object.name, state, render(object.reason)));
+  };
+  if (kind == Selectable::nodes) {
+    for (const NodeReport& node : status.nodes) check(node, name_of(node.state));
+    return unmet;
+  }
+  for (const VmReport& vm : status.vms) {
+    const VmStatus state = is_only_last_known(status, vm) ? VmStatus::unknown : vm.state;
+    const bool by_health = condition == "healthy" && state == VmStatus::running;
+    check(vm, by_health ? name_of(vm.health) : name_of(state));
   }
   return unmet;
 }
@@ -77,15 +77,14 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
       if (failed->code != ReplyCode::unavailable) return *failed;
       result = *failed;
     } else {
-      Json& status = std::get<Json>(selected);
-      const Json& objects = objects_in(status, kind);
-      if (objects.empty()) {
+      const auto& status = std::get<StatusReport>(selected);
+      const std::set<std::string> names = selected_names(status, kind);
+      if (names.empty()) {
         return {ReplyCode::rejected, {notice::ctl_selector_no_match(selection.selector)}};
       }
       // A VM that leaves its node must not drop out of the selection and so count as done.
-      selection = {};
-      for (const Json& object : objects) selection.names.insert(field(object, "name"));
-      result.notices = unmet_conditions(status, objects, condition);
+      selection = {names, ""};
+      result.notices = unmet_conditions(status, kind, condition);
       if (result.notices.empty()) {
         return {ReplyCode::done, {notice::ctl_wait_done(selection.names, condition)}};
       }

@@ -77,7 +77,7 @@ std::string truncate_line(std::string_view line, std::size_t columns) {
 
 int print_status_repeatedly(const Options& options, const VmSelection& selection) {
   for (bool first = true;; first = false) {
-    const int code = print_status(options, selection.filter, [&](const Json& status) {
+    const int code = print_status(options, selection.filter, [&](const StatusReport& status) {
       return format_status(status, options.terminal, selection) + "\n";
     });
     if (first && code != 0) return code;
@@ -112,19 +112,19 @@ std::string render_frame(const std::string& text, ScreenSize size) {
 
 int watch_status(const Options& options, const VmSelection& selection) {
   if (!options.terminal || options.json) return print_status_repeatedly(options, selection);
-  ControlReply reply = send_request(options, GetStatus{});
-  if (reply.payload.empty()) return finish(options, reply);
-  if (const auto failed = check_filter(Json::parse(reply.payload), selection.filter)) {
+  auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  if (const auto failed = check_filter(std::get<StatusReport>(fetched), selection.filter)) {
     return finish(options, *failed);
   }
   const Screen screen;
-  for (std::string status;; reply = send_request(options, GetStatus{})) {
+  for (std::string status;; fetched = fetch_status(options)) {
     std::string error;
-    if (reply.payload.empty()) {
-      for (const Notice& cause : reply.notices) error += render(cause) + "\n";
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
+      for (const Notice& cause : failed->notices) error += render(cause) + "\n";
       error += "Showing the last status that was received\n\n";
     } else {
-      status = format_status(Json::parse(reply.payload), true, selection);
+      status = format_status(std::get<StatusReport>(fetched), true, selection);
     }
     screen.show(error + status);
     std::this_thread::sleep_for(kRefreshInterval);

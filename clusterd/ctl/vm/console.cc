@@ -6,7 +6,7 @@
 
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
-#include "clusterd/ctl/core/format.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/os/tool.h"
@@ -28,13 +28,13 @@ std::optional<std::string> local_uri_of_domain(const Options& options, const std
 int open_console(const Options& options, const std::string& name, bool force) {
   const auto selected = query_selected(options, Selectable::vms, {{name}, ""});
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
-  const Json& vm = std::get<Json>(selected).at("vms").at(0);
-  const std::string node = field(vm, "node");
-  if (node.empty()) return reject(options, notice::ctl_console_inactive(name, field(vm, "state")));
+  const VmReport& vm = std::get<StatusReport>(selected).vms.at(0);
+  const std::string& node = vm.node;
+  if (node.empty()) return reject(options, notice::ctl_console_inactive(name, name_of(vm.state)));
   if (options.json || ::isatty(STDIN_FILENO) != 1) {
     return finish(options, {ReplyCode::usage, {notice::ctl_console_needs_terminal()}});
   }
-  auto uri = local_uri_of_domain(options, field(vm, "uuid"));
+  auto uri = local_uri_of_domain(options, vm.uuid);
   if (!uri) {
     const auto stored = fetch_configuration(options);
     if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
@@ -44,7 +44,7 @@ int open_console(const Options& options, const std::string& name, bool force) {
     uri = libvirt_uri(config.cluster.migration.transport,
                       has_address ? declared->second.address : node);
   }
-  ::execlp("virsh", "virsh", "--connect", uri->c_str(), "console", field(vm, "uuid").c_str(),
+  ::execlp("virsh", "virsh", "--connect", uri->c_str(), "console", vm.uuid.c_str(),
            force ? "--force" : "--safe", static_cast<char*>(nullptr));
   return reject(options, notice::ctl_console_no_virsh(std::string(std::strerror(errno))));
 }

@@ -10,6 +10,7 @@
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/vm/definition.h"
+#include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/notices/ctl.h"
 
 namespace clusterd::ctl {
@@ -79,12 +80,10 @@ Command diagnostics_command() {
           }};
 }
 
-std::string format_groups(const Json& status) {
+std::string format_groups(const StatusReport& status) {
   std::map<std::string, std::string> members;
-  for (const Json& vm : status.at("vms")) {
-    if (vm.at("group").is_null()) continue;
-    add_to_list(members[field(vm, "group")],
-                fmt::format("{} ({})", field(vm, "name"), field(vm, "state")));
+  for (const VmReport& vm : status.vms) {
+    if (!vm.group.empty()) add_to_list(members[vm.group], vm.name + " (" + text_of(vm.state) + ")");
   }
   Table table({"GROUP", "VMS"});
   for (const auto& [group, vms] : members) table.add({group, vms});
@@ -161,7 +160,7 @@ Commands vm_commands() {
       {"list",
        "List the groups and the states of their VMs",
        {},
-       [](const Options& options) { return run_query(options, GetStatus{}, format_groups); }},
+       [](const Options& options) { return print_status(options, {}, format_groups); }},
       vm_action(Scope::group, "start", Kind::start, "Start the VMs of a group in dependency order"),
       vm_action(Scope::group, "stop", Kind::stop,
                 "Stop the VMs of a group in reverse dependency order")};

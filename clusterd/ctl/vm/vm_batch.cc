@@ -2,7 +2,6 @@
 #include <algorithm>
 
 #include "clusterd/ctl/cluster/operator_commands.h"
-#include "clusterd/ctl/core/format.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -26,11 +25,11 @@ int command_vms(const Options& options, VmCommand request, const NameSelection& 
     total.notices.insert(total.notices.end(), reply.notices.begin(), reply.notices.end());
   };
   std::set<std::string> remaining;
-  for (const Json& vm : std::get<Json>(selected).at("vms")) {
-    if (skips_unmanaged && vm.at("desired") == "unmanaged") {
-      total.notices.push_back(notice::ctl_batch_unmanaged(field(vm, "name")));
+  for (const VmReport& vm : std::get<StatusReport>(selected).vms) {
+    if (skips_unmanaged && vm.desired == DesiredState::unmanaged) {
+      total.notices.push_back(notice::ctl_batch_unmanaged(vm.name));
     } else {
-      remaining.insert(field(vm, "name"));
+      remaining.insert(vm.name);
     }
   }
   if (remaining.empty()) {

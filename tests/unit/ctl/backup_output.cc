@@ -1,9 +1,9 @@
-#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/backup/backup_status.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/render.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/catch.h"
 
@@ -21,22 +21,20 @@ TEST_CASE("backup output: every problem precedes the table, and every VM has a r
   test::add_mixed_backups(cluster);
   const ClusterState& state = cluster.state();
   const LocalView local{.quorate = true, .active = true};
-  const Json backups =
-      Json::parse(to_json(report_current_status(state, local, state.time, nullptr))).at("backups");
+  const BackupReport backups = report_current_status(state, local, state.time, nullptr).backups;
   const std::string text = format_backups(backups, state.time, false);
   INFO(text);
   std::size_t problems = 0;
-  for (const Json& vm : backups.at("vms")) {
-    CHECK(text.find("\n" + vm.at("name").get<std::string>() + " ") != text.npos);
-    for (const char* kind : {"backup", "test"}) {
-      const Json& reason = vm.at(kind).at("reason");
-      if (reason.is_null()) continue;
+  for (const VmBackupReport& vm : backups.vms) {
+    CHECK(text.find("\n" + vm.name + " ") != text.npos);
+    for (const auto& reason : {vm.backup.reason, vm.test.reason}) {
+      if (!reason) continue;
       ++problems;
-      CHECK(text.find(reason.at("message").get<std::string>()) < text.find("\n\n"));
+      CHECK(text.find(render(reason)) < text.find("\n\n"));
     }
   }
   CHECK(problems == 3);
-  CHECK(format_test_checks(backups.at("finished").back()).find("not_run") != text.npos);
+  CHECK(format_test_checks(backups.finished.back()).find("not_run") != text.npos);
 }
 
 TEST_CASE("backup output: a progress bar is full only at the end, and fits its line") {

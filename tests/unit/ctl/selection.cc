@@ -31,10 +31,10 @@ vms:
   declared.recovery_plans["shop"].vms = received;
   declared.recovery_plans["shop"].received = true;
   const Json config = Json::parse(configuration_json(declared));
-  const Json vms = Json::parse(R"([{"name": "heir", "node": "n1", "group": null},
-                                   {"name": "own", "node": null, "group": "shop"},
-                                   {"name": "plain", "node": "n2", "group": null}])");
-  return match_selector(config, Selectable::vms, vms, {term});
+  const StatusReport status{.vms = {{.name = "heir", .node = "n1"},
+                                    {.name = "own", .group = "shop"},
+                                    {.name = "plain", .node = "n2"}}};
+  return match_selector(config, Selectable::vms, status, {term});
 }
 
 Names selected(const SelectorTerm& term) {

@@ -1,7 +1,7 @@
 #include "clusterd/base/rfc3339.h"
-#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/site/site_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/notices/render.h"
 #include "tests/support/catch.h"
 #include "tests/support/plan_records.h"
 
@@ -16,7 +16,7 @@ namespace {
 const ClusterTime kNow{1'797'477'120'000};
 
 // The other site is lost. The VM `fresh` has no recovery point.
-Json after_the_disaster() {
+StatusReport after_the_disaster() {
   test::ClusterBuilder cluster = test::ClusterBuilder().node("n1").vm("db").vm("web").vm("fresh");
   ClusterState& state = cluster.state();
   state.time = kNow;
@@ -25,7 +25,7 @@ Json after_the_disaster() {
   state.sites.plans.at("shop").vms.at(cluster.vm_id("fresh")).has_point = false;
   state.sites.peers.at("north").in_contact.clear();
   test::add_plan_test(state, SiteTestOutcome::failed);
-  return Json::parse(to_json(report_current_status(state, local, kNow, nullptr)));
+  return report_current_status(state, local, kNow, nullptr);
 }
 
 std::string row_of(const std::string& text, const std::string& name) {
@@ -37,13 +37,13 @@ std::string row_of(const std::string& text, const std::string& name) {
 }  // namespace
 
 TEST_CASE("site output: every alarm precedes the tables, and every VM has a row") {
-  const Json status = after_the_disaster();
-  const std::string text = format_disaster_recovery(status.at("disaster_recovery"), false);
+  const StatusReport status = after_the_disaster();
+  const std::string text = format_disaster_recovery(status.disaster_recovery, false);
   INFO(text);
-  const Json& plan = status.at("disaster_recovery").at("plans").at(0);
-  const Json& site = status.at("disaster_recovery").at("sites").at(0);
-  for (const Json& alarm : {site.at("reason"), plan.at("reason"), plan.at("test_reason")}) {
-    CHECK(text.find(alarm.at("message").get<std::string>()) < text.find("\n\n"));
+  const auto& plan = status.disaster_recovery.plans.at(0);
+  const auto& site = status.disaster_recovery.sites.at(0);
+  for (const auto& alarm : {site.reason, plan.reason, plan.test_reason}) {
+    CHECK(text.find(render(alarm.value())) < text.find("\n\n"));
   }
   CHECK_THAT(row_of(text, "db"), Catch::Contains("late"));
   CHECK_THAT(row_of(text, "fresh"), Catch::Contains("missing"));
@@ -51,7 +51,7 @@ TEST_CASE("site output: every alarm precedes the tables, and every VM has a row"
 }
 
 TEST_CASE("site output: the data loss never names a point that the failover would not use") {
-  const Json plan = after_the_disaster().at("disaster_recovery").at("plans").at(0);
+  const RecoveryPlanReport plan = after_the_disaster().disaster_recovery.plans.at(0);
   const auto ago = [](Duration age) { return Catch::Contains(format_time(kNow + -age)); };
   const std::string newest = format_data_loss(plan, std::nullopt);
   CHECK_THAT(row_of(newest, "db"), ago(40s) && Catch::Contains("40 s"));

@@ -9,19 +9,17 @@ namespace vm_list_output_test {
 using namespace clusterd;
 using namespace clusterd::ctl;
 
-Json vm(const std::string& name, const char* state, const char* node, const char* health = "none") {
-  return {{"name", name},     {"state", state},       {"node", node},
-          {"health", health}, {"desired", "running"}, {"reason", nullptr}};
-}
-
 // The VMs that need attention most come last.
-Json large_status() {
-  Json vms = Json::array();
-  for (int i = 0; i < 500; ++i) vms.push_back(vm("web" + std::to_string(i), "running", "n1"));
-  for (int i = 0; i < 500; ++i) vms.push_back(vm("new" + std::to_string(i), "pending", ""));
-  vms.push_back(vm("ill", "running", "n2", "unhealthy"));
-  vms.push_back(vm("crashed", "failed", "n2"));
-  return {{"vms", vms}};
+StatusReport large_status() {
+  StatusReport status;
+  const auto add = [&](const std::string& name, VmStatus state, const char* node) -> VmReport& {
+    return status.vms.emplace_back(VmReport{.name = name, .state = state, .node = node});
+  };
+  for (int i = 0; i < 500; ++i) add("web" + std::to_string(i), VmStatus::running, "n1");
+  for (int i = 0; i < 500; ++i) add("new" + std::to_string(i), VmStatus::pending, "");
+  add("ill", VmStatus::running, "n2").health = Health::unhealthy;
+  add("crashed", VmStatus::failed, "n2");
+  return status;
 }
 
 bool lists(const std::string& text, const std::string& name) {
