@@ -16,78 +16,81 @@ namespace {
 
 constexpr Duration kTaskPollInterval{500};
 
-bool has_ended(const Json& task) {
-  return !task.at("ended").is_null();
-}
-
 // Returns the result of a task that has ended, and otherwise its state and phase.
-std::string format_task_state(const Json& task) {
-  if (has_ended(task)) return field(task, "result");
-  const std::string phase = field(task, "phase");
-  return field(task, "state") + (phase.empty() ? "" : " (" + phase + ")") +
-         (task.at("overdue").get<bool>() ? ", overdue" : "");
+std::string format_task_state(const Task& task) {
+  if (task.ended) return task.result ? text_of(task.result->outcome) : "";
+  const TaskStatus status = task.status.value_or(TaskStatus{});
+  return text_of(status.activity) + (status.phase.empty() ? "" : " (" + status.phase + ")") +
+         (task.overdue ? ", overdue" : "");
 }
 
-std::string format_task_progress(const Json& task) {
-  const Json& progress = task.at("progress");
-  const auto done = progress.at("done").get<std::uint64_t>();
-  const auto total = progress.at("total").get<std::uint64_t>();
-  if (total == 0 || has_ended(task)) return "-";
-  if (progress.at("unit") == "vms") return fmt::format("{} of {}", done, count_of(total, "VM"));
-  return format_size(done) + " of " + format_size(total);
+std::string format_task_progress(const TaskReport& report) {
+  const TaskStatus status = report.task.status.value_or(TaskStatus{});
+  if (status.total == 0 || report.task.ended) return "-";
+  if (report.counts_vms) return fmt::format("{} of {}", status.done, count_of(status.total, "VM"));
+  return format_size(status.done) + " of " + format_size(status.total);
 }
 
-std::string outdated_note(const Json& reply) {
-  if (reply.at("synced").get<bool>()) return "";
-  return "This node is not synced: the following information may be outdated\n";
-}
-
-std::string format_task_list(const Json& reply, bool all) {
+std::string format_task_list(const std::vector<TaskReport>& tasks, bool all) {
   constexpr std::size_t kEnded = 10;
   Table table({"TASK", "KIND", "SUBJECT", "STATE", "NODE", "SINCE", "PROGRESS"});
   std::size_t ended = 0;
-  for (const Json& task : reply.at("tasks")) {
-    if (has_ended(task) && ++ended > kEnded && !all) continue;
-    table.add({field(task, "id"), field(task, "kind"), field(task, "subject"),
-               format_task_state(task), field(task, "node", "-"), field(task, "since"),
-               format_task_progress(task)});
+  for (const TaskReport& report : tasks) {
+    const Task& task = report.task;
+    if (task.ended && ++ended > kEnded && !all) continue;
+    table.add({task.id.str(), text_of(task.kind), task.subject, format_task_state(task),
+               or_dash(report.node), format_time(task.since), format_task_progress(report)});
   }
-  std::string text = outdated_note(reply) + (table.empty() ? "No tasks\n" : table.str());
+  std::string text = table.empty() ? "No tasks\n" : table.str();
   if (ended > kEnded && !all) {
     text += fmt::format("{} not shown. Use --all\n", count_of(ended - kEnded, "earlier task"));
   }
   return text;
 }
 
-std::string format_task(const Json& reply) {
-  const Json& task = reply.at("tasks").at(0);
-  Table table({"Task:", field(task, "id")});
+std::string format_task(const TaskReport& report) {
+  const Task& task = report.task;
+  Table table({"Task:", task.id.str()});
   const auto add = [&](const char* label, const std::string& value) {
     if (!value.empty() && value != "-") table.add({label, value});
   };
-  add("Kind:", field(task, "kind"));
-  add("Subject:", field(task, "subject"));
+  add("Kind:", text_of(task.kind));
+  add("Subject:", task.subject);
   add("State:", format_task_state(task));
-  add("Node:", field(task, "node"));
-  add("Progress:", format_task_progress(task));
-  add("Since:", field(task, "since"));
-  add("Deadline:", field(task, "deadline"));
-  add("Ended:", field(task, "ended"));
-  std::string text = outdated_note(reply) + table.str();
-  if (!task.at("detail").is_null()) text += field(task, "detail") + "\n";
-  for (const Json& result : task.at("notices")) text += field(result, "message") + "\n";
+  add("Node:", report.node);
+  add("Progress:", format_task_progress(report));
+  add("Since:", format_time(task.since));
+  if (task.deadline) add("Deadline:", format_time(*task.deadline));
+  if (task.ended) add("Ended:", format_time(*task.ended));
+  std::string text = table.str() + (report.detail ? render(report.detail) + "\n" : "");
+  for (const Notice& line : task.result.value_or(TaskResult{}).notices) text += render(line) + "\n";
   return text;
 }
 
-int report_task_result(const Options& options, const Json& task) {
-  const bool succeeded = task.at("result") == yaml_value(TaskOutcome::succeeded);
+// Prints one task, or the list if there is no `id`.
+int show_tasks(const Options& options, std::optional<TaskId> id, bool all = false) {
+  const auto fetched = fetch_tasks(options, id);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  const auto& list = std::get<TaskListReport>(fetched);
+  if (options.json) {
+    print_json(json_of(list));
+    return 0;
+  }
+  print_text(outdated_note(list.synced, false));
+  print_text(id ? format_task(list.tasks.at(0)) : format_task_list(list.tasks, all));
+  return 0;
+}
+
+int report_task_result(const Options& options, const TaskReport& report) {
+  const TaskResult result = report.task.result.value_or(TaskResult{});
+  const bool succeeded = result.outcome == TaskOutcome::succeeded;
   if (!options.json) {
-    for (const Json& result : task.at("notices")) {
-      const std::string message = field(result, "message");
-      succeeded ? print_text(message + "\n") : print_error(message);
+    for (const Notice& line : result.notices) {
+      succeeded ? print_text(render(line) + "\n") : print_error(render(line));
     }
   }
-  return finish(options, {succeeded ? ReplyCode::done : ReplyCode::rejected}, {{"task", task}});
+  return finish(options, {succeeded ? ReplyCode::done : ReplyCode::rejected},
+                {{"task", json_of(report)}});
 }
 
 // Polls instead of holding a request open, so that any user can wait, also while the daemon
@@ -97,18 +100,19 @@ int wait_for_task(const Options& options, const TaskId& id) {
   ProgressBar bar(options);
   for (auto deadline = Clock::now() + options.timeout;;
        std::this_thread::sleep_for(kTaskPollInterval)) {
-    ControlReply reply = send_request(options, GetTasks{id});
-    if (reply.code == ReplyCode::done) {
-      const Json found = Json::parse(reply.payload);
-      const Json& task = found.at("tasks").at(0);
-      const bool synced = found.at("synced").get<bool>();
-      if (synced && (has_ended(task) || task.at("state") == yaml_value(TaskActivity::kept))) {
+    const auto fetched = fetch_tasks(options, id);
+    ControlReply reply;
+    if (const auto* list = std::get_if<TaskListReport>(&fetched)) {
+      const TaskReport& report = list->tasks.at(0);
+      const TaskStatus status = report.task.status.value_or(TaskStatus{});
+      if (list->synced && (report.task.ended || status.activity == TaskActivity::kept)) {
         bar.clear();
-        return report_task_result(options, task);
+        return report_task_result(options, report);
       }
-      const Json& progress = task.at("progress");
-      bar.show(field(task, "detail"), progress.at("done"), progress.at("total"));
-      if (synced) deadline = Clock::now() + options.timeout;
+      bar.show(render(report.detail), status.done, status.total);
+      if (list->synced) deadline = Clock::now() + options.timeout;
+    } else {
+      reply = std::get<ControlReply>(fetched);
     }
     const bool may_return = reply.code == ReplyCode::done || reply.code == ReplyCode::unavailable;
     if (may_return && Clock::now() < deadline) continue;
@@ -141,14 +145,10 @@ Commands task_commands() {
       {"list",
        "List the open tasks, and those that have ended last",
        {{"--all", &all, "List every task that the cluster remembers"}},
-       [](const Options& options) {
-         return run_query(options, GetTasks{},
-                          [](const Json& reply) { return format_task_list(reply, all); });
-       }},
-      task_command("show", "Show the progress or the result of a task", {},
-                   [](const Options& options, const TaskId& id) {
-                     return run_query(options, GetTasks{id}, format_task);
-                   }),
+       [](const Options& options) { return show_tasks(options, std::nullopt, all); }},
+      task_command(
+          "show", "Show the progress or the result of a task", {},
+          [](const Options& options, const TaskId& id) { return show_tasks(options, id); }),
       task_command("wait", "Wait for the result of a task", {}, wait_for_task),
       task_command("cancel", "Cancel a task, and wait until it has ended",
                    {{"--no-wait", &no_wait, "Return as soon as the cancellation is accepted"}},
