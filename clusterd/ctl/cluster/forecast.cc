@@ -67,11 +67,10 @@ std::string format_feasibility(const Json& forecast, bool colour) {
                             count_of(static_cast<std::uint64_t>(guaranteed), "guaranteed VM"));
 }
 
-std::string describe_benefit(const std::string& reason) {
-  if (reason == "preference") return "satisfies a placement preference";
-  if (reason == "backup") return "frees a backup node";
-  if (reason == "overload") return "relieves an overloaded node";
-  return reason == "load" ? "balances the load" : reason;
+std::string describe_benefit(RebalanceReason reason) {
+  if (reason == RebalanceReason::preference) return "satisfies a placement preference";
+  if (reason == RebalanceReason::backup) return "frees a backup node";
+  return reason == RebalanceReason::overload ? "relieves an overloaded node" : "balances the load";
 }
 
 }  // namespace
@@ -116,24 +115,19 @@ std::string format_forecast(const Json& forecast, bool colour) {
   return text + format_feasibility(forecast, colour);
 }
 
-std::string format_rebalance(const Json& rebalance) {
-  const auto percent = [&](const char* key) {
-    return std::lround(rebalance.at(key).get<double>() * 100);
-  };
-  if (const std::string blocker = field(rebalance, "blocked_by"); !blocker.empty()) {
-    return fmt::format("Rebalancing is blocked: {}\n", blocker);
-  }
+std::string format_rebalance(const RebalanceReport& rebalance) {
+  const auto percent = [](double spread) { return std::lround(spread / 1e6 * 100); };
+  if (rebalance.blocked_by) return "Rebalancing is blocked: " + render(rebalance.blocked_by) + "\n";
   Table table({"VM", "FROM", "TO", "BENEFIT"});
-  for (const Json& migration : rebalance.at("migrations")) {
-    table.add({field(migration, "vm"), field(migration, "from"), field(migration, "to"),
-               describe_benefit(field(migration, "reason"))});
+  for (const RebalanceReport::Move& move : rebalance.moves) {
+    table.add({move.vm, move.from, move.to, describe_benefit(move.reason)});
   }
   if (table.empty()) {
     return fmt::format("No migrations recommended (load imbalance: {}%)\n",
-                       percent("imbalance_before"));
+                       percent(rebalance.spread_before));
   }
   return fmt::format("{}\nLoad imbalance: {}% now, {}% after these migrations\n", table.str(),
-                     percent("imbalance_before"), percent("imbalance_after"));
+                     percent(rebalance.spread_before), percent(rebalance.spread_after));
 }
 
 }  // namespace clusterd::ctl

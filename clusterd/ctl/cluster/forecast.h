@@ -16,7 +16,7 @@ namespace clusterd::ctl {
 // Formats a list of violated rules as a table and a blank line. Returns "" for an empty list.
 [[nodiscard]] std::string format_violations(const Json& violations);
 
-// Formats the JSON of a RebalanceReport.
-[[nodiscard]] std::string format_rebalance(const Json& rebalance);
+// Formats the recommended migrations, or why there are none.
+[[nodiscard]] std::string format_rebalance(const RebalanceReport& rebalance);
 
 }  // namespace clusterd::ctl

@@ -113,8 +113,8 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   if (place_first) state = forecast(state, {}, state.time).after;
   if (arguments.rebalance) {
     const Rebalance found = rebalance(state, state.time, {}, offline.load);
-    const std::string json = to_json(report_rebalance(state, found));
-    print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
+    const RebalanceReport report = report_rebalance(state, found);
+    print_text(options.json ? to_json(report) + "\n" : format_rebalance(report));
     return 0;
   }
   ForecastReport report = report_forecast(state, forecast_failure(state, down, state.time));

@@ -16,6 +16,7 @@ namespace {
 int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
   auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
+  // offline_state() needs the notices in the form that read_status() gives them.
   const ControlReply reply = send_request(options, GetStatus{});
   if (reply.code != ReplyCode::done) return finish(options, reply);
   const auto parsed = read_status(reply.payload);
@@ -28,8 +29,7 @@ int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
       offline_state(std::move(std::get<Configuration>(stored)), status).state;
   const MeasuredLoad load = measured_load(state, status->scheduling.load);
   const RebalanceReport report = report_rebalance(state, rebalance(state, state.time, {}, load));
-  const std::string json = to_json(report);
-  print_text(options.json ? json + "\n" : format_rebalance(Json::parse(json)));
+  print_text(options.json ? to_json(report) + "\n" : format_rebalance(report));
   if (report.moves.empty() || dry_run) return 0;
   if (!confirmed) {
     const std::string input = prompt(options, "Run these migrations, one at a time? [y/N] ");
