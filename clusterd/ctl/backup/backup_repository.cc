@@ -122,14 +122,11 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
 }
 
 // Returns whether the status has a successful backup or copy into the repository.
-bool has_stored_points(const Json& status, const std::string& repository) {
-  for (const Json& vm : status.at("backups").at("vms")) {
-    for (const auto& [series, target] : {std::pair{"backup", "repository"}, {"copy", "copy_to"}}) {
-      const Json& job = vm.at(series).at("success");
-      if (!job.is_null() && job.at(target) == repository) return true;
-    }
-  }
-  return false;
+bool has_stored_points(const StatusReport& status, const std::string& repository) {
+  return std::ranges::any_of(status.backups.vms, [&](const VmBackupReport& vm) {
+    return (vm.backup.success && vm.backup.success->repository == repository) ||
+           (vm.copy.success && vm.copy.success->copy_to == repository);
+  });
 }
 
 // Fails if the cluster has used a declared repository that this node does not find. A new one in
@@ -137,9 +134,9 @@ bool has_stored_points(const Json& status, const std::string& repository) {
 std::optional<ControlReply> check_not_hidden(const Options& options,
                                              const SelectedRepository& repository) {
   if (repository.name.empty()) return std::nullopt;
-  const ControlReply status = send_request(options, GetStatus{});
-  if (status.code != ReplyCode::done) return status;
-  if (!has_stored_points(Json::parse(status.payload), repository.name)) return std::nullopt;
+  const auto status = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
+  if (!has_stored_points(std::get<StatusReport>(status), repository.name)) return std::nullopt;
   const auto listed = mover::run_mover(repository.access, mover::List{});
   const auto* failure = std::get_if<mover::Failure>(&listed);
   if (failure == nullptr) return std::nullopt;

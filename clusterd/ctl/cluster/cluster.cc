@@ -10,36 +10,33 @@
 namespace clusterd::ctl {
 namespace {
 
-std::string format_upgrade_check(const Json& nodes, const Json& cluster) {
+std::string format_upgrade_check(const std::vector<NodeReport>& nodes, std::uint32_t level) {
   Table table({"NODE", "VERSION", "FEATURE LEVEL", "STATE", "SAFE TO RESTART DAEMON"});
-  for (const Json& node : nodes) {
-    const std::string blocker = field(node, "restart_blocked_by");
-    table.add({field(node, "name"), field(node, "version", "-"), field(node, "feature_level", "-"),
-               field(node, "state"), blocker.empty() ? "yes" : "no: " + blocker});
+  for (const NodeReport& node : nodes) {
+    table.add({node.name, or_dash(node.version),
+               node.feature_level == 0 ? "-" : std::to_string(node.feature_level),
+               text_of(node.state),
+               node.restart_blocked_by ? "no: " + render(node.restart_blocked_by) : "yes"});
   }
   return fmt::format(
       "{}The cluster uses feature level {}. It rises when all nodes support a higher one\n",
-      table.str(), field(cluster, "feature_level"));
+      table.str(), level);
 }
 
 // With a `name`, shows only that node, and fails if its daemon should not be restarted now.
 int run_upgrade_check(const Options& options, const std::string& name) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return finish(options, reply);
-  const Json status = Json::parse(reply.payload);
-  Json nodes = Json::array();
-  std::vector<std::string> known;
-  for (const Json& node : status.at("nodes")) {
-    known.push_back(field(node, "name"));
-    if (name.empty() || known.back() == name) nodes.push_back(node);
-  }
-  if (nodes.empty()) return reject(options, notice::unknown_node(name, known));
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+  const auto& status = std::get<StatusReport>(fetched);
+  std::vector<NodeReport> nodes = status.nodes;
+  std::erase_if(nodes, [&](const NodeReport& node) { return !name.empty() && node.name != name; });
+  if (nodes.empty()) return reject(options, notice::unknown_node(name, names_in(status.nodes)));
   if (options.json) {
-    print_json({{"nodes", nodes}});
+    print_json({{"nodes", json_of(nodes)}});
   } else {
-    print_text(format_upgrade_check(nodes, status.at("cluster")));
+    print_text(format_upgrade_check(nodes, status.feature_level));
   }
-  const bool may_restart = name.empty() || nodes.at(0).at("restart_blocked_by").is_null();
+  const bool may_restart = name.empty() || !nodes.front().restart_blocked_by;
   return may_restart ? 0 : exit_code(ReplyCode::rejected);
 }
 

@@ -5,7 +5,6 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
-#include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl.h"
 
@@ -60,9 +59,9 @@ int run_fence_test(const Options& options, const TestFencing& request) {
   if (reply.payload.empty()) return finish(options, reply);
   Json test = Json::parse(reply.payload);
   convert_agent_errors(test);
-  const ControlReply status = send_request(options, GetStatus{});
-  const bool false_off =
-      status.code == ReplyCode::done && mark_false_power_off(test, Json::parse(status.payload));
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  const bool false_off = status != nullptr && mark_false_power_off(test, *status);
   const auto stored = fetch_configuration(options);
   const auto* config = std::get_if<Configuration>(&stored);
   const bool shared = config != nullptr && mark_shared_targets(test, *config);
@@ -74,13 +73,12 @@ int run_fence_test(const Options& options, const TestFencing& request) {
 
 }  // namespace
 
-bool mark_false_power_off(Json& test, const Json& status) {
+bool mark_false_power_off(Json& test, const StatusReport& status) {
   std::set<std::string> running;
-  for (const Json& node : status.at("nodes")) {
-    const auto state = value_named<NodeStatus>(field(node, "state"));
-    if (state == NodeStatus::online || state == NodeStatus::joining ||
-        state == NodeStatus::maintenance || state == NodeStatus::daemon_down) {
-      running.insert(field(node, "name"));
+  for (const NodeReport& node : status.nodes) {
+    if (node.state == NodeStatus::online || node.state == NodeStatus::joining ||
+        node.state == NodeStatus::maintenance || node.state == NodeStatus::daemon_down) {
+      running.insert(node.name);
     }
   }
   bool found = false;

@@ -25,59 +25,57 @@ vms:
     # health: {{ guest_agent: {{}} }}
 )";
 
-std::string format_discovery(const Json& status) {
+std::string format_discovery(const StatusReport& status) {
   Table vms({"VM", "NODE", "MEMORY", "VCPUS", "OS"});
-  for (const Json& vm : status.at("undeclared")) {
-    vms.add({field(vm, "name"), field(vm, "node"),
-             format_size(vm.at("memory").get<std::uint64_t>()), field(vm, "vcpus"),
-             field(vm, "os", "-")});
+  for (const UndeclaredReport& vm : status.undeclared) {
+    vms.add({vm.name, vm.node, format_size(vm.size.memory), std::to_string(vm.size.vcpus),
+             or_dash(vm.os)});
   }
   const std::string text =
       vms.empty() ? "All running VMs are declared\n"
                   : vms.str() +
                         "\nThese VMs are not recovered if their node fails. To declare them, "
                         "run `clusterctl discover --adopt --to DIRECTORY`.\n";
-  const Json& coverage = status.at("coverage");
-  const auto active = coverage.at("active").get<std::size_t>();
-  const std::string without = join_names(coverage.at("without_backup"));
+  const CoverageReport& coverage = status.coverage;
+  const std::size_t active = coverage.active;
+  const std::string without = joined(coverage.without_backup);
   const std::string backups =
       without.empty() ? "" : "\nWithout a current backup: " + without + "\n";
   if (active == 0) return text + backups;
   Table table({"PROTECTION", "RUNNING VMS", "SHARE"});
-  const auto add = [&](const char* key, const char* label) {
-    const auto count = coverage.at(key).get<std::size_t>();
+  const auto add = [&](std::size_t count, const char* label) {
     table.add(
         {label, fmt::format("{} of {}", count, active), fmt::format("{}%", count * 100 / active)});
   };
-  add("recovered", "restarted after a host failure");
-  add("checked", "monitored by health checks");
-  add("placed", "capacity reserved for any single host failure");
-  add("backed_up", "backed up on schedule");
-  if (!status.at("disaster_recovery").at("plans").empty()) {
-    add("replicated", "replicated to another site within the RPO");
+  add(coverage.recovered, "restarted after a host failure");
+  add(coverage.checked, "monitored by health checks");
+  add(coverage.placed, "capacity reserved for any single host failure");
+  add(coverage.backed_up, "backed up on schedule");
+  if (!status.disaster_recovery.plans.empty()) {
+    add(coverage.replicated, "replicated to another site within the RPO");
   }
   return text + "\n" + table.str() + backups;
 }
 
-// Returns the XML of an entry of the status's "undeclared". Only the VM's node can read it.
-Result<std::string> fetch_undeclared_xml(const Options& options, const Json& vm) {
-  const std::string name = field(vm, "name");
+// Returns the XML of an undeclared VM. Only the VM's node can read it.
+Result<std::string> fetch_undeclared_xml(const Options& options, const UndeclaredReport& vm) {
+  const std::string& name = vm.name;
   const ControlReply local = send_request(options, DescribeDomain{name});
   std::string xml = local.payload;
   if (local.code != ReplyCode::done) {
     const auto remote = run_over_ssh(
-        field(vm, "node"), {"clusterctl", "--run-dir", options.run_dir, "discover", "--xml", name},
+        vm.node, {"clusterctl", "--run-dir", options.run_dir, "discover", "--xml", name},
         options.timeout);
     if (!remote) return remote.error();
     if (remote.value().status != 0) return Error{trimmed(remote.value().errors)};
     xml = remote.value().output;
   }
-  if (xml.find("<uuid>" + field(vm, "uuid") + "</uuid>") != xml.npos) return xml;
+  if (xml.find("<uuid>" + vm.uuid + "</uuid>") != xml.npos) return xml;
   return Error{"the host returned the XML of another domain"};
 }
 
 // Reads the written files back, and prints the next steps.
-int report_adoption(const Options& options, const std::map<std::string, Json>& vms,
+int report_adoption(const Options& options, const std::map<std::string, UndeclaredReport>& vms,
                     const std::string& directory) {
   Json findings = Json::array();
   std::set<std::string> disks;
@@ -92,7 +90,7 @@ int report_adoption(const Options& options, const std::map<std::string, Json>& v
     for (const auto& [key, declared] : loaded.declarations.vms) {
       for (const auto& disk : exclusive_disks(declared.domain.devices)) disks.insert(disk);
     }
-    places.push_back(fmt::format("{} on {}", name, field(vm, "node")));
+    places.push_back(fmt::format("{} on {}", name, vm.node));
   }
   ControlReply result{findings.empty() ? ReplyCode::done : ReplyCode::rejected,
                       {vms.size() == 1 ? notice::ctl_adopt_done(vms.begin()->first, file)
@@ -103,17 +101,16 @@ int report_adoption(const Options& options, const std::map<std::string, Json>& v
 
 // Writes DIRECTORY/NAME.yaml and DIRECTORY/domains/NAME.xml for each of `names`, or for all
 // undeclared VMs if it is empty. Writes all files or none, and changes nothing in the cluster.
-int adopt_vms(const Options& options, const Json& undeclared, const std::set<std::string>& names,
-              const std::string& directory) {
-  std::map<std::string, Json> vms;
+int adopt_vms(const Options& options, const std::vector<UndeclaredReport>& undeclared,
+              const std::set<std::string>& names, const std::string& directory) {
+  std::map<std::string, UndeclaredReport> vms;
   std::vector<Notice> problems;
-  for (const Json& vm : undeclared) {
-    const std::string name = field(vm, "name");
+  for (const UndeclaredReport& vm : undeclared) {
+    const std::string& name = vm.name;
     if (!names.empty() && !names.contains(name)) continue;
     if (!is_name(name)) problems.push_back(notice::ctl_adopt_invalid_name(name));
     if (vms.emplace(name, vm).second) continue;
-    problems.push_back(
-        notice::ctl_adopt_ambiguous(name, field(vms.at(name), "node"), field(vm, "node")));
+    problems.push_back(notice::ctl_adopt_ambiguous(name, vms.at(name).node, vm.node));
   }
   for (const std::string& name : names) {
     if (!vms.contains(name)) problems.push_back(notice::ctl_adopt_not_found(name));
@@ -122,7 +119,7 @@ int adopt_vms(const Options& options, const Json& undeclared, const std::set<std
   if (vms.empty()) return finish(options, {ReplyCode::done, {notice::ctl_adopt_nothing()}});
   std::map<std::string, std::string> files;
   for (const auto& [name, vm] : vms) {
-    const std::string node = field(vm, "node");
+    const std::string& node = vm.node;
     const auto xml = fetch_undeclared_xml(options, vm);
     if (!xml)
       return reject(options, notice::ctl_adopt_on_other_node(name, node, xml.error().message));
@@ -155,12 +152,13 @@ Commands discover_commands() {
   static std::string xml_of;
   const auto discover = [](const Options& options) {
     if (!xml_of.empty()) return print_running_xml(options, xml_of);
-    const ControlReply reply = send_request(options, GetStatus{});
-    if (reply.code != ReplyCode::done) return finish(options, reply);
-    const Json status = Json::parse(reply.payload);
-    if (adopt) return adopt_vms(options, status.at("undeclared"), names, directory);
+    const auto fetched = fetch_status(options);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
+    const auto& status = std::get<StatusReport>(fetched);
+    if (adopt) return adopt_vms(options, status.undeclared, names, directory);
     if (options.json) {
-      print_json({{"undeclared", status.at("undeclared")}, {"coverage", status.at("coverage")}});
+      print_json(
+          {{"undeclared", json_of(status.undeclared)}, {"coverage", json_of(status.coverage)}});
     } else {
       print_text(format_discovery(status));
     }

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "clusterd/ctl/core/format.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 
 namespace clusterd::ctl {
@@ -10,13 +10,12 @@ namespace clusterd::ctl {
 std::optional<ControlReply> check_known_names(const Options& options, const std::string& vm,
                                               const std::string& node) {
   if (vm.empty() && node.empty()) return std::nullopt;
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return reply;
-  const Json status = Json::parse(reply.payload);
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const auto& status = std::get<StatusReport>(fetched);
   for (const bool is_vm : {true, false}) {
     const std::string& name = is_vm ? vm : node;
-    std::vector<std::string> known;
-    for (const Json& one : status.at(is_vm ? "vms" : "nodes")) known.push_back(field(one, "name"));
+    const auto known = is_vm ? names_in(status.vms) : names_in(status.nodes);
     if (name.empty() || std::ranges::find(known, name) != known.end()) continue;
     const ControlReply history = send_request(
         options, GetHistory{.vm = is_vm ? name : "", .node = is_vm ? "" : name, .newest = 1});

@@ -17,25 +17,22 @@ namespace {
 
 // A node that is not lost is either running or dead. A fence aims at one, a cancel at the other.
 bool is_fence_command_moot(const Options& options, const NodeCommand& command) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return false;
-  const Json status = Json::parse(reply.payload);
-  return std::any_of(status.at("nodes").begin(), status.at("nodes").end(), [&](const Json& node) {
-    if (node.at("name") != command.name) return false;
-    const Json& state = node.at("state");
-    if (command.kind == NodeCommandKind::fence) return state == "dead";
-    return state == "online" || state == "maintenance";
-  });
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  return status != nullptr && std::ranges::any_of(status->nodes, [&](const NodeReport& node) {
+           if (node.name != command.name) return false;
+           if (command.kind == NodeCommandKind::fence) return node.state == NodeStatus::dead;
+           return node.state == NodeStatus::online || node.state == NodeStatus::maintenance;
+         });
 }
 
 // An earlier shutdown may still be in progress, and an operator may have started a VM since.
 bool are_managed_vms_off(const Options& options) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return false;
-  const Json status = Json::parse(reply.payload);
-  return std::all_of(status.at("vms").begin(), status.at("vms").end(), [](const Json& vm) {
-    return vm.at("desired") == "unmanaged" || vm.at("state") == "stopped";
-  });
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  return status != nullptr && std::ranges::all_of(status->vms, [](const VmReport& vm) {
+           return vm.desired == DesiredState::unmanaged || vm.state == VmStatus::stopped;
+         });
 }
 
 bool is_site_declared(const Options& options, const std::string& site) {

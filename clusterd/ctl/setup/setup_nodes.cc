@@ -17,36 +17,34 @@
 namespace clusterd::ctl::setup {
 namespace {
 
-// Returns the entry of the node in the status, or null.
-Json status_of_node(const Json& status, const std::string& name) {
-  for (const Json& node : status.at("nodes")) {
-    if (field(node, "name") == name) return node;
-  }
-  return {};
+// Returns the entry of the node in the status, or nullptr.
+const NodeReport* status_of_node(const StatusReport& status, const std::string& name) {
+  const auto node = std::ranges::find(status.nodes, name, &NodeReport::name);
+  return node == status.nodes.end() ? nullptr : &*node;
 }
 
-std::string state_of_node(const Json& status, const std::string& name) {
-  const Json node = status_of_node(status, name);
-  return node.is_null() ? "unknown" : field(node, "state");
+NodeStatus state_of_node(const StatusReport& status, const std::string& name) {
+  const NodeReport* node = status_of_node(status, name);
+  return node == nullptr ? NodeStatus::unknown : node->state;
 }
 
-bool is_member_state(const std::string& state) {
-  return state == "online" || state == "maintenance";
+bool is_member_state(NodeStatus state) {
+  return state == NodeStatus::online || state == NodeStatus::maintenance;
 }
 
 // Returns the status. Adds a rejection unless it is current and all `members` are up.
-Json check_members(Plan& plan, const Options& options, const Targets& members) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) {
-    plan.reject(notice::setup_host_unusable("this node", reply_status(reply).error().message));
+StatusReport check_members(Plan& plan, const Options& options, const Targets& members) {
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
+    plan.reject(notice::setup_host_unusable("this node", reply_status(*failed).error().message));
     return {};
   }
-  Json status = Json::parse(reply.payload);
-  if (!status.at("cluster").at("synced").get<bool>()) plan.reject(notice::setup_not_synced());
+  const auto& status = std::get<StatusReport>(fetched);
+  if (!status.synced) plan.reject(notice::setup_not_synced());
   for (const Target& member : members) {
-    const std::string state = state_of_node(status, member.node.name);
+    const NodeStatus state = state_of_node(status, member.node.name);
     if (!is_member_state(state)) {
-      plan.reject(notice::setup_node_not_online(member.node.name, state));
+      plan.reject(notice::setup_node_not_online(member.node.name, name_of(state)));
     }
   }
   for (const char* key : {"quorum.expected_votes", "totem.keyfile"}) {
@@ -138,13 +136,12 @@ Status evacuate(const Options& options, const std::string& name) {
 // Once the node counts as dead, other nodes may start an exclusive resource that it has held.
 Status wait_for_release(const Options& options, const std::string& name) {
   return retry([&]() -> Status {
-    const ControlReply reply = send_request(options, GetStatus{});
-    if (reply.code != ReplyCode::done) return reply_status(reply);
-    const Json status = Json::parse(reply.payload);
-    for (const Json& resource : status.at("resources")) {
-      for (const Json& holder : resource.at("holders")) {
-        if (!resource.at("exclusive").get<bool>() || field(holder, "node") != name) continue;
-        return Error{fmt::format("the node still holds the resource {}", field(resource, "name"))};
+    const auto fetched = fetch_status(options);
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return reply_status(*failed);
+    for (const ResourceReport& resource : std::get<StatusReport>(fetched).resources) {
+      for (const ResourceReport::Holder& holder : resource.holders) {
+        if (!resource.exclusive || holder.node != name) continue;
+        return Error{fmt::format("the node still holds the resource {}", resource.name)};
       }
     }
     return ok_status();
@@ -200,15 +197,16 @@ void check_deletion(Plan& plan, const Options& options, const std::string& name)
 }
 
 // Adds the steps after which the node is confirmed dead.
-void add_departure(Plan& plan, const Options& options, const Json& status, const CorosyncNode& node,
-                   const CorosyncConf& conf, const std::string& key_digest) {
+void add_departure(Plan& plan, const Options& options, const StatusReport& status,
+                   const CorosyncNode& node, const CorosyncConf& conf,
+                   const std::string& key_digest) {
   const std::string name = node.name;
-  const Json entry = status_of_node(status, name);
-  const std::string state = state_of_node(status, name);
-  const bool is_gone =
-      entry.is_null() || state == "dead" || (state == "offline" && is_deletable(options, name));
-  if (!is_gone && !is_member_state(state) && (state != "offline" || entry.at("vms") != 0)) {
-    return plan.reject(notice::setup_remove_not_dead(name, state));
+  const NodeReport* entry = status_of_node(status, name);
+  const NodeStatus state = state_of_node(status, name);
+  const bool is_gone = entry == nullptr || state == NodeStatus::dead ||
+                       (state == NodeStatus::offline && is_deletable(options, name));
+  if (!is_gone && !is_member_state(state) && (state != NodeStatus::offline || entry->vms != 0)) {
+    return plan.reject(notice::setup_remove_not_dead(name, name_of(state)));
   }
   const auto inspected = inspect_node(node);
   if (const auto* failure = std::get_if<Notice>(&inspected)) {
@@ -224,9 +222,8 @@ void add_departure(Plan& plan, const Options& options, const Json& status, const
   if (is_gone && (!is_ours || has_other_key)) return;
   if (has_other_key) return plan.reject(notice::setup_nodes_differ("This host", name));
   if (!is_ours) check_available(plan, host, conf);
-  for (const Json& vm : status.at("undeclared")) {
-    if (field(vm, "node") != name) continue;
-    plan.reject(notice::setup_remove_undeclared_vm(name, field(vm, "name")));
+  for (const UndeclaredReport& vm : status.undeclared) {
+    if (vm.node == name) plan.reject(notice::setup_remove_undeclared_vm(name, vm.name));
   }
   if (is_member_state(state)) {
     plan.add(notice::setup_step_drain(name), [=] { return evacuate(options, name); });
@@ -249,11 +246,11 @@ Plan plan_removal(const Options& options, const std::string& name) {
     plan.reject(notice::setup_remove_self(name));
   }
   if (plan.rejected()) return plan;
-  const Json status = check_members(plan, options, members);
+  const StatusReport status = check_members(plan, options, members);
   if (plan.rejected()) return plan;
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.without_node(name); });
-  const Json entry = status_of_node(status, name);
+  const NodeReport* entry = status_of_node(status, name);
   if (conf.has_qdevice() && members.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
   // The last member is the last to receive the new file.
   if (const auto listed = members.back().conf.node(name)) {
@@ -264,14 +261,14 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   add_libvirt_filter(plan, members, false);
   add_reload(plan, members, conf);
-  if (!entry.is_null() && entry.at("declared").get<bool>()) {
+  if (entry != nullptr && entry->declared) {
     check_deletion(plan, options, name);
     plan.add(notice::setup_step_delete(name), members.front(),
              {"clusterctl", "delete", "node", name});
   }
   // two_node implies wait_for_all, which the daemons report only when one of them joins or leaves.
   // Until then, a single survivor could not act (protocol rule R8).
-  if (!entry.is_null() && members.size() <= 2) {
+  if (entry != nullptr && members.size() <= 2) {
     plan.add(notice::setup_step_restart(members.back().node.name), members.back(),
              {"restart_daemon"});
   }

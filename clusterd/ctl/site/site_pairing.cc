@@ -62,11 +62,10 @@ std::variant<PairingFile, Notice> read_pairing_file(const std::string& path) {
 }
 
 std::variant<std::string, ControlReply> fetch_cluster_name(const Options& options) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) return reply;
-  const Json status = Json::parse(reply.payload);
-  const Json& name = status.at("cluster").at("name");
-  if (name.is_string() && name != "") return name.get<std::string>();
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const auto& status = std::get<StatusReport>(fetched);
+  if (!status.name.empty()) return status.name;
   return ControlReply{ReplyCode::rejected, {notice::pair_not_initialized()}};
 }
 

@@ -26,7 +26,6 @@
 #include "clusterd/ctl/setup/corosync_conf.h"
 #include "clusterd/ctl/vm/definition.h"
 #include "clusterd/domain/domain.h"
-#include "clusterd/model/api/names.h"
 #include "clusterd/model/cluster/cut_off.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/resolve.h"
@@ -216,85 +215,66 @@ void examine_libvirt_port(Checks& checks) {
   }
 }
 
-std::optional<Duration> predicted_downtime(const Json& vm) {
-  const Json& phases = vm.at("downtime_ms");
-  return phases.is_null() ? std::nullopt : duration_field(phases, "total");
-}
-
-Notice downtime_phases(const Json& vm) {
-  const auto phase = [&](const char* key) { return duration_field(vm.at("downtime_ms"), key); };
-  return notice::doctor_downtime_phases(phase("total"), phase("detected"), phase("agreed"),
-                                        phase("fenced"), phase("started"), phase("locked"));
+Notice downtime_phases(const DowntimeReport& phases) {
+  return notice::doctor_downtime_phases(phases.total(), phases.detected, phases.agreed,
+                                        phases.fenced, phases.started, phases.locked);
 }
 
 // Reports every VM that exceeds its rto, and the VM with the longest downtime on each node.
-void examine_downtime(const Json& vms, Checks& checks) {
-  std::map<std::string, const Json*> slowest;
-  for (const Json& vm : vms) {
-    const auto predicted = predicted_downtime(vm);
-    const auto measured = duration_field(vm, "measured_downtime_ms");
-    const auto rto = duration_field(vm, "rto_ms");
-    if (predicted) {
-      const Json*& slowest_vm = slowest[field(vm, "node")];
-      if (slowest_vm == nullptr || predicted_downtime(*slowest_vm) < predicted) slowest_vm = &vm;
+void examine_downtime(const std::vector<VmReport>& vms, Checks& checks) {
+  std::map<std::string, const VmReport*> slowest;
+  for (const VmReport& vm : vms) {
+    if (vm.downtime) {
+      const VmReport*& other = slowest[vm.node];
+      if (other == nullptr || other->downtime->total() < vm.downtime->total()) other = &vm;
     }
-    if (rto && predicted && *predicted > *rto) {
+    if (vm.rto && vm.downtime && vm.downtime->total() > *vm.rto) {
       checks.add("downtime", CheckResult::warning,
-                 notice::doctor_rto_at_risk(field(vm, "name"), rto, downtime_phases(vm)));
+                 notice::doctor_rto_at_risk(vm.name, vm.rto, downtime_phases(*vm.downtime)));
     }
-    if (rto && measured && *measured > *rto) {
+    if (vm.rto && vm.measured_downtime && *vm.measured_downtime > *vm.rto) {
       checks.add("downtime", CheckResult::warning,
-                 notice::doctor_rto_missed(field(vm, "name"), rto, measured));
+                 notice::doctor_rto_missed(vm.name, vm.rto, vm.measured_downtime));
     }
   }
   for (const auto& [node, vm] : slowest) {
     checks.add("downtime", CheckResult::ok,
-               notice::doctor_longest_downtime(node, field(*vm, "name"), downtime_phases(*vm)));
+               notice::doctor_longest_downtime(node, vm->name, downtime_phases(*vm->downtime)));
   }
 }
 
 // Reports what would happen to this node and its VMs if it were isolated from the other nodes.
-void examine_isolation(const Json& status, const CorosyncSettings& corosync,
+void examine_isolation(const StatusReport& status, const CorosyncSettings& corosync,
                        const WatchdogSettings& settings, Checks& checks) {
-  const Json& nodes = status.at("nodes");
-  const auto self = std::find_if(nodes.begin(), nodes.end(), [&](const Json& node) {
-    return node.at("id") == corosync.self.value;
-  });
-  if (self == nodes.end()) return;
-  CutOff isolation{.two_node = corosync.two_node, .fenceable = self->at("fenceable").get<bool>()};
-  const Json& watchdog = self->at("watchdog");
-  if (!watchdog.is_null() && watchdog.at("armed").get<bool>())
-    isolation.reset = latest_reset(settings);
-  for (const Json& vm : status.at("vms")) {
-    if (vm.at("node") != self->at("name")) continue;
-    isolation.elsewhere = std::max(isolation.elsewhere, predicted_downtime(vm));
+  const auto self = std::ranges::find(status.nodes, corosync.self, &NodeReport::id);
+  if (self == status.nodes.end()) return;
+  CutOff isolation{.two_node = corosync.two_node, .fenceable = self->fenceable};
+  if (self->watchdog && self->watchdog->armed) isolation.reset = latest_reset(settings);
+  for (const VmReport& vm : status.vms) {
+    if (vm.node != self->name || !vm.downtime) continue;
+    isolation.elsewhere = std::max(isolation.elsewhere, std::optional(vm.downtime->total()));
   }
   checks.add("downtime", CheckResult::ok, describe_cut_off(isolation));
 }
 
 // Skips storage that the node has lost and watchdogs that are not trusted: both raise an alarm.
-void examine_node(const Json& node, Checks& checks) {
-  const std::string name = field(node, "name");
-  for (const Json& storage : node.at("storages")) {
-    if (!storage.at("problem").is_null()) continue;
-    const auto missing = storage.at("missing_heartbeats").get<std::vector<std::string>>();
-    if (missing.empty()) {
-      checks.add("storage", CheckResult::ok,
-                 notice::doctor_heartbeats_ok(name, field(storage, "name")));
+void examine_node(const NodeReport& node, Checks& checks) {
+  for (const NodeReport::Storage& storage : node.storages) {
+    if (storage.problem) continue;
+    if (const auto& missing = storage.missing_heartbeats; missing.empty()) {
+      checks.add("storage", CheckResult::ok, notice::doctor_heartbeats_ok(node.name, storage.name));
     } else {
       checks.add("storage", CheckResult::warning,
-                 notice::doctor_heartbeats_missing(name, field(storage, "name"), missing));
+                 notice::doctor_heartbeats_missing(node.name, storage.name, missing));
     }
   }
   // Only a declared node without a fence device raises this alarm.
-  if (!node.at("declared").get<bool>()) {
-    checks.add("cluster", CheckResult::problem, notice::alarm_no_fence_device(name));
+  if (!node.declared) {
+    checks.add("cluster", CheckResult::problem, notice::alarm_no_fence_device(node.name));
   }
-  const Json& watchdog = node.at("watchdog");
-  if (!watchdog.is_null() && watchdog.at("trusted").get<bool>() &&
-      !watchdog.at("problem").is_null()) {
+  if (node.watchdog && node.watchdog->trusted && node.watchdog->problem) {
     checks.add("cluster", CheckResult::warning,
-               notice::doctor_watchdog_unsafe(name, field(watchdog, "problem")));
+               notice::doctor_watchdog_unsafe(node.name, render(node.watchdog->problem)));
   }
 }
 
@@ -308,15 +288,15 @@ std::optional<Notice> repeat_resource_checks(Options options) {
 }
 
 // A VM for which no other node is ready also raises an alarm, which counts as a problem.
-void examine_readiness(const Json& vms, const std::optional<Notice>& outdated, Checks& checks) {
+void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Notice>& outdated,
+                       Checks& checks) {
   std::map<std::pair<std::string, std::string>, std::vector<std::string>> affected;
   std::size_t verified = 0;
-  for (const Json& vm : vms) {
-    const Json& readiness = vm.at("readiness");
-    if (readiness.is_null() || field(vm, "desired") != name_of(DesiredState::running)) continue;
-    if (field(readiness, "best") == yaml_value(Readiness::ready)) ++verified;
-    for (const Json& problem : readiness.at("problems")) {
-      affected[{field(problem, "node"), field(problem, "reason")}].push_back(field(vm, "name"));
+  for (const VmReport& vm : vms) {
+    if (!vm.readiness || vm.desired != DesiredState::running) continue;
+    if (vm.readiness->best == Readiness::ready) ++verified;
+    for (const ReadinessReport::Problem& problem : vm.readiness->problems) {
+      affected[{problem.node, render(problem.reason)}].push_back(vm.name);
     }
   }
   for (const auto& [where, names] : affected) {
@@ -332,17 +312,15 @@ void examine_readiness(const Json& vms, const std::optional<Notice>& outdated, C
 }
 
 // Checks live migration from this node, which a drain depends on. Needs root's keys.
-void examine_migration(const Json& status, const Configuration& config, NodeId self,
+void examine_migration(const StatusReport& status, const Configuration& config, NodeId self,
                        Checks& checks) {
   const bool used = std::any_of(config.vms.begin(), config.vms.end(), [&](const auto& vm) {
     return resolve(config, vm.second).migration == MigrationPolicy::live;
   });
   if (!used || ::geteuid() != 0) return;
   std::set<std::string> others;
-  for (const Json& node : status.at("nodes")) {
-    if (node.at("id") == self.value || field(node, "state") != name_of(NodeStatus::online))
-      continue;
-    others.insert(field(node, "name"));
+  for (const NodeReport& node : status.nodes) {
+    if (node.id != self && node.state == NodeStatus::online) others.insert(node.name);
   }
   const MigrationPaths paths = check_migration_paths(config, others);
   if (!paths.reachable.empty()) {
@@ -353,11 +331,11 @@ void examine_migration(const Json& status, const Configuration& config, NodeId s
 }
 
 // A disk that was switched or attached while its VM ran is not in the declared XML.
-void examine_disk_locks(const Options& options, const Json& vms, Configuration config,
-                        Checks& checks) {
-  for (const Json& vm : vms) {
-    const std::string name = field(vm, "name");
-    if (!config.vms.contains(name) || vm.at("definition").at("drift").empty()) continue;
+void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms,
+                        Configuration config, Checks& checks) {
+  for (const VmReport& vm : vms) {
+    const std::string& name = vm.name;
+    if (!config.vms.contains(name) || vm.definition.drift.empty()) continue;
     const auto fetched = fetch_vm_xml(options, name);
     if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
       checks.add("disks", CheckResult::warning,
@@ -388,7 +366,8 @@ void examine_programs(const Configuration& config, Checks& checks) {
 }
 
 // A directory that is not shared works on every node, but lacks the points that other nodes stored.
-void examine_repository(const SelectedRepository& repository, const Json& vms, Checks& checks) {
+void examine_repository(const SelectedRepository& repository,
+                        const std::vector<VmBackupReport>& vms, Checks& checks) {
   const auto listed = mover::run_mover(repository.access, mover::List{});
   if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
     return checks.add("backup", CheckResult::problem, describe_failure(repository, *failure));
@@ -400,27 +379,26 @@ void examine_repository(const SelectedRepository& repository, const Json& vms, C
   std::set<std::string> ids;
   for (const mover::Point& point : std::get<mover::Points>(listed).points) ids.insert(point.id);
   checks.add("backup", CheckResult::ok, notice::doctor_repository_ok(repository.name, ids.size()));
-  for (const Json& vm : vms) {
-    const Json& newest = vm.at("backup").at("success");
-    if (newest.is_null()) continue;
-    const bool is_original = newest.at("repository") == repository.name;
+  for (const VmBackupReport& vm : vms) {
+    const auto& newest = vm.backup.success;
+    if (!newest || !newest->result) continue;
+    const bool is_original = newest->repository == repository.name;
     // In the other states, the copy of the newest point is either not due yet or raises an alarm.
-    const bool is_copy = vm.at("copy_to") == repository.name &&
-                         vm.at("copy").at("state") == yaml_value(BackupStatus::ok);
-    const std::string point = field(newest.at("result"), "point");
+    const bool is_copy = vm.copy_to == repository.name && vm.copy.state == BackupStatus::ok;
+    const std::string& point = newest->result->point;
     if ((!is_original && !is_copy) || ids.contains(point)) continue;
     const auto& missing = is_original ? notice::doctor_point_missing : notice::doctor_copy_missing;
-    checks.add("backup", CheckResult::problem, missing(field(vm, "name"), point, repository.name));
+    checks.add("backup", CheckResult::problem, missing(vm.name, point, repository.name));
   }
 }
 
 // Late and failed backups raise alarms, which count as problems.
-void examine_backups(const Json& vms, const Configuration& config, Checks& checks) {
+void examine_backups(const std::vector<VmBackupReport>& vms, const Configuration& config,
+                     Checks& checks) {
   if (config.repositories.empty()) return;
   std::vector<std::string> without;
-  for (const Json& vm : vms) {
-    if (vm.at("backup").at("state") != yaml_value(BackupStatus::no_policy)) continue;
-    without.push_back(field(vm, "name"));
+  for (const VmBackupReport& vm : vms) {
+    if (vm.backup.state == BackupStatus::no_policy) without.push_back(vm.name);
   }
   if (!without.empty()) {
     checks.add("backup", CheckResult::warning, notice::doctor_no_backup_policy(without));
@@ -433,7 +411,7 @@ void examine_backups(const Json& vms, const Configuration& config, Checks& check
   }
 }
 
-void examine_configuration(const Options& options, const Json& status,
+void examine_configuration(const Options& options, const StatusReport& status,
                            const CorosyncSettings& corosync, Checks& checks) {
   const auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) {
@@ -442,7 +420,7 @@ void examine_configuration(const Options& options, const Json& status,
   }
   const auto& config = std::get<Configuration>(stored);
   examine_isolation(status, corosync, config.cluster.watchdog, checks);
-  examine_disk_locks(options, status.at("vms"), config, checks);
+  examine_disk_locks(options, status.vms, config, checks);
   examine_migration(status, config, corosync.self, checks);
   for (const SharedTarget& shared : resolve_shared_targets(config)) {
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
@@ -452,7 +430,7 @@ void examine_configuration(const Options& options, const Json& status,
     checks.add("host", CheckResult::warning,
                notice::doctor_receiver_user_missing(helper::kReceiverUser.name));
   }
-  examine_backups(status.at("backups").at("vms"), config, checks);
+  examine_backups(status.backups.vms, config, checks);
 }
 
 // Doctor has a more detailed check for each of these alarms, and only warns about them.
@@ -469,33 +447,33 @@ bool has_own_check(const Json& alarm) {
 
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
   const auto outdated = repeat_resource_checks(options);
-  const ControlReply reply = send_request(options, GetStatus{});
-  if (reply.code != ReplyCode::done) {
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
     return checks.add("cluster", CheckResult::problem,
-                      notice::doctor_status_unavailable(reply.notices));
+                      notice::doctor_status_unavailable(failed->notices));
   }
-  const Json status = Json::parse(reply.payload);
-  const Json& blocker = status.at("cluster").at("blocked_by");
-  if (!blocker.is_null()) checks.add("cluster", CheckResult::problem, blocker);
-  for (const Json& alarm : status.at("alarms")) {
+  const auto& status = std::get<StatusReport>(fetched);
+  if (status.blocked_by) checks.add("cluster", CheckResult::problem, *status.blocked_by);
+  const Json encoded = json_of(status);  // gives each alarm its severity and its runbook
+  for (const Json& alarm : encoded.at("alarms")) {
     if (!has_own_check(alarm)) checks.add("cluster", CheckResult::problem, alarm);
   }
-  examine_downtime(status.at("vms"), checks);
-  examine_readiness(status.at("vms"), outdated, checks);
+  examine_downtime(status.vms, checks);
+  examine_readiness(status.vms, outdated, checks);
   examine_configuration(options, status, corosync, checks);
-  for (const Json& node : status.at("nodes")) examine_node(node, checks);
-  const Json& reserve = status.at("cluster").at("reserve");
-  if (!reserve.is_null() && !reserve.at("ok").get<bool>()) {
-    const auto warn = [&](const Json& limit) {
-      checks.add("cluster", CheckResult::warning,
-                 notice::doctor_reserve_insufficient(field(limit, "code"), field(limit, "reason")));
+  for (const NodeReport& node : status.nodes) examine_node(node, checks);
+  if (const auto& reserve = status.reserve; reserve && !reserve->ok) {
+    const auto warn = [&](const LimitReport& limit) {
+      checks.add(
+          "cluster", CheckResult::warning,
+          notice::doctor_reserve_insufficient(names_of(limit.cause).code, render(limit.reason)));
     };
-    if (reserve.at("tolerated") < reserve.at("required")) warn(reserve.at("limit"));
-    for (const Json& domain : reserve.at("failure_domains")) {
-      if (!domain.at("limit").is_null()) warn(domain.at("limit"));
+    if (reserve->tolerated < reserve->required) warn(reserve->limit);
+    for (const ReserveReport::Domain& domain : reserve->domains) {
+      if (domain.limit) warn(*domain.limit);
     }
   }
-  if (blocker.is_null() && status.at("alarms").empty()) {
+  if (!status.blocked_by && status.alarms.empty()) {
     checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());
   }
 }

@@ -6,6 +6,7 @@
 
 namespace fence_test {
 
+using namespace clusterd;
 using namespace clusterd::ctl;
 
 TEST_CASE("fence-test: a device that reports off fails only if its node is running") {
@@ -16,21 +17,20 @@ TEST_CASE("fence-test: a device that reports off fails only if its node is runni
       {"device": "pdu-n2", "power": "off", "ok": true, "problem": null},
       {"device": "pdu-x", "power": "off", "ok": false,
        "problem": {"code": "external_message"}}]}]})");
-  Json status = Json::parse(R"({"nodes": [{"name": "n1", "state": "offline"},
-                                          {"name": "n2", "state": "maintenance"}]})");
+  StatusReport status{.nodes = {{.name = "n1", .state = NodeStatus::offline},
+                                {.name = "n2", .state = NodeStatus::maintenance}}};
   CHECK(mark_false_power_off(test, status));
   Json& devices = test["nodes"][1]["devices"];
   CHECK(test["nodes"][0]["devices"][0]["ok"] == true);
   CHECK(devices[0]["ok"] == true);
   CHECK(devices[1]["ok"] == false);
-  CHECK(devices[1]["problem"] ==
-        clusterd::notice_json(clusterd::notice::ctl_fence_false_off("pdu-n2", "n2")));
+  CHECK(devices[1]["problem"] == notice_json(notice::ctl_fence_false_off("pdu-n2", "n2")));
   CHECK(devices[2]["problem"]["code"] == "external_message");
 
   devices[1]["ok"] = true;
-  status["nodes"][1]["state"] = "lost";
+  status.nodes[1].state = NodeStatus::lost;
   CHECK_FALSE(mark_false_power_off(test, status));
-  status["nodes"][1]["state"] = "daemon_down";
+  status.nodes[1].state = NodeStatus::daemon_down;
   CHECK(mark_false_power_off(test, status));
 }
 
