@@ -14,6 +14,7 @@
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
