@@ -289,6 +289,7 @@ std::string SimCluster::bootstrap() {
     applied = request(NodeId(1), apply);
   }
   if (applied.code != ReplyCode::done) return "apply: " + describe_reply(applied);
+  if (!apply.upsert.recovery_plans.empty()) return "";
   if (!settle(seconds(180))) return "not settled: " + unsettled();
   return "";
 }

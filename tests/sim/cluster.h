@@ -54,7 +54,8 @@ class SimCluster {
 
   // ---- the operator ----
   // Powers all hosts on, initializes the cluster, applies the declarations and waits until every VM
-  // runs. Returns a description of the failure, or an empty string.
+  // runs. With a recovery plan it does not wait, because the VMs need the other site (P1). Returns
+  // a description of the failure, or an empty string.
   [[nodiscard]] std::string bootstrap();
   // Sends a request to the daemon on a node and waits for its final reply.
   ControlReply request(NodeId node, ControlRequest what, SimTime limit = std::chrono::seconds(120));

@@ -95,7 +95,7 @@ std::string SimSitePair::bootstrap() {
         cluster.request(NodeId(1), PairSite{site->peer().name(), credentials});
     if (paired.code != ReplyCode::done) return "pair: " + describe_reply(paired);
   }
-  recovery_cluster_.run_until([this] { return unsettled().empty(); }, std::chrono::minutes(2));
+  recovery_cluster_.run_until([this] { return unsettled().empty(); }, std::chrono::minutes(5));
   return unsettled();
 }
 

@@ -38,6 +38,7 @@ std::set<std::string> alarm_codes() {
     if (entry.path().extension() != ".cc") continue;
     std::ifstream file(entry.path());
     for (std::string statement; std::getline(file, statement, ';');) {
+      if (statement.find("#include") != statement.npos) continue;  // may name alarms.h
       const std::size_t at = statement.find("alarms.");
       if (at == statement.npos) continue;
       statement.erase(0, at);
