@@ -17,6 +17,7 @@ import re
 HOST = "host"
 DELAYS = (0, 0.3, 1, 2.5)
 HOLDS = (0.5, 2, 4)  # a node is lost after 2.2 s, so some faults end before they are detected
+LENGTHS = (2, 3, 3, 3)
 VARIANTS = 12
 
 
@@ -42,18 +43,18 @@ class Round:
         return f"round {self.number}: {' '.join(map(str, self.steps))} hold={self.hold:g}"
 
 
-def generate(seed, faults, actions, vms, nodes):
-    """Yields Rounds without end. `faults` and `actions` are {kind: weight}. Each round has two or
-    three steps and at least one fault. Most steps of a round concern one VM and its host."""
+def generate(seed, faults, actions, vms, nodes, delays=DELAYS, lengths=LENGTHS):
+    """Yields Rounds without end. `faults` and `actions` are {kind: weight}. Each round has one of
+    `lengths` steps and at least one fault. Most steps of a round concern one VM and its host."""
     draw = random.Random(seed)
 
     def pick(weights):
         return draw.choices(list(weights), list(weights.values()))[0]
     for number in itertools.count(1):
         focus = draw.choice(vms)
-        kinds = [pick(faults)] + [pick(faults | actions) for _ in range(draw.choice((1, 2, 2, 2)))]
+        kinds = [pick(faults)] + [pick(faults | actions) for _ in range(draw.choice(lengths) - 1)]
         draw.shuffle(kinds)
-        steps = tuple(Step(draw.choice(DELAYS) if index else 0, kind,
+        steps = tuple(Step(draw.choice(delays) if index else 0, kind,
                            focus if draw.random() < 0.75 else draw.choice(vms),
                            HOST if draw.random() < 0.5 else draw.choice(nodes),
                            draw.randrange(VARIANTS))

@@ -110,8 +110,9 @@ class Sites:
 
     @staticmethod
     def via(site):
-        """Returns the name of the node on which commands run: the first one that has power."""
-        return next(name for name, node in site.nodes.items() if node.powered)
+        """Returns the name of the node on which commands run: the first one that has power. If none
+        has, a command on the result raises LabError."""
+        return next((name for name, node in site.nodes.items() if node.powered), "n1")
 
     @staticmethod
     def power_cut(site):

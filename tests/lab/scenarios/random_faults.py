@@ -3,11 +3,16 @@
 """Overlaps random faults and administrator actions, and checks the cluster after each round.
 
     sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27
+    sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27 --sites 2
 
 A round has two or three steps (clusterlab/faults.py). Everything is then repaired, and all nodes
 and VMs must return without further help. No VM may run twice, and no acknowledged write may be
 lost. The only exception is a write to a disk that the cluster had no time to record before the
 VM's host died (clusterlab/disk_switches.py). Such writes are counted separately.
+
+With two sites, a round has three to six steps, which include every kind of task
+(clusterlab/site_faults.py). Every task must end. A disk may go back only through a restore or a
+site failover, and only to the version of its point (clusterlab/disk_versions.py).
 
 The output contains the schedule (clusterlab/fault_schedule.py), and --replay reads it again.
 """
@@ -15,6 +20,7 @@ The output contains the schedule (clusterlab/fault_schedule.py), and --replay re
 import argparse
 import collections
 import concurrent.futures
+import contextlib
 import json
 import os
 import sys
@@ -23,9 +29,11 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import fault_schedule  # noqa: E402
+from clusterlab import backups, fault_schedule, site_faults  # noqa: E402
 from clusterlab.disk_switches import DiskSwitches  # noqa: E402
 from clusterlab.faults import ACTIONS, FAULTS, Injector  # noqa: E402
+from clusterlab.notices import find  # noqa: E402
+from clusterlab.protected_vms import VMS, ProtectedVms  # noqa: E402
 from clusterlab.records import describe  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import LabError  # noqa: E402
@@ -39,34 +47,49 @@ VIOLATIONS = ("duplicate", "two_writers", "locked_out")
 # The limits that protect a production cluster from repeated failures would only add waiting time.
 TIMERS = ("{ restart_backoff: 200ms, restart_backoff_max: 1s, failed_retry: 5s, fence_backoff: 1s,"
           " fence_backoff_max: 2s, post_fence_delay: 2s }")
+CLUSTER = {"timers": TIMERS, "migration": "{ transport: tcp }", "fence_timeout": "8s",
+           "min_healthy": "0%"}
 POLICY = ("restart: { attempts: 1000 }", "shutdown_timeout: 3s")
 
 
 class Runner:
-    """Runs rounds, and keeps the figures for the summary."""
+    """Runs rounds, and keeps the figures for the summary. A subclass has the `faults` and `actions`
+    of its lab, creates the injector of each round, and checks the result."""
 
-    def __init__(self, scenario, witness, disks):
-        self.lost = []
+    def __init__(self, scenario, witness):
         self._applied = collections.Counter()
         self._without_effect = collections.Counter()
-        self._excused = []
-        self._forced = 0
         self._seconds = []  # from the repair until all checks have passed, for each round
         self._scenario = scenario
-        self._cluster = scenario.cluster
         self._witness = witness
-        self._records = witness.records
-        self._disks = disks
-        self._hosts = dict(HOMES)
+        self._hosts = {}  # VM -> node
         self._obstacle = None  # why the cluster has not converged yet
 
-    def run(self, plan):
+    def run_all(self, options):
+        if options.replay:
+            rounds = fault_schedule.parse(options.replay.read())
+            options.replay.seek(0)  # an inconclusive run is repeated
+            expect(rounds, f"{options.replay.name} contains no round")
+        else:
+            self._scenario.step(f"seed {options.seed}")
+            rounds = self._schedule(options.seed)
+        try:
+            for plan in rounds:
+                self._run(plan)
+                if not options.replay and self._fault_count() >= options.faults:
+                    break
+            self._finish()
+        finally:
+            self._print_summary()
+
+    def _run(self, plan):
         self._scenario.step(str(plan))
-        injector = Injector(self._cluster, self._records, self._disks)
+        injector = self._begin_round(plan)
         with concurrent.futures.ThreadPoolExecutor(len(plan.steps)) as pool:
             results = []
             for step in plan.steps:
                 time.sleep(step.delay)
+                self._before_step(injector, step)
                 host = self._hosts[step.vm]
                 node = host if step.node == fault_schedule.HOST else step.node
                 results.append(pool.submit(injector.inject, step.kind, step.vm, host, node,
@@ -76,33 +99,37 @@ class Runner:
             repaired = time.monotonic()
         for step, result in zip(plan.steps, results):
             self._count(step, result)
-        try:
-            wait_until(lambda: self._converged(injector, repaired), CONVERGENCE, interval=0.25)
-        except WaitTimeout:
-            expect(False, f"no convergence within {CONVERGENCE:g} s: {self._obstacle}")
+        self._wait(lambda: self._converged(injector, repaired))
         self._seconds.append(time.monotonic() - repaired)
         self._scenario.step(f"    converged after {self._seconds[-1]:.1f} s: {self._hosts}")
         found = [event for event in self._witness.events() if event["event"] in VIOLATIONS]
         expect(not found, f"the witness reports {found}")
 
-    def fault_count(self):
-        return sum(self._applied[kind] for kind in FAULTS)
+    def _before_step(self, injector, step):
+        """Returns when the step may begin."""
 
-    def print_summary(self):
+    def _finish(self):
+        """Makes the checks that follow the last round."""
+
+    def _wait(self, converged):
+        for _ in range(4):
+            with contextlib.suppress(WaitTimeout):
+                wait_until(converged, CONVERGENCE / 4, interval=0.25)
+                return
+            self._scenario.step(f"    still waiting: {self._obstacle}")
+        expect(False, f"no convergence within {CONVERGENCE:g} s: {self._obstacle}")
+
+    def _fault_count(self):
+        return sum(self._applied[kind] for kind in self.faults)
+
+    def _print_summary(self):
         print(f"{'':24} {'applied':>8} {'no effect':>10}")
-        for title, kinds in (("faults", FAULTS), ("administrator actions", ACTIONS)):
+        for title, kinds in (("faults", self.faults), ("administrator actions", self.actions)):
             for label, group in ((title, kinds), *((f"  {kind}", [kind]) for kind in kinds)):
                 print(f"{label:24} {sum(self._applied[kind] for kind in group):8}"
                       f" {sum(self._without_effect[kind] for kind in group):10}")
         print(f"converged rounds: {len(self._seconds)},"
               f" the slowest after {max(self._seconds, default=0):.1f} s")
-        windows = self._disks.windows
-        print(f"disk changes: {len(windows)}, of which"
-              f" {sum(window.host_died is not None for window in windows)} lost their host within"
-              f" the window; missed disks given up with `apply --force`: {self._forced}")
-        print(f"acknowledged writes: {sum(len(self._records.acks(vm)) for vm in HOMES)}")
-        print(f"lost inside the window: {len(self._excused)} {describe(self._excused)}")
-        print(f"lost outside the window: {len(self.lost)} {describe(self.lost)}", flush=True)
 
     def _count(self, step, result):
         try:
@@ -112,6 +139,39 @@ class Runner:
             self._without_effect[step.kind] += 1
             reason = " ".join(str(error).rpartition(": exit code")[2].split())
             self._scenario.step(f"    {step.kind} had no effect: {reason[-200:]}")
+
+
+class OneSiteRunner(Runner):
+    """Three guests that boot, with the steps of clusterlab/faults.py."""
+
+    faults, actions = FAULTS, ACTIONS
+
+    def __init__(self, scenario, witness, disks):
+        super().__init__(scenario, witness)
+        self.lost = []
+        self._excused = []
+        self._forced = 0
+        self._cluster = scenario.cluster
+        self._records = witness.records
+        self._disks = disks
+        self._hosts = dict(HOMES)
+
+    def _schedule(self, seed):
+        return fault_schedule.generate(seed, FAULTS, ACTIONS, list(HOMES),
+                                       list(self._cluster.nodes))
+
+    def _begin_round(self, _):
+        return Injector(self._cluster, self._records, self._disks)
+
+    def _print_summary(self):
+        super()._print_summary()
+        windows = self._disks.windows
+        print(f"disk changes: {len(windows)}, of which"
+              f" {sum(window.host_died is not None for window in windows)} lost their host within"
+              f" the window; missed disks given up with `apply --force`: {self._forced}")
+        print(f"acknowledged writes: {sum(len(self._records.acks(vm)) for vm in HOMES)}")
+        print(f"lost inside the window: {len(self._excused)} {describe(self._excused)}")
+        print(f"lost outside the window: {len(self.lost)} {describe(self.lost)}", flush=True)
 
     def _converged(self, injector, repaired):
         """Repairs what is left. Returns whether the cluster is intact and the data was checked."""
@@ -161,7 +221,129 @@ class Runner:
                 self._scenario.step(f"    {label}: {describe(acks)}")
 
 
-def body(scenario, options):
+class TwoSiteRunner(Runner):
+    """The ProtectedVms `vms`, with the steps of clusterlab/site_faults.py."""
+
+    faults, actions = site_faults.FAULTS, site_faults.ACTIONS
+
+    def __init__(self, scenario, witness, vms):
+        super().__init__(scenario, witness)
+        self._sites = scenario.sites
+        self._vms = vms
+        self._tasks = {}  # (site, id) -> every task that has ended
+        self._began = time.time()  # the current round
+        self._settle(self._begin_round())
+        self._back_up()
+
+    def _schedule(self, seed):
+        return fault_schedule.generate(seed, self.faults, self.actions, VMS,
+                                       list(self._sites.nodes), site_faults.DELAYS,
+                                       site_faults.LENGTHS)
+
+    def _begin_round(self, plan=None):
+        injector = site_faults.SiteInjector(self._vms, self._scenario.step)
+        goal = plan and injector.preparation({step.kind for step in plan.steps})
+        if goal:
+            self._settle(injector, **goal)
+        self._began = time.time()
+        return injector
+
+    def _before_step(self, injector, step):
+        injector.before(step.kind)
+
+    def _settle(self, injector, **goal):
+        now = time.monotonic()
+        self._wait(lambda: self._converged(injector, now, **goal))
+
+    def _converged(self, injector, repaired, **goal):
+        """Repairs what is left. Returns whether both sites are intact and the data was checked."""
+        for disk in self._vms.disks.values():
+            disk.raise_error()
+        try:
+            self._obstacle = injector.obstacle(time.time() - (time.monotonic() - repaired), **goal)
+            if self._obstacle:
+                return False
+            processes = self._sites.qemu_processes()
+            self._obstacle = f"the QEMU processes are {processes}"
+            if sorted(process.name for process in processes) != list(VMS):
+                return False
+            for process in processes:
+                self._vms.check_disk(process)
+            self._check_tasks(injector)
+        except LabError as error:
+            self._obstacle = str(error)
+            return False
+        self._hosts = {process.name: process.node for process in processes}
+        for disk in self._vms.disks.values():
+            disk.forget_announcements()
+        return True
+
+    def _check_tasks(self, injector):
+        """Compares the data with the results of the tasks that have ended since the last call."""
+        tasks = {(self._sites.name(site), task["id"]): task
+                 for site in (self._sites.home, self._sites.recovery)
+                 for task in site.ctl("n1", "task", "list", "--json")["tasks"]}
+        new = [task for key, task in tasks.items() if key not in self._tasks]
+        kinds = {task["kind"] for task in new}
+        if kinds & {"backup", "copy", "delete", "prune"}:
+            self._vms.check_points(self._began, injector.deleted_points, "prune" in kinds)
+        for task in new:
+            if task["result"] == "succeeded" and task["kind"] == "restore":
+                restores = self._vms.disks[task["subject"]].restores
+                expect(injector.has_failed_over or any(restore.seen for restore in restores),
+                       f"the guest has not started with the data of the restore {task}")
+            for notice in find(task, "backup_point_stored"):
+                expect(notice["args"]["point"] in self._vms.points[task["subject"]],
+                       f"the repository lacks the point of {task}")
+        self._tasks |= tasks
+        for task in sorted(new, key=lambda task: task["since"]):
+            cause = task["notices"][0]["message"] if task["result"] == "failed" else ""
+            self._scenario.step(f"    task {task['id']}, {task['kind']} of {task['subject']}:"
+                                f" {task['result']}. {cause}".rstrip())
+
+    def _back_up(self):
+        injector = self._begin_round()
+        for vm in VMS:
+            backups.require(self._sites.home, "n1", "now", vm)
+        self._settle(injector)
+
+    def _finish(self):
+        self._scenario.step("the newest restore points are restored")
+        injector, home = self._begin_round(), self._sites.home
+        for vm, disk in self._vms.disks.items():
+            disk.announce_restore(list(self._vms.points[vm].values())[-1])
+            backups.require(home, "n1", "restore", vm, "--overwrite",
+                            f"--disk=vda={self._vms.recorded_disk(home, 'n1', vm)}")
+        self._settle(injector)
+
+        self._scenario.step("the newest recovery points have every write")
+        with contextlib.ExitStack() as stack:
+            for disk in self._vms.disks.values():
+                stack.enter_context(disk.lock)
+            self._sites.wait_protected(self._sites.recovery)
+            self._sites.power_cut(home)
+        self._sites.fail_over(self._sites.recovery)  # not announced, so it must lose nothing
+        self._settle(self._begin_round())
+
+    def _print_summary(self):
+        super()._print_summary()
+        results = collections.defaultdict(collections.Counter)
+        for task in self._tasks.values():
+            results[task["kind"]][task["result"]] += 1
+        for kind, counts in sorted(results.items()):
+            print(f"{kind} tasks: {', '.join(f'{n} {result}' for result, n in counts.items())}")
+        print(f"acknowledged writes: {sum(disk.written for disk in self._vms.disks.values())}")
+        print(f"restore points and copies read: {self._vms.points_read}", flush=True)
+
+
+def two_sites(scenario, options):
+    with (scenario.witness(data=False) as witness,
+          ProtectedVms(scenario.sites, scenario.step, **CLUSTER) as vms):
+        TwoSiteRunner(scenario, witness, vms).run_all(options)
+    scenario.require_no_duplicates(witness)
+
+
+def one_site(scenario, options):
     cluster = scenario.cluster
     for node in cluster.nodes.values():
         node.set_wall_clock(0)
@@ -169,28 +351,14 @@ def body(scenario, options):
     disks = DiskSwitches(cluster, BLOCK_VMS)
     with scenario.witness(data=False) as witness:
         initialize_and_wait(
-            cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1, timers=TIMERS,
-            migration="{ transport: tcp }", fence_timeout="8s", min_healthy="0%",
+            cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1, **CLUSTER,
             vm_capacity=dict.fromkeys(cluster.nodes, len(HOMES)),
             keys=dict.fromkeys(HOMES, "\n    ".join(POLICY)),
             hardware={vm: {"disk_xml": disks.new_disk_xml(vm, "vda")} for vm in HOMES})
         for vm in HOMES:
             witness.records.wait_write(vm, after=0)
-        runner = Runner(scenario, witness, disks)
-        if options.replay:
-            rounds = fault_schedule.parse(options.replay.read())
-            expect(rounds, f"{options.replay.name} contains no round")
-        else:
-            scenario.step(f"seed {options.seed}")
-            rounds = fault_schedule.generate(options.seed, FAULTS, ACTIONS, list(HOMES),
-                                             list(cluster.nodes))
-        try:
-            for plan in rounds:
-                runner.run(plan)
-                if not options.replay and runner.fault_count() >= options.faults:
-                    break
-        finally:
-            runner.print_summary()
+        runner = OneSiteRunner(scenario, witness, disks)
+        runner.run_all(options)
     scenario.require_no_duplicates(witness)
     expect(not runner.lost, f"acknowledged writes are lost: {describe(runner.lost)}")
 
@@ -204,12 +372,18 @@ def main():
                         " (default: 20)")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule (default: 1)")
     parser.add_argument("--nodes", type=int, default=3, choices=range(3, 8),
-                        help="number of nodes (default: 3)")
+                        help="number of nodes, at the home site if there are two (default: 3)")
+    parser.add_argument("--sites", type=int, default=1, choices=(1, 2),
+                        help="number of sites; 2 also adds backups and all tasks (default: 1)")
     parser.add_argument("--replay", type=argparse.FileType(encoding="utf-8"), metavar="FILE",
                         help="run the rounds in this output of an earlier run instead")
     options, sys.argv[1:] = parser.parse_known_args()
-    run(lambda scenario: body(scenario, options), node_count=options.nodes, hold_clusterd=True,
-        programs={"faketime": "faketime"})
+    if options.sites == 2:
+        run(lambda scenario: two_sites(scenario, options), node_count=options.nodes,
+            recovery_nodes=2, programs={name: name for name in ("restic", "openssl", "nbdkit")})
+    else:
+        run(lambda scenario: one_site(scenario, options), node_count=options.nodes,
+            hold_clusterd=True, programs={"faketime": "faketime"})
 
 
 if __name__ == "__main__":
