@@ -41,6 +41,18 @@ StorageReference next_reference(const VmState& vm, const NodeBoot& self, const N
   return has_disk ? next : before;
 }
 
+// Returns whether this node has adopted devices that have no identifier, such as DRBD. Their
+// reference stays empty, but its report must still lift the bar on the other nodes.
+bool adopts_unidentified_devices(const VmState& vm, NodeId self, const Needs& needs,
+                                 const Results& results) {
+  if (!vm.readiness.accepted || vm.readiness.storage.recorder.node != self) return false;
+  return vm.holders.empty() && std::ranges::all_of(needs, [&](const auto& need) {
+           return !needs_same_storage(need.second) ||
+                  (need.second.kind == NeedKind::writable_device &&
+                   results.at(need.first).cause == CheckCause::none);
+         });
+}
+
 bool was_different(const VmState& vm, NodeId self, Digest need) {
   const auto problems = vm.readiness.unready.find(self);
   return problems != vm.readiness.unready.end() &&
@@ -70,7 +82,10 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
                              const Results& results, std::uint64_t huge_pages_ahead) {
   ReportReadiness::Vm conclusion{vm.readiness.version};
   const StorageReference reference = next_reference(vm, self, needs, results);
-  if (reference != vm.readiness.storage) conclusion.storage = reference;
+  if (reference != vm.readiness.storage ||
+      adopts_unidentified_devices(vm, self.node, needs, results)) {
+    conclusion.storage = reference;
+  }
   const bool held = vm.holders.contains(self);
   for (const auto& [key, need] : needs) {
     const ResourceResult& result = results.at(key);

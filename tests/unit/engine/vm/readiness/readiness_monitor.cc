@@ -133,6 +133,17 @@ struct TwoDisks : Cluster {
 
 }  // namespace
 
+TEST_CASE_METHOD(Cluster, "readiness: a restore to a device without an identifier bars no node") {
+  declare("web", {Need{NeedKind::writable_device, "/dev/drbd0"}});
+  settle();
+  web().holders.clear();
+  adopt_storage(state(), builder.vm_id("web"), n1);
+  REQUIRE(on(n2) == Readiness::different_storage);
+  for (Daemon& daemon : daemons) daemon.monitor.on_state_replaced();
+  settle();
+  CHECK(on(n2) == Readiness::unknown);
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: a shared need is checked once, and silence costs no entry") {
   builder.vm("db", {.on = "n2"});
   declare("web", {kBridge});
