@@ -15,6 +15,7 @@ namespace {
 // Limits the rate at which a hostile site can cause log entries.
 constexpr Duration kViewReportInterval{100};
 constexpr Duration kViewDurabilityPoll{250};
+constexpr Duration kViewDurabilityWait{2000};
 
 }  // namespace
 
@@ -133,11 +134,16 @@ void SiteMessenger::publish(StepContext& context, const std::string& site, Link&
     write(hasher, message);
     message.view->index = index;
     if (std::exchange(link.content, hasher.digest()) != hasher.digest()) {
+      if (!link.pending) link.ask_at = context.now() + kViewDurabilityWait;
       link.pending = std::move(message);
     }
   }
   if (!link.pending) return;
   if (!context.durable_everywhere(link.pending->view->index)) {
+    // Members acknowledge only the entries that are awaited, and the view may stem from another.
+    if (context.is_coordinator() && context.now() >= link.ask_at && context.propose(Tick{})) {
+      link.ask_at = context.now() + kViewDurabilityWait;
+    }
     return context.wake_at(context.now() + kViewDurabilityPoll);
   }
   context.emit(*std::exchange(link.pending, std::nullopt));

@@ -41,11 +41,12 @@ class SiteMessenger {
     std::optional<PublishSiteView> pending{};  // that message, until its state is durable
     bool published = false;
     std::string decode_error{};
+    Instant ask_at{};  // when to ask the members whether the state of `pending` is durable
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
       f(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error, s.error_reported,
-        s.content, s.pending, s.published, s.decode_error);
+        s.content, s.pending, s.published, s.decode_error, s.ask_at);
     }
   };
 

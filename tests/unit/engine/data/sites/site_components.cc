@@ -31,6 +31,9 @@ TEST_CASE_METHOD(TwoSites, "site messenger: a view is published only while it is
   daemon.all_durable = false;
   daemon.step();
   CHECK(daemon.none<PublishSiteView>());
+  CHECK(daemon.none<Tick>());
+  daemon.step(kSiteExchangeInterval);
+  CHECK_FALSE(daemon.none<Tick>());
   daemon.all_durable = true;
   daemon.step();
   CHECK(daemon.only<PublishSiteView>().view == south.message());
