@@ -154,6 +154,9 @@ void abandon_power(ClusterState& state) {
       node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
     }
     if (node.loss) {
+      if (node.power->kind == PowerOpKind::fence && !node.loss->unclear_fence) {
+        node.loss->unclear_fence = node.power->id.index;
+      }
       note_losses_during_fence(state, id, *node.power);
       ++node.loss->attempts;
       // The next executor takes over at once. After repeated failures it waits for fence_backoff,
