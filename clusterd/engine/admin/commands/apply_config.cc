@@ -11,6 +11,7 @@
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/node_names.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/fence_target.h"
@@ -254,8 +255,15 @@ ClusterState with_configuration(ClusterState state, const Configuration& config,
     if (now != nullptr && !state.vms.contains(now->domain.uuid)) added.push_back(now->domain.uuid);
   });
   for (const std::string& name : forced) discard_changes(state, name, config.vms.at(name).domain);
+  const auto declared_plans = state.config.recovery_plans;
   install_configuration(state, config);
   for (const VmId& id : added) state.vms.at(id).awaiting.clear();
+  // The other site will clear a new plan, and its VMs then start without a further admission.
+  for (auto& [name, plan] : state.sites.plans) {
+    if (!plan.home || declared_plans.contains(name) || !plan.is_owner()) continue;
+    plan.cleared = true;
+    update_gates(state, plan);
+  }
   state.settle();
   return state;
 }

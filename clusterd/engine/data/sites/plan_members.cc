@@ -2,10 +2,10 @@
 
 #include <algorithm>
 #include <set>
-#include <utility>
 
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
@@ -20,6 +20,14 @@ std::set<VmId> declared_members(const Configuration& config, const std::string& 
     if (declared != config.vms.end()) members.insert(declared->second.domain.uuid);
   }
   return members;
+}
+
+// A holder is no proof, because a node with very many undeclared domains holds every new VM.
+bool has_run_here(const ClusterState& state, const VmId& id) {
+  const VmState& vm = state.vms.at(id);
+  return vm.last_host || active_on(vm) || std::ranges::any_of(vm.holders, [&](const auto& holder) {
+           return state.nodes.at(holder.first.node).facts.undeclared.contains(id);
+         });
 }
 
 // A VM whose disks are not the current ones starts again only on an operator's command.
@@ -65,8 +73,7 @@ void add_declared_members(ClusterState& state) {
       plan.home = !declaration.received;
       // P1: a home site that is rebuilt from its files must not start what has failed over.
       plan.cleared = plan.home && std::ranges::any_of(members, [&](const VmId& id) {
-                       const VmState& vm = std::as_const(state.vms).at(id);
-                       return vm.last_host || !vm.holders.empty();
+                       return has_run_here(state, id);
                      });
     }
     for (const VmId& id : members) {

@@ -1,3 +1,4 @@
+#include "clusterd/engine/admin/commands/apply_config.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/support/catch.h"
@@ -87,6 +88,10 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a rebuilt home site waits for the ot
   north.state().sites = {};
   north.vm_state("web").holders.clear();
   north.vm_state("web").last_host.reset();
+  ClusterState planless = north.state();
+  planless.config.recovery_plans.clear();
+  // Admission control counts the VMs of the new plan.
+  CHECK_FALSE(plan_blocker(with_configuration(planless, north.state().config, {}), north.web));
   update_plans(north.state());
   CHECK(plan_blocker(north.state(), north.web) == notice::plan_awaits_pairing);
   CHECK_FALSE(north.may_start_web());
