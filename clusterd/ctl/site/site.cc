@@ -10,6 +10,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/reached.h"
 #include "clusterd/ctl/site/site_status.h"
+#include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
 namespace clusterd::ctl {
@@ -74,6 +75,7 @@ void ask_for_confirmation(const Options& options, const RecoveryPlanReport& plan
   const SiteOpKind kind = request.kind;
   if (kind == SiteOpKind::failover || kind == SiteOpKind::resume) {
     if (!request.confirm_down.empty() || plan.cleared) return;
+    if (request.use_old_disks && plan.blocked_by == notice::plan_disputed) return;
     request.confirm_down =
         prompt(options, fmt::format("If a host of {0} is still running, the VMs will run twice.\n"
                                     "Type {0} to confirm that all of its hosts are off: ",
