@@ -80,7 +80,7 @@ namespace clusterd::hook {
   const auto log = read_file(log_directory + "/" + std::string(call.guest) + ".log");
   if (!log) return log.error();
   const bool powered_off = log.value() && ends_with_guest_shutdown(*log.value(), libvirtd);
-  return powered_off ? shutdowns.add(VmId{*uuid}) : ok_status();
+  return powered_off ? shutdowns.add(VmId{*uuid}) : shutdowns.remove(VmId{*uuid});
 }
 
 }  // namespace clusterd::hook
