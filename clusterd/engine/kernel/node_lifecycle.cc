@@ -32,10 +32,12 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
   loss.at = state.position.index;
   node.fence_requested.reset();
   node.loss = loss;
-  // R17: this may be the late effect of another node's fence.
+  // R17: this may be the effect of another node's fence. The loss may be over before that has
+  // ended.
   for (auto& [other_id, other] : state.nodes) {
-    if (!other.loss || !other.loss->unclear_fence || loss.shut_down_cleanly) continue;
-    other.loss->lost_during_fence[id] = loss.at;
+    if (other_id == id || !other.loss || loss.shut_down_cleanly) continue;
+    const bool is_fenced = other.power && other.power->kind == PowerOpKind::fence;
+    if (is_fenced || other.loss->unclear_fence) other.loss->lost_during_fence[id] = loss.at;
   }
   // The fence must not wait for a routine device query to finish.
   if (node.power && node.power->kind == PowerOpKind::power_status) node.power.reset();

@@ -206,6 +206,9 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   if (body.outcome != Outcome::failed_without_effect) {
     if (!off && !node.loss->unclear_fence) node.loss->unclear_fence = operation.id.index;
     note_losses_during_fence(state, target.node, operation);
+  } else if (!node.loss->unclear_fence) {
+    erase_if(node.loss->lost_during_fence,
+             [&](const auto& other) { return other.second > operation.id.index; });
   }
   if (!problem) problem = check_off_status(state, target, body.level);
   if (!problem) problem = check_other_losses(state, *node.loss);
