@@ -172,8 +172,9 @@ void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, Vm
 
 void report_disk_alarms(StatusReport& report) {
   for (const VmReport& vm : report.vms) {
-    const std::vector<Notice>& problems = vm.disks.lock_problems;
-    report.alarms.insert(report.alarms.end(), problems.begin(), problems.end());
+    for (const auto* problems : {&vm.disks.io_problems, &vm.disks.lock_problems}) {
+      report.alarms.insert(report.alarms.end(), problems->begin(), problems->end());
+    }
   }
 }
 
