@@ -480,7 +480,8 @@ std::string SimCluster::unsettled() const {
     if (vm.hold && !env_.world.outside.contains(id)) {
       return name_of(id) + " is held, but had no external migration";
     }
-    if (!vm.tombstone && !vm.definition.missed.empty()) return name_of(id) + " has a missed disk";
+    const bool may_run = !vm.tombstone && vm.restraints.plan != PlanGate::evicted;
+    if (may_run && !vm.definition.missed.empty()) return name_of(id) + " has a missed disk";
     // After a failed migration, the next attempt may be minutes away.
     const bool leaves = vm.migration.next > state.time &&
                         std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {

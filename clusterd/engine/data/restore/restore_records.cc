@@ -104,7 +104,9 @@ void note_replaced_disks(ClusterState& state, const VmId& id) {
   if (overlay_blocker(state, id)) abandon_merge(state, id, notice::restore_disks_replaced());
   const auto vm = state.vms.find(id);
   const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
-  if (domain != nullptr) forget_partial_disks(state, exclusive_disks(domain->devices));
+  if (domain == nullptr) return;
+  vm->second.definition.missed.clear();
+  forget_partial_disks(state, exclusive_disks(domain->devices));
 }
 
 void note_surviving_guest(ClusterState& state, const VmId& id) {

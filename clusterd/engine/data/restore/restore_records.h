@@ -24,7 +24,8 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
 void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason);
 
 // Call this when replication takes over the disks of a VM that has no holder. No restore of their
-// former content continues, and they no longer count as partly restored.
+// former content continues, they no longer count as partly restored, and a disk that an
+// earlier run has missed (R31) no longer blocks a start.
 void note_replaced_disks(ClusterState& state, const VmId& id);
 
 // Is called if the guest runs after a restore job has ended. A job writes only after it has ended

@@ -100,6 +100,12 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a rebuilt home site waits for the ot
   CHECK(north.may_start_web() != failed_over);
 }
 
+TEST_CASE_METHOD(TwoSites, "plan ownership: a missed disk of an earlier run blocks no failover") {
+  south.vm_state("web").definition.missed["disk/vda"] = {n1, "/srv/overlay"};
+  fail_over();
+  CHECK(south.may_start_web());
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: a forgotten handover does not clear both sites") {
   const ClusterState older = north.state();
   north.must(north.order(SiteOpKind::switchover));
