@@ -15,9 +15,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import backups, document, hosts  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial, answer_prompt  # noqa: E402
-from clusterlab.view import vms, wait_agents  # noqa: E402
+from clusterlab.view import doctor, vms, wait_agents  # noqa: E402
 
 PAYLOAD_KIB = 16
 
@@ -56,8 +57,10 @@ def body(scenario):
     type_in(quoted(verify, "clusterctl apply"))
     for command in verify.commands:
         type_in(command)
-    for node in cluster.nodes.values():
-        node.shell("clusterctl doctor")
+    for name in cluster.nodes:
+        problems = [notice for result, _, notice in doctor(cluster, name)[1] if result == "problem"]
+        expect(len(problems) == 1 and has(problems, "alarm_backup_not_quiesced"),
+               f"the only problem is that the guest has no file system to freeze: {problems}")
 
     keep, *confirmed = patch.commands
     saved = backups.write_payload(cluster, VM, PAYLOAD_KIB)
