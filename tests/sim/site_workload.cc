@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/site_replication.h"
 
@@ -343,7 +344,17 @@ void SiteWorkload::unblock() {
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
     for (const auto& [id, vm] : best->state().vms) {
-      if (vm.tombstone || !vm.commanded) continue;
+      if (vm.tombstone) continue;
+      // The operator repairs the disks that a reprotect has left behind by other means. In some
+      // runs, the VMs declare no disk that the cluster could mark.
+      const bool has_disk = !best->state().config.vms.at(vm.name).domain.devices.empty();
+      if (site->disk(id).replica && plan_of(best->state(), id) == nullptr &&
+          (!has_disk || !partial_disks_of(best->state(), vm).empty())) {
+        site->disk(id) = {};
+        site->write(best->id(), id);
+        site->cluster().send(best->id(), RestoreRequest{vm.name});
+      }
+      if (!vm.commanded) continue;
       site->cluster().send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
     }
   }

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "clusterd/engine/data/sites/plan_records.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/site_operations.h"
@@ -40,6 +41,12 @@ void release_member(ClusterState& state, const std::string& name, const VmId& id
   if (!vm.tombstone && (member.disks != DiskRole::live || unconfirmed)) {
     vm.commanded = DesiredState::stopped;
     record_site_event(state, notice::plan_vm_left_stopped(vm.name, name), id);
+  }
+  // A reprotect has overwritten a part of these disks, so they hold no consistent data.
+  const DomainFacts* domain = effective_domain(state, vm);
+  if (domain != nullptr && member.origin == ReplicaOrigin::reprotected &&
+      is_replica(member.disks) && !member.has_point) {
+    state.partial_disks.merge(exclusive_disks(domain->devices));
   }
   vm.restraints.plan = PlanGate::open;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
@@ -130,7 +131,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportPoints& body) {
       }
       // The sender has written the disks. Another node may have older ones of the same name (R33).
       const bool written = is_first && member->second.disks == DiskRole::replica;
-      if (written && entry.state.vms.contains(id)) adopt_storage(entry.state, id, entry.sender);
+      if (!written || !entry.state.vms.contains(id)) continue;
+      adopt_storage(entry.state, id, entry.sender);
+      if (entry.state.vms.at(id).holders.empty()) note_replaced_disks(entry.state, id);
     }
   }
   demand_durable(entry.state);

@@ -106,6 +106,23 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a missed disk of an earlier run bloc
   CHECK(south.may_start_web());
 }
 
+TEST_CASE_METHOD(TwoSites, "plan ownership: disks are partial until a reprotect has a point") {
+  north.declaration("web").domain.devices = {{"disk/vda", {"/san/web"}}};
+  fail_over();
+  north.power_cycle();
+  exchange();
+  north.must(north.order(SiteOpKind::reprotect));
+  const bool complete = GENERATE(false, true);
+  if (complete) {
+    north.state().partial_disks = {"/san/web"};  // of a restore that failed before a deletion
+    north.report_point();
+  }
+  north.state().sites.credentials.clear();
+  north.state().config.recovery_plans.clear();
+  update_plans(north.state());
+  CHECK(north.state().partial_disks.empty() == complete);
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: a forgotten handover does not clear both sites") {
   const ClusterState older = north.state();
   north.must(north.order(SiteOpKind::switchover));
