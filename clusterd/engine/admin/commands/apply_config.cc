@@ -192,6 +192,12 @@ std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& bod
   const auto stored = state.config.recovery_plans.find(offer.name);
   if (stored != state.config.recovery_plans.end()) change.delete_vms = stored->second.vms;
   std::erase_if(change.delete_vms, [&](const auto& vm) { return change.upsert.vms.contains(vm); });
+  // The outdated disks of a VM that has been here before do not matter to its new replica, which
+  // never adopts an existing disk. No operator could force this change.
+  for (const auto& [name, vm] : offer.declarations.vms) {
+    const VmId& id = vm.domain.uuid;
+    if (!state.vms.contains(id) && state.former_disks.contains(id)) change.force_vms.insert(name);
+  }
   ValidatedChange validated = validate_change(state, change, Purpose::offer);
   if (const Finding* error = first_error(validated.findings)) {
     return notice::config_finding(error->path, error->notice);
@@ -199,6 +205,9 @@ std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& bod
   const Notice changes = summarize_changes(state.config, validated.next);
   // An offer that is repeated must not make other offers due again.
   if (changes == notice::config_unchanged) return std::nullopt;
+  for (const std::string& name : change.force_vms) {
+    discard_changes(state, name, validated.next.vms.at(name).domain);
+  }
   install_configuration(state, std::move(validated.next));
   record(state, EventKind::configuration, entry.sender, std::nullopt,
          notice::offer_accepted(offer.name, body.site, changes));
