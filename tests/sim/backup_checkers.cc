@@ -33,7 +33,9 @@ void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
   const std::string what =
       fmt::format("runs the {} job {}", yaml_value(request.kind), request.job.str());
   check_may_act(host, what);
-  check_once(host, request.job, what);
+  if (!begun_jobs_.emplace(NodeBoot{host.id, host.boot}, request.job).second) {
+    fail("S2", name_of(host.id) + " " + what + " twice");
+  }
   check_job_limits(host, request, request.repository);
   if (request.copy_to) check_job_limits(host, request, *request.copy_to);
   if (request.kind != BackupJobKind::backup) return;

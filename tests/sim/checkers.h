@@ -176,6 +176,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   std::string prefix_;
   Activity activity_;
   std::set<std::pair<NodeBoot, OpId>> dispatched_;
+  // A job's id is the entry that has queued it. In another partition, a fence may have had that id.
+  std::set<std::pair<NodeBoot, OpId>> begun_jobs_;
   std::set<VmId> started_;                        // VMs that have ever been started
   std::set<OpId> may_overcommit_;                 // the starts that may use degraded mode
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
