@@ -76,14 +76,21 @@ void SimReplication::apply_configuration() {
   configure_senders();
   configure_receivers();
   post_(ReplicationConfigured{wanted_.revision});
-  for (const RunReplicationTask& task : std::exchange(waiting_tasks_, {})) run(task);
+  for (const auto& begin : std::exchange(waiting_tasks_, {})) begin();
 }
 
 void SimReplication::run(const RunReplicationTask& request) {
-  if (applying_) return waiting_tasks_.push_back(request);
+  std::function<void()> begin = [this, request] { send_final_delta(request); };
   if (request.kind == ReplicationTaskKind::activate) {
-    return in_daemon(work_time(), [this, request] { activate(request); });
+    begin = [this, request, kept = wanted_.kept.at(request.plan).vms.at(request.vm)] {
+      in_daemon(work_time(), [this, request, kept] { activate(request, kept); });
+    };
   }
+  if (applying_) return waiting_tasks_.push_back(std::move(begin));
+  begin();
+}
+
+void SimReplication::send_final_delta(const RunReplicationTask& request) {
   const auto sender = senders_.find(request.vm);
   if (sender == senders_.end() || sender->second.active) {
     return end_task(request.task, "the VM is not sent as a stopped VM");
@@ -292,9 +299,13 @@ void SimReplication::report_journal(VmId vm) {
   post_(ReplicationObserved{vm, seen});
 }
 
-void SimReplication::activate(const RunReplicationTask& request) {
+// As in VmReplica, a task ends with the term of the replica that it was requested for.
+void SimReplication::activate(const RunReplicationTask& request, const KeptVm& kept) {
   const auto receiver = receivers_.find(request.vm);
-  if (receiver == receivers_.end()) return end_task(request.task, "the VM is no longer received");
+  if (receiver == receivers_.end() || receiver->second.vm.term != kept.term ||
+      receiver->second.vm.since != kept.since) {
+    return end_task(request.task, "the VM is no longer received");
+  }
   if (env_.prng.chance(site_.faults().task_fails)) return end_task(request.task, "an I/O error");
   SimSiteDisk& disk = site_.disk(request.vm);
   const auto point = std::find_if(disk.journal.rbegin(), disk.journal.rend(), [&](const auto& one) {

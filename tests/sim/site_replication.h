@@ -72,6 +72,7 @@ class SimReplication final : public Replication {
   void configure_senders();
   [[nodiscard]] Sender* sender_in(VmId vm, std::uint64_t cycle);
   void begin_cycle(VmId vm, SimTime delay);
+  void send_final_delta(const RunReplicationTask& request);
   void send_delta(VmId vm, Sender& sender);
   void transmit(const Delta& delta);
   void end_cycle(VmId vm, Sender& sender, std::optional<std::string> error);
@@ -82,7 +83,7 @@ class SimReplication final : public Replication {
   void begin_receiving(VmId vm, const Receiver& receiver);
   void receive(const Delta& delta);
   void report_journal(VmId vm);
-  void activate(const RunReplicationTask& request);
+  void activate(const RunReplicationTask& request, const KeptVm& kept);
   void remove_copies(const OpId& test, const SiteTestResult& result);
 
   SimSite& site_;
@@ -96,7 +97,7 @@ class SimReplication final : public Replication {
   std::map<VmId, Sender> senders_;
   std::map<VmId, Receiver> receivers_;
   std::map<OpId, std::string> tests_;              // the plans whose copies exist
-  std::vector<RunReplicationTask> waiting_tasks_;  // until `wanted_` is in effect
+  std::vector<std::function<void()>> waiting_tasks_;  // until `wanted_` is in effect
 };
 
 }  // namespace clusterd::sim
