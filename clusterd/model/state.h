@@ -102,6 +102,7 @@ struct ClusterState {
   std::map<std::string, CorrelatedFailure> correlated_failures;  // by `requires` entry or profile
   AdmittedChanges admitted;  // detects stale admission decisions
   FormerDisks former_disks;
+  FormerStorages former_storage;  // of the disks of deleted VMs, until a VM has them again (R33)
   // The sources of the disks that a restore may have partly written. No VM that uses one starts,
   // even if the restored VM has been deleted (D6).
   std::set<std::string> partial_disks;
@@ -122,7 +123,7 @@ struct ClusterState {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
       s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks,
-      s.partial_disks, s.backups, s.sites, s.tasks);
+      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -110,20 +110,10 @@ bool SimSite::has_disks(NodeId node, VmId vm) {
 }
 
 SimVersion SimSite::read(NodeId node, VmId vm) {
-  const SimSiteDisk& own = disk(vm);
   const auto& restored = env_.world.backups.disks;
   const auto image = restored.find("/san/" + name_of(vm));
   if (image != restored.end() && image->second.partial) return kStaleVersion;
-  if (has_disks(node, vm)) return own.content;
-  // The deletion of a VM discards what the cluster knew about its storage, so V5 makes an exception
-  // until the VM has run again.
-  const VmTable& vms = cluster_.node(node).state().vms;
-  const auto known = vms.find(vm);
-  if (known != vms.end() && truth_.current.contains(vm) && !known->second.last_host &&
-      known->second.readiness.storage.recorder.node == NodeId()) {
-    truth_.current[vm].insert(kStaleVersion);
-  }
-  return kStaleVersion;
+  return has_disks(node, vm) ? disk(vm).content : kStaleVersion;
 }
 
 bool SimSite::is_current(VmId vm, SimVersion version) const {

@@ -139,6 +139,25 @@ struct StorageReference {
   friend bool operator==(const StorageReference&, const StorageReference&) = default;
 };
 
+// What the cluster knew about the storage of one writable disk when its VM was deleted.
+struct FormerStorage {
+  NodeId recorder;
+  std::optional<StorageIdentity> identity;
+  bool accepted = false;   // see VmReadiness
+  FlatSet<NodeId> barred;  // the nodes that had different storage
+  ClusterTime since;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.recorder, s.identity, s.accepted, s.barred, s.since);
+  }
+  friend bool operator==(const FormerStorage&, const FormerStorage&) = default;
+};
+// By the digest of Need::name, because the disk may return in a VM with another UUID.
+using FormerStorages = std::map<Digest, FormerStorage>;
+
+inline constexpr std::size_t kFormerStorageLimit = 1024 * 1024;  // encoded; about 10,000 disks
+
 // A node that is in neither `ready` nor `unready` has not reported on these needs since it booted.
 struct VmReadiness {
   Digest needs;               // of all needs; zero if there are none, so that every node is ready

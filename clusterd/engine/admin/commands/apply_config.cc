@@ -13,6 +13,7 @@
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
+#include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
@@ -115,15 +116,19 @@ Affected affected_by(const ClusterState& state, const Configuration& next) {
   return affected;
 }
 
-// A VM that is no longer declared remains as a tombstone while it may still be running (R25).
-void remove_undeclared_vms(ClusterState& state, const VmDeclarations& before) {
+std::set<VmId> vms_deleted_by(const ClusterState& state, const Configuration& next) {
   std::set<VmId> undeclared;
-  for_each_difference(before, state.config.vms, [&](const std::string&, auto* old, auto*) {
+  for_each_difference(state.config.vms, next.vms, [&](const std::string&, auto* old, auto*) {
     if (old != nullptr && state.vms.contains(old->domain.uuid)) undeclared.insert(old->domain.uuid);
   });
-  for_each_difference(before, state.config.vms, [&](const std::string&, auto*, auto* now) {
+  for_each_difference(state.config.vms, next.vms, [&](const std::string&, auto*, auto* now) {
     if (now != nullptr) undeclared.erase(now->domain.uuid);
   });
+  return undeclared;
+}
+
+// A VM that is no longer declared remains as a tombstone while it may still be running (R25).
+void remove_undeclared_vms(ClusterState& state, const std::set<VmId>& undeclared) {
   for (const VmId& id : undeclared) state.vms.at(id).tombstone = true;
   for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) erase_unused_tombstone(state, id);
 }
@@ -173,11 +178,13 @@ void install_configuration(ClusterState& state, Configuration config) {
     const auto vm = state.vms.find(after.domain.uuid);
     if (vm != state.vms.end()) merge_declaration(state, vm->second, after.domain);
   }
+  const std::set<VmId> deleted = vms_deleted_by(state, config);
+  keep_former_storage(state, deleted);
   update_plan_records(state, config);
   state.config = std::move(config);
   assign_names(state);
   for (const auto& [name, vm] : affected.vms) apply_declaration(state, name, vm);
-  remove_undeclared_vms(state, before);
+  remove_undeclared_vms(state, deleted);
   if (affected.shared_disks) find_shared_disks(state);
   update_backup_records(state);
   update_plans(state);

@@ -176,7 +176,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
                         decltype(retained_size)& retained) {
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
-                     kRecordedXmlLimit + kFormerDisksLimit + kRestoresLimit +
+                     kRecordedXmlLimit + kFormerDisksLimit + kFormerStorageLimit + kRestoresLimit +
                      (kEndedTaskLimit + nodes) * kTaskAllowance + nodes * kNodeAllowance +
                      stored_size(config);
   size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials

@@ -10,13 +10,6 @@
 namespace clusterd {
 namespace {
 
-// Returns the node whose storage is the VM's reference, or nullopt if the VM has none yet.
-std::optional<NodeId> reference_node(const VmState& vm) {
-  const NodeId recorder = vm.readiness.storage.recorder.node;
-  if (recorder != NodeId{}) return recorder;
-  return vm.last_host ? std::optional(vm.last_host->node) : std::nullopt;
-}
-
 bool has_current_disks(const ClusterState& state, const VmState& vm, NodeId node) {
   if (disk_readiness(state, vm, node) == Readiness::ready) return true;
   // The reference node cannot prove anything by comparing its storage with itself. It must still

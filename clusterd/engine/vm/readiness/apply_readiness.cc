@@ -4,6 +4,7 @@
 #include <concepts>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/readiness.h"
 
@@ -30,7 +31,7 @@ void forget_conclusions(VmReadiness& known, std::optional<NodeId> only, Keep kee
   erase_if(known.unready, [](const auto& entry) { return entry.second.empty(); });
 }
 
-void follow_needs(const ClusterState& state, VmState& vm) {
+void follow_needs(ClusterState& state, VmState& vm) {
   const Needs needs = needs_of(state, vm);
   Digest all;
   if (!needs.empty()) {
@@ -43,6 +44,7 @@ void follow_needs(const ClusterState& state, VmState& vm) {
   known.needs = all;
   ++known.version;
   forget_conclusions(known, std::nullopt, [&](Digest need) { return needs.contains(need); });
+  inherit_former_storage(state, vm, needs);
 }
 
 void follow_boots(ClusterState& state) {

@@ -53,14 +53,6 @@ bool adopts_unidentified_devices(const VmState& vm, NodeId self, const Needs& ne
          });
 }
 
-bool was_different(const VmState& vm, NodeId self, Digest need) {
-  const auto problems = vm.readiness.unready.find(self);
-  return problems != vm.readiness.unready.end() &&
-         std::ranges::any_of(problems->second, [&](const NeedProblem& problem) {
-           return problem.need == need && problem.cause == CheckCause::different_storage;
-         });
-}
-
 CheckCause storage_cause(const VmState& vm, NodeId self, const StorageReference& reference,
                          const Need& need, const ResourceResult& result) {
   const auto expected = reference.disks.find(digest_of(need.name));
@@ -72,7 +64,9 @@ CheckCause storage_cause(const VmState& vm, NodeId self, const StorageReference&
   // A check that hangs, or that cannot read the marker, does not disprove an earlier finding.
   const bool undecided =
       recorded ? readiness_of(result.cause) != Readiness::failed : vm.readiness.accepted;
-  if (undecided && was_different(vm, self, key_of(need))) return CheckCause::different_storage;
+  if (undecided && has_different_storage(vm, self, key_of(need))) {
+    return CheckCause::different_storage;
+  }
   return std::max(CheckCause::storage_unproven, result.cause);
 }
 

@@ -58,6 +58,20 @@ bool is_check_pending(const VmState& vm, NodeId node) {
   return known.needs != Digest{} && !known.ready.contains(node) && !known.unready.contains(node);
 }
 
+std::optional<NodeId> reference_node(const VmState& vm) {
+  const NodeId recorder = vm.readiness.storage.recorder.node;
+  if (recorder != NodeId{}) return recorder;
+  return vm.last_host ? std::optional(vm.last_host->node) : std::nullopt;
+}
+
+bool has_different_storage(const VmState& vm, NodeId node, Digest need) {
+  const auto problems = vm.readiness.unready.find(node);
+  return problems != vm.readiness.unready.end() &&
+         std::ranges::any_of(problems->second, [&](const NeedProblem& problem) {
+           return problem.need == need && problem.cause == CheckCause::different_storage;
+         });
+}
+
 Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm) {
   const std::string& detail = problem.detail;
   const auto found = needs.find(problem.need);

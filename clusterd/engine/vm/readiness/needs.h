@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 
 #include "clusterd/base/notice.h"
@@ -23,6 +24,10 @@ using Needs = std::map<Digest, Need>;  // by key_of()
 [[nodiscard]] Readiness readiness_on(const VmState& vm, NodeId node);
 // Returns whether the VM has needs on which the node has not reported yet.
 [[nodiscard]] bool is_check_pending(const VmState& vm, NodeId node);
+// Returns the node whose storage is the VM's reference, or nullopt if the VM has none yet.
+[[nodiscard]] std::optional<NodeId> reference_node(const VmState& vm);
+// Returns whether the node is known to have different storage for the need with this key.
+[[nodiscard]] bool has_different_storage(const VmState& vm, NodeId node, Digest need);
 
 [[nodiscard]] Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& vm);
 // Returns why the node is not ready. The list is empty if it is ready.

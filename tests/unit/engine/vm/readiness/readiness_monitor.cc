@@ -1,6 +1,7 @@
 // Runs the monitors of three nodes on one state, and checks what scheduling and reports make of it.
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
@@ -12,6 +13,7 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/offline.h"
@@ -292,6 +294,33 @@ TEST_CASE_METHOD(Cluster, "readiness: no start or migration reaches different st
   web().holders.clear();
   CHECK(submit(n1, StartVm{id, web().generation, builder.host("n2")}));
   CHECK_FALSE(submit(n1, StartVm{id, web().generation, builder.host("n3")}));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: the storage of a deleted VM passes to the disk's next VM") {
+  share_disk();
+  set(n2, kDisk, stored_on(2));
+  settle();
+  keep_former_storage(state(), {builder.vm_id("web")});
+  builder.vm("db");
+  const bool is_standby = GENERATE(false, true);
+  if (is_standby) {
+    state().config.recovery_plans["shop"].received = true;
+    state().config.recovery_plans["shop"].vms = {"db"};
+  }
+  declare("db", {kDisk});
+  const VmState& db = builder.vm_state("db");
+  CHECK(db.readiness.storage.disks.size() == (is_standby ? 0U : 1U));
+  CHECK(readiness_on(db, n2) == (is_standby ? Readiness::unknown : Readiness::different_storage));
+  CHECK(state().former_storage.empty());
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: the oldest storage of deleted VMs is dropped at the limit") {
+  share_disk();
+  for (std::uint64_t i = 0; i < kFormerStorageLimit / 16; ++i) state().former_storage[Digest(i)];
+  state().time = state().time + Duration(1000);
+  keep_former_storage(state(), {builder.vm_id("web")});
+  CHECK(encoded_size(state().former_storage) <= kFormerStorageLimit);
+  CHECK(state().former_storage.contains(digest_of(kDisk.name)));
 }
 
 TEST_CASE_METHOD(Cluster, "readiness: the reference does not follow a mount under a running VM") {
