@@ -9,6 +9,14 @@
 #include "clusterd/notices/health.h"
 
 namespace clusterd {
+namespace {
+
+bool is_cached_as_running(const DomainCache& domains, const VmId& vm) {
+  const CachedDomain* domain = domains.find(vm);
+  return domain != nullptr && domain->state == DomainState::running;
+}
+
+}  // namespace
 
 void HealthMonitor::on(StepContext&, const GuestChecked& event) {
   const auto found = watches_.find(event.vm);
@@ -63,7 +71,17 @@ void HealthMonitor::on(StepContext&, const GuestResumed& event) {
 
 VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
                                  const HasBegun& has_begun) {
-  if (!context.synced()) return {};
+  if (!context.synced()) {
+    // A guest may run again by the time this node is synced, for example after a snapshot revert.
+    // The checks that failed before the interruption must not justify a stop then.
+    for (auto next = watches_.begin(); next != watches_.end();) {
+      const VmId id = (next++)->first;
+      if (is_cached_as_running(domains_, id)) continue;
+      end_watch(context, id);
+      due_.add(id);
+    }
+    return {};
+  }
   while (!timers_.empty() && timers_.begin()->first <= context.now()) {
     due_.add(timers_.extract(timers_.begin()).value().second);
   }
@@ -172,9 +190,7 @@ void HealthMonitor::end_watch(StepContext& context, const VmId& id) {
 // A guest is watched while it runs, should run and has no open operation. It stays watched until a
 // stop for bad health begins, because it may still recover. `vm.held` must be set.
 bool HealthMonitor::should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has_begun) const {
-  const CachedDomain* domain = domains_.find(vm.id);
-  const bool runs = domain != nullptr && vm.held->state == DomainState::running &&
-                    domain->state == DomainState::running;
+  const bool runs = vm.held->state == DomainState::running && is_cached_as_running(domains_, vm.id);
   const auto& operation = vm.state->operation;
   const bool stop_pending = operation && operation->kind == VmOpKind::stop &&
                             operation->cause == Cause::unhealthy && !has_begun(operation->id);
