@@ -117,11 +117,13 @@ function(clusterd_seeds_tests)
   add_test(NAME sim.former_journal COMMAND clusterd-sim --seed 4413457 --seeds 1)
   # In this one, a snapshot revert follows a change of a disk that the node cannot log.
   add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
+  # In this one, the faults end while the cluster is disarmed, and a rule is then broken.
+  add_test(NAME sim.left_disarmed COMMAND clusterd-sim --seed 4801086 --seeds 1)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/*/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   add_test(NAME sim.task_pairs COMMAND clusterd-sim --task-pairs)
   set_tests_properties(sim.seeds sim.former_journal sim.revert_unlogged sim.scenarios_without_luck
-    sim.task_pairs
+    sim.left_disarmed sim.task_pairs
     PROPERTIES LABELS sim TIMEOUT 600 COST 300)
 endfunction()
 

@@ -248,11 +248,14 @@ bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
     const bool withdrawn = rules.withdraw();
     const bool settled = cluster.settle(seconds(30)) && withdrawn;
     result.recovery = std::max(result.recovery, cluster.now() - begin);
-    if (settled) return true;
+    // A disarmed cluster may be settled, but it repairs nothing until an operator arms it (R28).
+    const bool disarmed = settled && !cluster.authority()->state().is_armed();
+    if (settled && !disarmed) return true;
     cluster.read_reports();
     workload.unblock();
     backups.unblock();
     accept_shared_storage(cluster);
+    if (disarmed) cluster.run_for(seconds(5));  // settle() would return before the command arrives
   }
   return cluster.unsettled().empty();
 }
