@@ -120,6 +120,7 @@ Result<bool> DeltaSender::run_round(Round& round) {
   manifest.is_final = final_;
   round.stamp = state.stamp;
   if (is_current(state)) {
+    if (const Status stopped = check_still_stopped(round); !stopped) return stopped.error();
     manifest.point = manifest.base;
     round.put.part = PartBuilder().take();
     round.put.last = true;

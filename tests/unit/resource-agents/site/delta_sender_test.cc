@@ -428,6 +428,21 @@ TEST_CASE("a stopped VM that is written while it is read gives no point") {
   CHECK(bench.replicate() == kDeltaBlock);
 }
 
+TEST_CASE("the point of an unchanged VM is renewed only if the VM has stayed stopped") {
+  Bench bench;
+  bench.running = false;
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  const int parts = bench.peer.parts;
+  bench.stays_stopped = false;
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.parts == parts);
+  bench.stays_stopped = true;
+  bench.replicate();
+  CHECK(bench.peer.parts == parts + 1);
+  CHECK(bench.reads == 1);
+}
+
 TEST_CASE("jobs take turns at capturing a VM") {
   Bench bench;
   const auto never = [] { return false; };
