@@ -64,6 +64,10 @@ CLUSTERD_NOTICE(offer_plan_name_taken, (plan),
                 "The recovery site has another recovery plan named {plan}");
 CLUSTERD_NOTICE(offer_vm_taken, (vm),
                 "The recovery site has another VM with the name or the UUID of {vm}");
+CLUSTERD_NOTICE(offer_vm_has_own_data, (vm),
+                "{vm} was removed from the plan, but its disks at the recovery site may have data "
+                "that the home site lacks. Add it to the plan again at the home site, and remove "
+                "it when its replica is current");
 
 // ---- What a standby VM lacks ----
 

@@ -332,7 +332,7 @@ void SiteWorkload::unblock() {
       site->replication(id).remove_foreign_disks();
     }
     for (const auto& [name, plan] : best->state().sites.plans) {
-      if (plan.home && !plan.is_owner()) declare_members(*best, name);
+      if (plan.home && plan.generation.value > 0) declare_members(*best, name);
       const std::optional<SiteOpKind> kind = remedy(*site, name);
       if (!kind) continue;
       site->command(best->id(), {.plan = name,

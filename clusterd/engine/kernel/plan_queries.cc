@@ -46,6 +46,17 @@ const PlanView* peer_view(const ClusterState& state, const std::string& name) {
   return view == plans.end() || view->second.home == plan->home ? nullptr : &view->second;
 }
 
+const PlanVm* peer_member(const PlanView* view, const VmId& id) {
+  if (view == nullptr) return nullptr;
+  const auto found = view->vms.find(id);
+  return found == view->vms.end() ? nullptr : &found->second;
+}
+
+bool is_live_at(const PlanView* view, const VmId& id) {
+  const PlanVm* member = peer_member(view, id);
+  return member != nullptr && member->disks == DiskRole::live;
+}
+
 bool is_vacated(const ClusterState& state, const PlanState& plan) {
   return std::ranges::all_of(plan.vms, [&](const auto& member) {
     const auto found = state.vms.find(member.first);

@@ -21,6 +21,10 @@ namespace clusterd {
 [[nodiscard]] bool site_reachable(const ClusterState& state, const std::string& site);
 // Returns the other site's last known view of the plan, or nullptr if it has none.
 [[nodiscard]] const PlanView* peer_view(const ClusterState& state, const std::string& name);
+// Returns what the other site's view contains for a VM, or nullptr. `view` may be nullptr.
+[[nodiscard]] const PlanVm* peer_member(const PlanView* view, const VmId& id);
+// Returns whether that view lists the VM's disks as the current ones.
+[[nodiscard]] bool is_live_at(const PlanView* view, const VmId& id);
 
 // Returns whether none of the plan's VMs may be active at this site, or is being started (P4).
 [[nodiscard]] bool is_vacated(const ClusterState& state, const PlanState& plan);

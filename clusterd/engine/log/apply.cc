@@ -73,10 +73,12 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
           if (is_restore_result(context.state, body)) return on_restore_result(context, body);
           return is_migration_result(context.state, body) ? on_migration_result(context, body)
                                                           : on_start_or_stop_result(context, body);
-        } else if constexpr (std::same_as<T, ReportSiteContact>) {
+        } else if constexpr (OneOf<T, ReportSiteContact, SiteCommandEntry>) {
           std::optional<Notice> rejection = on(context, body);
-          if (!rejection) delete_withdrawn_plans(context.state);
-          return rejection;
+          if (rejection) return rejection;
+          delete_withdrawn_plans(context.state);
+          reconsider_refused_offers(context.state);
+          return std::nullopt;
         } else {
           return on(context, body);
         }
@@ -87,6 +89,7 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
 bool may_change_configuration(const Body& body) {
   return std::holds_alternative<ChangeConfiguration>(body) ||
          std::holds_alternative<ApplyOffer>(body) ||
+         std::holds_alternative<SiteCommandEntry>(body) ||
          std::holds_alternative<ReportSiteContact>(body);
 }
 

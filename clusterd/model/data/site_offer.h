@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -97,10 +98,11 @@ struct OffersReceived {
 struct OfferRecord {
   std::string site;
   OfferStatus status;
+  std::set<VmId> own_data{};  // the members that the offer was not allowed to remove (D8)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.site, s.status);
+    f(s.site, s.status, s.own_data);
   }
   friend bool operator==(const OfferRecord&, const OfferRecord&) = default;
 };

@@ -239,7 +239,8 @@ std::optional<Notice> on(ApplyContext& entry, const ApplyOffer& body) {
     record(state, EventKind::alarm, entry.sender, std::nullopt,
            notice::offer_refused(offer.name, body.site, status.problems.front()));
   }
-  state.sites.records.offers[offer.name] = {body.site, std::move(status)};
+  state.sites.records.offers[offer.name] = {body.site, std::move(status),
+                                            members_with_own_data(state, offer.name)};
   return std::nullopt;
 }
 

@@ -141,6 +141,19 @@ bool is_offer_expected(const ClusterState& state, const std::string& site,
   return plan->home || (!plan->is_owner() && !plan->operation);
 }
 
+std::set<VmId> members_with_own_data(const ClusterState& state, const std::string& name) {
+  std::set<VmId> members;
+  const PlanState* plan = plan_state(state, name);
+  if (plan == nullptr) return members;
+  const PlanView* view = peer_view(state, name);
+  for (const auto& [id, member] : plan->vms) {
+    const bool unrecovered =
+        member.origin != ReplicaOrigin::created && member.has_point && !is_live_at(view, id);
+    if (member.disks == DiskRole::diverged || unrecovered) members.insert(id);
+  }
+  return members;
+}
+
 std::optional<Notice> offer_conflict(const ClusterState& state, const std::string& site,
                                      const StandbyPlan& offer) {
   if (!is_one_received_plan(site, offer)) return notice::offer_malformed("unexpected objects");
@@ -165,6 +178,12 @@ std::optional<Notice> offer_conflict(const ClusterState& state, const std::strin
     if (taken || (state.config.vms.contains(name) && !is_own(name))) {
       return notice::offer_vm_taken(name);
     }
+  }
+  // The home site may have removed a VM before it learned of a failover.
+  std::set<VmId> removed = members_with_own_data(state, offer.name);
+  for (const auto& [name, vm] : offer.declarations.vms) removed.erase(vm.domain.uuid);
+  for (const auto& [name, vm] : state.config.vms) {
+    if (removed.contains(vm.domain.uuid)) return notice::offer_vm_has_own_data(name);
   }
   return std::nullopt;
 }
@@ -216,6 +235,14 @@ void update_plan_records(ClusterState& state, const Configuration& next) {
              return plan.second.after_start.contains(vm->second.name);
            });
   });
+}
+
+void reconsider_refused_offers(ClusterState& state) {
+  for (auto& [name, record] : state.sites.records.offers) {
+    if (!record.status.accepted && record.own_data != members_with_own_data(state, name)) {
+      record.status.offer = {};
+    }
+  }
 }
 
 void limit_notices(std::vector<Notice>& notices) {

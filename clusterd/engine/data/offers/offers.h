@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -22,7 +23,13 @@ namespace clusterd {
 [[nodiscard]] bool is_offer_expected(const ClusterState& state, const std::string& site,
                                      const StandbyPlan& offer);
 
-// Returns why the offer would take a name or a UUID that does not belong to its plan.
+// Returns the members of a received plan that have run here, and whose disks may have data that the
+// home site lacks. The home site cannot remove them (D8). An unknown plan has none.
+[[nodiscard]] std::set<VmId> members_with_own_data(const ClusterState& state,
+                                                   const std::string& name);
+
+// Returns why the offer would take a name or a UUID that does not belong to its plan, or would
+// remove a VM whose data the home site may lack.
 [[nodiscard]] std::optional<Notice> offer_conflict(const ClusterState& state,
                                                    const std::string& site,
                                                    const StandbyPlan& offer);
@@ -34,6 +41,9 @@ namespace clusterd {
 // Call this before `next` is installed. It drops the records of whatever `next` removes, and
 // requests those offers again whose outcome may be different now.
 void update_plan_records(ClusterState& state, const Configuration& next);
+
+// Requests a refused offer again if the members that it may not remove have changed since.
+void reconsider_refused_offers(ClusterState& state);
 
 // Shortens a list to kMaxOfferNotices and kOfferNoticesSize. It never becomes empty.
 void limit_notices(std::vector<Notice>& notices);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -139,7 +140,10 @@ bool is_withdrawn(const ClusterState& state, const std::string& name) {
   const PlanState& plan = state.sites.plans.at(name);
   if (plan.home || plan.is_owner() || !state.config.recovery_plans.contains(name)) return false;
   const PlanView* view = peer_view(state, name);
-  if (view != nullptr) return view->withdrawn && view->generation == plan.generation;
+  if (view != nullptr) {
+    return view->withdrawn && view->generation == plan.generation &&
+           members_with_own_data(state, name).empty();
+  }
   // The home site may have forgotten the plan while its first offer was in transit. It may also
   // have lost its state, so a plan with any data stays.
   const auto peer = state.sites.peers.find(plan.site);

@@ -20,7 +20,7 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
 [[nodiscard]] std::vector<Finding> check_plan_changes(const ClusterState& state,
                                                       const Configuration& next);
 
-// Returns whether the home site has deleted this received plan, so that it should be deleted here.
+// Returns whether the home site has deleted this received plan, and it can be deleted here.
 [[nodiscard]] bool is_withdrawn(const ClusterState& state, const std::string& name);
 
 }  // namespace clusterd

@@ -16,19 +16,8 @@ std::string member_name(const ClusterState& state, const VmId& id) {
   return vm == state.vms.end() ? id.str() : vm->second.name;
 }
 
-const PlanVm* peer_member(const PlanView* view, const VmId& id) {
-  if (view == nullptr) return nullptr;
-  const auto found = view->vms.find(id);
-  return found == view->vms.end() ? nullptr : &found->second;
-}
-
 bool is_answered(const PeerState& peer) {
   return peer.view && peer.view->answers == peer.question;
-}
-
-bool is_live_at(const PlanView* view, const VmId& id) {
-  const PlanVm* member = peer_member(view, id);
-  return member != nullptr && member->disks == DiskRole::live;
 }
 
 PlanGeneration next_own_generation(const PlanState& plan, PlanGeneration other) {

@@ -23,10 +23,6 @@ template <class Predicate>
   return names;
 }
 
-// Returns what the other site's view contains for a VM, or nullptr. `view` may be nullptr.
-[[nodiscard]] const PlanVm* peer_member(const PlanView* view, const VmId& id);
-// Returns whether that view lists the VM's disks as the current ones.
-[[nodiscard]] bool is_live_at(const PlanView* view, const VmId& id);
 // Returns whether the other site's last view answers this site's current question (P2).
 [[nodiscard]] bool is_answered(const PeerState& peer);
 

@@ -100,6 +100,38 @@ TEST_CASE_METHOD(TwoSites, "offers: a change at home is offered, and a late offe
   CHECK(cluster.deliver(first).rejection == notice::offer_outdated);
 }
 
+TEST_CASE_METHOD(TwoSites, "offers: a VM whose data the home site may lack is not removed") {
+  receive();
+  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  const auto report_home_disks = [&](DiskRole disks) {
+    SiteView view;
+    view.life = Digest(state().position.index.value);
+    view.plans["shop"].home = true;
+    view.plans["shop"].vms[kApp] = {disks, false};
+    cluster.must(ReportSiteContact{"north", view});
+  };
+  const auto member = [&]() -> PlanMember& {
+    return cluster.state().sites.plans.at("shop").vms.at(kApp);
+  };
+  const bool diverged = GENERATE(false, true);
+  member() = diverged ? PlanMember{{DiskRole::diverged, false}}
+                      : PlanMember{{DiskRole::handed_over, true}, ReplicaOrigin::handed_over};
+  ChangeConfiguration change = home.change();
+  change.upsert.recovery_plans["shop"] = {.site = "south", .vms = {"db"}};
+  home.must(change);
+  CHECK(refusal(offer()) == notice::offer_vm_has_own_data("app"));
+  report_home_disks(diverged ? DiskRole::live : DiskRole::replica);
+  reply();
+  CHECK_FALSE(offer_exchange(home.state(), "south").offer);
+  CHECK(plan_problems(home.state(), "shop").at(0).contains(notice::offer_vm_has_own_data));
+
+  if (diverged) member() = {{DiskRole::replica, true}, ReplicaOrigin::reprotected};
+  report_home_disks(DiskRole::live);
+  reply();
+  receive();
+  CHECK_FALSE(state().config.vms.contains("app"));
+}
+
 TEST_CASE_METHOD(TwoSites, "offers: a VM that an operator has stopped is offered as stopped") {
   receive();
   home.command("db", DesiredState::stopped);

@@ -164,6 +164,23 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a deleted plan lasts until the other
   CHECK(north.may_start_web());
 }
 
+TEST_CASE_METHOD(TwoSites,
+                 "plan ownership: a deleted plan keeps diverged disks until a reprotect") {
+  north.state().config.recovery_plans.clear();
+  update_plans(north.state());
+  fail_over();
+  south.power_cycle();
+  north.power_cycle();
+  north.lose_contact();
+  north.must(north.order(SiteOpKind::resume));
+  north.run("web", "n1");
+  exchange();
+  REQUIRE(south.state().config.vms.contains("web"));
+  CHECK(south.disks() == DiskRole::diverged);
+  south.must(south.order(SiteOpKind::reprotect));
+  CHECK(south.state().config.recovery_plans.empty());
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: stale disks stay stopped when a plan is dissolved") {
   fail_over();
   north.power_cycle();
