@@ -223,6 +223,8 @@ class Controller::Impl final : public StepContext, public Components {
     if (const auto* hello = std::get_if<Hello>(&body)) {
       const ReceivedHello received{*hello, event.message.incarnation};
       if (views.on(*this, sender, received, replica.condition())) on_view_opened();
+    } else if (const auto* amendment = std::get_if<AmendHello>(&body)) {
+      views.on(sender, *amendment);
     } else if (const auto* progress = std::get_if<CopyProgress>(&body)) {
       if (migrations.on(*this, sender, *progress)) requests.on(*this, sender, *progress);
     } else if (const auto* shared = std::get_if<ShareReplication>(&body)) {

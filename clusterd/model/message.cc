@@ -39,6 +39,7 @@ MessageProperties named(DedupScope scope, const std::string& name) {
 auto group(const DedupKey& by_type) {
   return overloaded{
       [by_type](const Hello&) { return row(not_logged, by_type, kAny); },
+      [by_type](const AmendHello&) { return row(not_logged, by_type, kAny); },
       [by_type](const Ack&) { return row(not_logged, by_type, kAny); },
       [by_type](const Snapshot&) { return row(not_logged, by_type, kAny); },
       [by_type](const Ping&) { return row(not_logged, by_type, kAny); },

@@ -44,7 +44,7 @@ using Body =
                  ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
                  SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
                  SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
-                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain>;
+                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain, AmendHello>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)

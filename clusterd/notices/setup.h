@@ -113,8 +113,6 @@ CLUSTERD_NOTICE(setup_step_leave, (node),
                 "{node}: stop the cluster services, and delete the cluster's keys and state");
 CLUSTERD_NOTICE(setup_step_confirm, (node), "{node}: record that the node has stopped");
 CLUSTERD_NOTICE(setup_step_delete, (node), "{node}: delete the declaration");
-CLUSTERD_NOTICE(setup_step_restart, (node),
-                "{node}: restart clusterd, so that the cluster uses the new quorum options");
 CLUSTERD_NOTICE(setup_step_secret, (node, name), "{node}: write /etc/clusterd/secrets/{name}");
 
 // ---- Results ----

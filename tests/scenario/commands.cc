@@ -81,6 +81,9 @@ void Player::add_network() {
   commands_["corosync-add"] = [this](const Words& w) {
     cluster().network().set_listed(node(word(w, 1)).id(), true);
   };
+  commands_["wait-for-all"] = [this](const Words& w) {
+    cluster().network().set_wait_for_all(either(word(w, 1), "on", "off"));
+  };
   commands_["heal"] = [this](const Words&) { cluster().heal(); };
   commands_["reform-ring"] = [this](const Words& w) {
     cluster().network().disturb(node(word(w, 1)).id());

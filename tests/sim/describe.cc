@@ -70,6 +70,7 @@ class Describer {
                        b.position.index.value,
                        b.continuously_quorate ? ", continuously quorate" : "");
   }
+  std::string operator()(const AmendHello&) const { return "AmendHello"; }
   std::string operator()(const Ack& b) const {
     return fmt::format("Ack of {}, durable {}", b.applied.value, b.durable.value);
   }

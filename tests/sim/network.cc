@@ -334,6 +334,15 @@ void SimNetwork::rename(NodeId node, const std::string& name) {
 void SimNetwork::set_listed(NodeId node, bool named) {
   unlisted_.erase(node);
   if (!named) unlisted_.insert(node);
+  report_reload();
+}
+
+void SimNetwork::set_wait_for_all(bool enabled) {
+  options_.wait_for_all = enabled;
+  report_reload();
+}
+
+void SimNetwork::report_reload() {
   for (const auto& [id, endpoint] : endpoints_) {
     if (reachable(endpoint) && endpoint.ring) report_quorum(id);
   }

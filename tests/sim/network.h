@@ -54,6 +54,8 @@ class SimNetwork {
   void set_qdevice_reachable(NodeId node, bool up);
   // Adds the node to corosync.conf, or removes it, on all hosts.
   void set_listed(NodeId node, bool named);
+  // Changes this option in corosync.conf on all hosts.
+  void set_wait_for_all(bool enabled);
   [[nodiscard]] bool is_listed(NodeId node) const { return !unlisted_.contains(node); }
 
   // ---- daemons ----
@@ -148,6 +150,7 @@ class SimNetwork {
   void deliver(Endpoint& endpoint, const Entry& entry);
   void report_view(NodeId node, const std::vector<GroupMember>& members,
                    const FlatSet<NodeId>& newcomer_ids = {});
+  void report_reload();
   void report_quorum(NodeId node);
   void offer_writable(Endpoint& endpoint);
   void update_waiting(const Ring& ring);

@@ -266,12 +266,6 @@ Plan plan_removal(const Options& options, const std::string& name) {
     plan.add(notice::setup_step_delete(name), members.front(),
              {"clusterctl", "delete", "node", name});
   }
-  // two_node implies wait_for_all, which the daemons report only when one of them joins or leaves.
-  // Until then, a single survivor could not act (protocol rule R8).
-  if (entry != nullptr && members.size() <= 2) {
-    plan.add(notice::setup_step_restart(members.back().node.name), members.back(),
-             {"restart_daemon"});
-  }
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
   return plan;

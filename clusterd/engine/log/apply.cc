@@ -64,8 +64,8 @@ concept OneOf = (std::same_as<T, Types> || ...);
 std::optional<Notice> dispatch_entry(ApplyContext& context) {
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
-        if constexpr (OneOf<T, Hello, Ack, Snapshot, Ping, CopyProgress, ShareReplication,
-                            ShareLoad>) {
+        if constexpr (OneOf<T, Hello, AmendHello, Ack, Snapshot, Ping, CopyProgress,
+                            ShareReplication, ShareLoad>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
         } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
           return std::nullopt;  // they only mark a position and advance the time

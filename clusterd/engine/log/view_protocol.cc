@@ -15,6 +15,7 @@ namespace {
 // After a longer pause, a ring may have formed without this node. Corosync's default token and
 // consensus timeouts add up to at least twice this time, and a busy disk delays a daemon for less.
 constexpr Duration kSuspensionThreshold{1500};
+constexpr Duration kHelloInterval{500};
 
 // Returns whether the state records another machine under this node id that is not confirmed dead.
 bool replaces_live_machine(const NodeState& node, const NodeIdentity& self) {
@@ -66,6 +67,11 @@ bool ViewProtocol::on(StepContext& context, NodeId sender, const ReceivedHello& 
     hello_delivered_ = follows_log() || hello.position == state.position;
   }
   return false;
+}
+
+void ViewProtocol::on(NodeId sender, const AmendHello& amendment) {
+  if (!hellos_.contains(sender)) return;
+  hellos_.at(sender).hello.wait_for_all = amendment.wait_for_all;
 }
 
 bool ViewProtocol::install(StepContext& context, const LogEntry& entry) {
@@ -218,10 +224,20 @@ void ViewProtocol::send_hello(StepContext& context, StoreCondition store) {
   context.multicast(std::move(hello));
 }
 
+void ViewProtocol::amend_hello(StepContext& context) {
+  const bool wait_for_all = view_->quorum.wait_for_all;
+  if (hellos_.at(context.self().node).hello.wait_for_all == wait_for_all) return;
+  if (context.now() - hello_sent_at_ >= kHelloInterval) {
+    hello_sent_at_ = context.now();
+    context.multicast(AmendHello{wait_for_all});
+  }
+  context.wake_at(hello_sent_at_ + kHelloInterval);
+}
+
 void ViewProtocol::reconcile(StepContext& context, StoreCondition store,
                              const std::string* bootstrap_name) {
-  constexpr Duration kHelloInterval{500};
   if (!view_) return;
+  if (hello_delivered_) amend_hello(context);
   if (!hello_delivered_) {
     if (context.now() - hello_sent_at_ >= kHelloInterval) send_hello(context, store);
     context.wake_at(hello_sent_at_ + kHelloInterval);
@@ -321,7 +337,7 @@ void ViewProtocol::propose_in_turn(StepContext& context) const {
 
 // A further InstallView admits members whose Hello arrived after the view was installed. It also
 // raises the feature level when the last old daemon is removed from corosync.conf, and records the
-// nodes, votes and names that a reload of that file has changed.
+// nodes, votes, names and wait_for_all that a reload of that file has changed.
 void ViewProtocol::admit_late_members(StepContext& context) const {
   if (!context.is_coordinator()) return;
   const ClusterState& state = context.state();
@@ -333,7 +349,8 @@ void ViewProtocol::admit_late_members(StepContext& context) const {
   const auto& members = state.view.members;
   const QuorumFacts& quorum = view_->quorum;
   const bool reloaded =
-      quorum.quorate && (quorum.votes != state.view.votes || has_new_names(state, quorum.names));
+      quorum.quorate && (quorum.votes != state.view.votes || has_new_names(state, quorum.names) ||
+                         all_wait_for_all(*view_, hellos_) != state.view.wait_for_all);
   if (!level_rises && !reloaded && std::none_of(members.begin(), members.end(), is_late)) return;
   InstallView install = build(context);
   install.epoch = next_epoch(hellos_, context.self().node, epoch_);

@@ -31,6 +31,8 @@ class ViewProtocol {
   void on(StepContext& context, const ViewChanged& event, StoreCondition store);
   // Returns false, and ignores the event, before the first membership.
   [[nodiscard]] bool on(StepContext& context, const QuorumChanged& event);
+  // Ignores an amendment from an earlier view, which precedes the sender's Hello of this one.
+  void on(NodeId sender, const AmendHello& amendment);
   // Returns true if a late Hello shows that the view was installed from the wrong state. The view
   // is then opened again.
   [[nodiscard]] bool on(StepContext& context, NodeId sender, const ReceivedHello& received,
@@ -102,6 +104,7 @@ class ViewProtocol {
   [[nodiscard]] bool is_installed() const { return !std::holds_alternative<Forming>(phase_); }
   void open_view(StepContext& context, StoreCondition store);
   void send_hello(StepContext& context, StoreCondition store);
+  void amend_hello(StepContext& context);
   [[nodiscard]] std::optional<Notice> check(NodeId sender, const InstallView& install) const;
   void enter_view(StepContext& context, NodeId sender, const InstallView& install);
   void form_view(StepContext& context, const std::string* bootstrap_name) const;

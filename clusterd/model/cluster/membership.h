@@ -125,6 +125,16 @@ struct Hello {
   }
 };
 
+// Corrects the sender's Hello after a reload of corosync.conf, which causes no new view.
+struct AmendHello {
+  bool wait_for_all = false;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.wait_for_all);
+  }
+};
+
 // Reports how far the sender has applied and fsynced the log in this epoch. Effects on all nodes
 // wait for these acknowledgements (R1, R11).
 struct Ack {

@@ -190,6 +190,7 @@ inline std::vector<Message> sample_messages() {
           {{FirmwareKind::tpm2, {"/tpm", FirmwareLocation(3), 4, FirmwareKeyId(5), "\x01\xff"}}},
           "too large",
           true}),
+      sample_of(AmendHello{true}),
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
       sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}})};
   for (Message& message : sample_guest_messages(vm, op)) messages.push_back(std::move(message));

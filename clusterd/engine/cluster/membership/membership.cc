@@ -153,6 +153,12 @@ std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos, std::u
   return std::max(used, common);
 }
 
+bool all_wait_for_all(const ViewChanged& view, const Hellos& hellos) {
+  return std::ranges::all_of(view.members, [&](const GroupMember& process) {
+    return !hellos.contains(process.node) || hellos.at(process.node).hello.wait_for_all;
+  });
+}
+
 InstallView build_install_view(NodeId self, const ViewChanged& view, const Hellos& hellos,
                                const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
@@ -172,7 +178,7 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
                     (is_trusted(hellos, own, configured) &&
                      (continuously_quorate || !absent_nodes_may_be_ahead(view, hellos)));
   install.cold_start = true;
-  install.wait_for_all = true;
+  install.wait_for_all = all_wait_for_all(view, hellos);
   for (const GroupMember& process : view.members) {
     Member member;
     if (const auto received = hellos.find(process.node); received != hellos.end()) {
@@ -185,7 +191,6 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
           can_win(hello) && hello.cluster == own.cluster && hello.position == own.position;
       member.phase = same ? MemberPhase::synced : MemberPhase::joining;
       if (hello.continuously_quorate) install.cold_start = false;
-      if (!hello.wait_for_all) install.wait_for_all = false;
     }
     install.members.try_emplace(process.node, member);
   }

@@ -75,6 +75,9 @@ using Hellos = FlatMap<NodeId, ReceivedHello>;
 [[nodiscard]] std::uint32_t common_level(const ViewChanged& view, const Hellos& hellos,
                                          std::uint32_t used);
 
+// Returns whether every member that has sent a Hello has Corosync's option wait_for_all (R8).
+[[nodiscard]] bool all_wait_for_all(const ViewChanged& view, const Hellos& hellos);
+
 // Returns the InstallView that `self` would send at the cluster time `ring`. Members with the same
 // state as `self` are synced, and all others are joining. Members without a Hello have no boot and
 // no incarnation.
