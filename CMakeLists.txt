@@ -99,7 +99,7 @@ clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
 clusterd_layer(agent_libvirt resource-agents/libvirt
   DEPENDS ${edge} os domain
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
-       PkgConfig::gnutls ZLIB::ZLIB)
+       PkgConfig::gnutls ZLIB::ZLIB nlohmann_json::nlohmann_json)
 # The probes include resource-agents/libvirt/guest_agent.h, but link nothing from that folder.
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
@@ -235,7 +235,7 @@ clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
   resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc
-  resource-agents/libvirt/tpm_state.cc)
+  resource-agents/libvirt/block_options.cc resource-agents/libvirt/tpm_state.cc)
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook

@@ -28,12 +28,14 @@ std::optional<std::string> find_in_path(const std::string& name) {
 
 }  // namespace
 
-Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout, ToolStderr errors) {
+Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout, ToolStderr errors,
+                            std::vector<int> pass_fds) {
   const std::string name = command.at(0);
   const auto program = find_in_path(name);
   if (!program) return Error{name + " was not found in PATH"};
   command.front() = *program;
   SpawnRequest request{std::move(command), {}, "", errors == ToolStderr::discarded};
+  request.pass_fds = std::move(pass_fds);
   for (char** variable = environ; *variable != nullptr; ++variable) {
     request.environment.emplace_back(*variable);
   }

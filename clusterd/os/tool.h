@@ -18,8 +18,8 @@ struct ToolResult {
 
 // Runs `command` as a ChildProcess with the caller's environment and no input. A program name
 // without a slash is searched in PATH. Fails if the program cannot be started, or if it exceeds
-// `timeout`, in which case it is killed.
+// `timeout`, in which case it is killed. `pass_fds` are those of SpawnRequest.
 [[nodiscard]] Result<ToolResult> run_tool(std::vector<std::string> command, Duration timeout,
-                                          ToolStderr errors);
+                                          ToolStderr errors, std::vector<int> pass_fds = {});
 
 }  // namespace clusterd

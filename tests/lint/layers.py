@@ -115,7 +115,7 @@ LAYERS = {
     "resource-agents/ocf": Layer(EDGE + ["clusterd/os", "fencing/agent/agent_call.h",
                                          "fencing/agent/redact.h"], system=True),
     "resource-agents/libvirt": Layer(EDGE + ["clusterd/os", "clusterd/domain"],
-                                     ["libvirt/", "png.h", "pugixml.hpp",
+                                     ["libvirt/", "nlohmann/", "png.h", "pugixml.hpp",
                                       "gnutls/", "zlib.h"], system=True),
     "resource-agents/libvirt/hook": Layer(PURE + ["clusterd/os", "resource-agents/libvirt"],
                                           ["nlohmann/", "pugixml.hpp"], system=True),

@@ -18,8 +18,8 @@
 #include "clusterd/base/units.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/helper/supervise.h"
-#include "clusterd/os/memory_file.h"
 #include "resource-agents/block/image/overlay.h"
+#include "resource-agents/libvirt/block_options.h"
 #include "resource-agents/libvirt/pool_volumes.h"
 #include "resource-agents/libvirt/secrets.h"
 
@@ -33,126 +33,17 @@ std::string xml_value(const pugi::xml_node& element, const char* attribute) {
   return element.attribute(attribute).value();
 }
 
-// Translates the <disk> element of libvirt into QEMU's block options.
-class ImageReader {
- public:
-  ImageReader(libvirt::Session& session, DiskImage& image) : session_(session), image_(image) {}
-
-  // `element` is a <disk> or a <backingStore>.
-  Result<nlohmann::json> layer(const pugi::xml_node& element, const std::string& format) {
-    const auto storage = read_storage(element);
-    if (!storage) return storage.error();
-    nlohmann::json options = {{"driver", format}, {"file", storage.value()}};
-    const pugi::xml_node source = element.child("source");
-    if (source.child("slices") || source.child("dataStore")) {
-      return Error{"slices and data stores are not supported"};
-    }
-    if (const pugi::xml_node encryption = child_of(element, "encryption")) {
-      // A restore would replace such a header with one that the declaration cannot open.
-      if (xml_value(encryption, "format") != "luks" ||
-          xml_value(encryption, "engine") == "librbd") {
-        return Error{"only encryption with format='luks' and engine='qemu' is supported"};
-      }
-      const auto id = add_secret(encryption.child("secret"), VIR_SECRET_USAGE_TYPE_VOLUME);
-      if (!id) return id.error();
-      if (format == "raw") {
-        options.update({{"driver", "luks"}, {"key-secret", id.value()}});
-      } else {
-        options["encrypt"] = {{"format", "luks"}, {"key-secret", id.value()}};
-      }
-    }
-    // Without this element, the image's header names the backing file, as it does for libvirt.
-    const pugi::xml_node backing = element.child("backingStore");
-    if (backing.child("source")) {
-      const auto below = layer(backing, backing.child("format").attribute("type").as_string("raw"));
-      if (!below) return below.error();
-      options["backing"] = below.value();
-    } else if (backing && format == "qcow2") {
-      options["backing"] = nullptr;
-    }
-    return options;
-  }
-
- private:
-  // libvirt accepts some elements both in <source> and beside it.
-  static pugi::xml_node child_of(const pugi::xml_node& element, const char* name) {
-    const pugi::xml_node inner = element.child("source").child(name);
-    return inner ? inner : element.child(name);
-  }
-
-  Result<std::string> add_secret(const pugi::xml_node& secret, virSecretUsageType type) {
-    const auto value =
-        libvirt::read_secret(session_, xml_value(secret, "uuid"), type, xml_value(secret, "usage"));
-    if (!value) return value.error();
-    const std::string id = fmt::format("secret{}", image_.secrets.size());
-    image_.secrets[id] = value.value();
-    return id;
-  }
-
-  Result<nlohmann::json> read_storage(const pugi::xml_node& element) {
-    const pugi::xml_node source = element.child("source");
-    const std::string type = element.attribute("type").as_string("file");
-    if (type == "network") return read_network(element);
-    const Result<std::string> path =
-        type == "volume" ? libvirt::volume_path(session_.connection(), xml_value(source, "pool"),
-                                                xml_value(source, "volume"))
-                         : Result<std::string>(xml_value(source, type == "block" ? "dev" : "file"));
-    if (!path) return path.error();
-    if (!path.value().starts_with('/')) return Error{"this kind of " + type + " is not supported"};
-    struct stat status {};
-    const bool exists = ::stat(path.value().c_str(), &status) == 0;
-    // This host's cache of a shared block device lacks what other hosts have written.
-    if (exists ? S_ISBLK(status.st_mode) : type == "block") {
-      return nlohmann::json{
-          {"driver", "host_device"}, {"filename", path.value()}, {"cache", {{"direct", true}}}};
-    }
-    return nlohmann::json{{"driver", "file"}, {"filename", path.value()}};
-  }
-
-  Result<nlohmann::json> read_network(const pugi::xml_node& element) {
-    const pugi::xml_node source = element.child("source");
-    const std::string protocol = xml_value(source, "protocol");
-    if (protocol == "rbd") return read_rbd(element);
-    if (protocol != "nbd" || xml_value(source, "tls") == "yes") {
-      return Error{"this use of the protocol " + protocol + " is not supported"};
-    }
-    const pugi::xml_node host = source.child("host");
-    const nlohmann::json server =
-        host.attribute("socket")
-            ? nlohmann::json{{"type", "unix"}, {"path", xml_value(host, "socket")}}
-            : nlohmann::json{{"type", "inet"},
-                             {"host", xml_value(host, "name")},
-                             {"port", host.attribute("port").as_string("10809")}};
-    return nlohmann::json{
-        {"driver", "nbd"}, {"server", server}, {"export", xml_value(source, "name")}};
-  }
-
-  Result<nlohmann::json> read_rbd(const pugi::xml_node& element) {
-    const pugi::xml_node source = element.child("source");
-    const std::string name = xml_value(source, "name");  // POOL/[NAMESPACE/]IMAGE
-    const std::size_t first = name.find('/');
-    const std::size_t last = name.rfind('/');
-    if (first == std::string::npos) return Error{"the RBD image " + name + " has no pool"};
-    nlohmann::json options = {
-        {"driver", "rbd"}, {"pool", name.substr(0, first)}, {"image", name.substr(last + 1)}};
-    if (last != first) options["namespace"] = name.substr(first + 1, last - first - 1);
-    for (const pugi::xml_node& host : source.children("host")) {
-      options["server"].push_back(
-          {{"host", xml_value(host, "name")}, {"port", host.attribute("port").as_string("0")}});
-    }
-    if (const auto config = source.child("config")) options["conf"] = xml_value(config, "file");
-    if (const auto snap = source.child("snapshot")) options["snapshot"] = xml_value(snap, "name");
-    if (const pugi::xml_node auth = child_of(element, "auth")) {
-      const auto id = add_secret(auth.child("secret"), VIR_SECRET_USAGE_TYPE_CEPH);
-      if (!id) return id.error();
-      options.update({{"user", xml_value(auth, "username")}, {"key-secret", id.value()}});
-    }
-    return options;
-  }
-
-  libvirt::Session& session_;
-  DiskImage& image_;
-};
+libvirt::DiskLookups lookups_through(libvirt::Session& session) {
+  return {[&session](const std::string& uuid, libvirt::SecretUsage type, const std::string& usage) {
+            const bool ceph = type == libvirt::SecretUsage::ceph;
+            return libvirt::read_secret(
+                session, uuid, ceph ? VIR_SECRET_USAGE_TYPE_CEPH : VIR_SECRET_USAGE_TYPE_VOLUME,
+                usage);
+          },
+          [&session](const std::string& pool, const std::string& volume) {
+            return libvirt::volume_path(session.connection(), pool, volume);
+          }};
+}
 
 // An image can name its backing files and servers, and these can belong to any user.
 helper::Sandbox qemu_tool_sandbox(const StorageUser& user) {
@@ -181,15 +72,9 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
                                      const std::vector<std::string>& head,
                                      const std::vector<std::string>& tail) {
   SpawnRequest request{.command = head};
-  std::vector<Descriptor> files;
-  for (const auto& [id, value] : image.secrets) {
-    const Descriptor& file = files.emplace_back(file_in_memory(value));
-    if (!file) return Error{"cannot pass a secret to " + head.front()};
-    request.command.push_back(
-        fmt::format("--object=secret,id={},format=base64,file=/proc/self/fd/{}", id,
-                    3 + request.pass_fds.size()));
-    request.pass_fds.push_back(file.get());
-  }
+  const auto files = libvirt::pass_secrets(image.secrets, request.command);
+  if (!files) return files.error();
+  for (const Descriptor& file : files.value()) request.pass_fds.push_back(file.get());
   if (context.lock_fd >= 0) request.pass_fds.push_back(context.lock_fd);
   request.command.insert(request.command.end(), tail.begin(), tail.end());
   return helper::launch(qemu_tool_sandbox(image.user), std::move(request));
@@ -230,7 +115,7 @@ Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& 
     DiskImage image;
     image.target = target;
     image.format = disk.child("driver").attribute("type").as_string("raw");
-    const auto options = ImageReader(session, image).layer(disk, image.format);
+    const auto options = libvirt::read_block_options(disk, lookups_through(session), image.secrets);
     if (!options) return options.error().in("cannot open the disk " + target);
     image.options = options.value();
     image.path = image.options.at("file").value("filename", "");

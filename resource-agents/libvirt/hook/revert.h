@@ -3,6 +3,8 @@
 // would not record the revert, so the next backup or delta has to read the disks in full (D5).
 #pragma once
 
+#include <algorithm>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <pugixml.hpp>
@@ -14,16 +16,29 @@
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/libvirt/hook/decision.h"
+#include "resource-agents/libvirt/hook/stored_objects.h"
 #include "resource-agents/libvirt/qemu_users.h"
 
 namespace clusterd::hook {
 
-// Runs qemu-img as `user`, or else as this process. Fails as run_tool() does, and if the user has
-// no account.
-[[nodiscard]] inline Result<ToolResult> run_qemu_img(std::vector<std::string> command,
+struct RevertedImage {
+  std::string name;                            // for QEMU's tools
+  std::map<std::string, std::string> secrets;  // see read_block_options()
+};
+
+// Runs `qemu-img ACTION ARGUMENTS` with the image's secrets, as `user`, or else as this process.
+// Fails as run_tool() does, and if the user has no account.
+[[nodiscard]] inline Result<ToolResult> run_qemu_img(const RevertedImage& image,
+                                                     const std::string& action,
+                                                     const std::vector<std::string>& arguments,
                                                      std::optional<uid_t> user) {
   constexpr Duration kTimeout{60'000};
-  command.insert(command.begin(), "/usr/bin/qemu-img");
+  std::vector<std::string> command = {"/usr/bin/qemu-img", action};
+  const auto files = libvirt::pass_secrets(image.secrets, command);
+  if (!files) return files.error();
+  std::vector<int> descriptors;
+  for (const Descriptor& file : files.value()) descriptors.push_back(file.get());
+  command.insert(command.end(), arguments.begin(), arguments.end());
   if (user) {
     const auto account = helper::find_account(*user);
     if (!account) return account.error();
@@ -31,17 +46,19 @@ namespace clusterd::hook {
         {.user = account.value(), .calls = helper::SystemCalls::ordinary, .all_files = true},
         std::move(command));
   }
-  return run_tool(std::move(command), kTimeout, ToolStderr::captured);
+  return run_tool(std::move(command), kTimeout, ToolStderr::captured, std::move(descriptors));
 }
 
-// Removes clusterd's bitmaps from the image with these block options, as `user` if that is given.
+// Removes clusterd's bitmaps from the image, as `user` if that is given.
 // Fails if qemu-img does, as it does for an image that a running QEMU has locked.
-[[nodiscard]] inline Status remove_backup_bitmaps(const nlohmann::json& options,
+[[nodiscard]] inline Status remove_backup_bitmaps(const RevertedImage& image,
                                                   std::optional<uid_t> user = std::nullopt) {
-  const std::string image = "json:" + options.dump();
-  const auto info = run_qemu_img({"info", "--output=json", image}, user);
+  const auto info = run_qemu_img(image, "info", {"--output=json", image.name}, user);
   if (!info) return info.error();
-  const auto described = nlohmann::json::parse(info.value().output, nullptr, false);
+  // Warnings, such as those of Ceph, may precede the JSON.
+  const std::string text = "\n" + info.value().output;
+  const auto described =
+      nlohmann::json::parse(text.substr(std::min(text.find("\n{\n"), text.size())), nullptr, false);
   if (!described.is_object()) return Error{info.value().output};
   const auto data = described.value(nlohmann::json::json_pointer("/format-specific/data"),
                                     nlohmann::json::object());
@@ -50,16 +67,34 @@ namespace clusterd::hook {
   for (const auto& bitmap : data.value("bitmaps", nlohmann::json::array())) {
     const std::string name = bitmap.value("name", "");
     if (!is_own_bitmap(name)) continue;
-    const auto removed = run_qemu_img({"bitmap", "--remove", image, name}, user);
+    const auto removed = run_qemu_img(image, "bitmap", {"--remove", image.name, name}, user);
     if (!removed) return removed.error();
     if (!removed.value().succeeded) return Error{removed.value().output};
   }
   return ok_status();
 }
 
+// Removes clusterd's bitmaps from the top image of a qcow2 `disk`, whose QEMU runs as `user`. Fails
+// if the image cannot be opened.
+[[nodiscard]] inline Status prepare_disk(const pugi::xml_node& disk, const StoredObjects& stored,
+                                         std::optional<uid_t> user) {
+  // qemu-img opens no backing file for this, and rejects its options.
+  pugi::xml_document copy;
+  pugi::xml_node top = copy.append_copy(disk);
+  top.remove_child("backingStore");
+  RevertedImage image;
+  const auto options = libvirt::read_block_options(top, lookups_in(stored), image.secrets);
+  if (!options) return options.error();
+  image.name = "json:" + options.value().dump();
+  const Status removed = remove_backup_bitmaps(image);
+  // On NFS with root_squash, only QEMU's user may write the image.
+  return !removed && user && *user != 0 ? remove_backup_bitmaps(image, user) : removed;
+}
+
 // Does nothing unless the allowed `call` prepares the start of a revert. Tries every writable qcow2
-// file and block device, and returns the last failure.
-[[nodiscard]] inline Status prepare_revert(const Call& call, const GuardFiles& files) {
+// disk, and returns the last failure.
+[[nodiscard]] inline Status prepare_revert(const Call& call, const GuardFiles& files,
+                                           const StoredObjects& stored = {}) {
   if (call.operation != "prepare") return ok_status();
   const auto uuid = uuid_of_domain(call.xml);
   if (!uuid || files.revert_permit(*uuid) != FilePresence::present) return ok_status();
@@ -69,18 +104,10 @@ namespace clusterd::hook {
   Status outcome = ok_status();
   for (const pugi::xml_node& disk : document.child("domain").child("devices").children("disk")) {
     const std::string_view format = disk.child("driver").attribute("type").value();
-    const auto device = disk.child("source").attribute("dev");
-    const std::string path = (device ? device : disk.child("source").attribute("file")).value();
-    if (format != "qcow2" || disk.child("readonly") || path.empty()) continue;
-    // This host's cache of a shared block device may lack what other hosts have written.
-    const nlohmann::json storage = {{"driver", device ? "host_device" : "file"},
-                                    {"filename", path},
-                                    {"cache", {{"direct", !device.empty()}}}};
-    const nlohmann::json options = {{"driver", "qcow2"}, {"file", storage}};
-    Status removed = remove_backup_bitmaps(options);
-    // On NFS with root_squash, only QEMU's user may write the image.
-    if (!removed && user && *user != 0) removed = remove_backup_bitmaps(options, user);
-    if (!removed) outcome = removed.error().in("cannot remove the backup bitmaps of " + path);
+    if (format != "qcow2" || disk.child("readonly") || !disk.child("source")) continue;
+    const std::string target = disk.child("target").attribute("dev").value();
+    const Status removed = prepare_disk(disk, stored, user);
+    if (!removed) outcome = removed.error().in("cannot remove the bitmaps of the disk " + target);
   }
   return outcome;
 }

@@ -3,6 +3,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
+#include <fstream>
 #include <future>
 
 #include "tests/support/catch.h"
@@ -35,13 +36,22 @@ struct BackedUpImage {
 
   // The domain's first disk has the image `first`, if that is given.
   Status call(const char* operation, FilePresence permit, const std::string& first = "") const {
-    std::string xml = "<domain><uuid>11111111-2222-3333-4444-555555555555</uuid><devices>";
+    std::string disks;
     for (const std::string& file : {first, path}) {
-      xml += "<disk><driver type='qcow2'/><source file='" + file + "'/></disk>";
+      if (!file.empty())
+        disks += "<disk><driver type='qcow2'/><source file='" + file + "'/></disk>";
     }
+    return call_with(disks, operation, permit);
+  }
+
+  // The folder also holds libvirt's secrets and pools.
+  Status call_with(const std::string& disks, const char* operation = "prepare",
+                   FilePresence permit = FilePresence::present) const {
+    std::string xml = "<domain><uuid>11111111-2222-3333-4444-555555555555</uuid><devices>" + disks;
     xml += "</devices><seclabel model='dac'><label>+65534:+65534</label></seclabel></domain>";
     return prepare_revert({"g", operation, "begin", xml},
-                          {{}, {}, {}, [permit](const Uuid&) { return permit; }});
+                          {{}, {}, {}, [permit](const Uuid&) { return permit; }},
+                          {folder.path, folder.path});
   }
 };
 
@@ -74,6 +84,42 @@ TEST_CASE("a revert removes the bitmaps as QEMU's user if root may not write the
   };
   CHECK(std::async(std::launch::async, revert).get());
   CHECK_FALSE(image.has(image.bitmap));
+}
+
+TEST_CASE("a revert removes the bitmaps of a pool volume") {
+  const BackedUpImage image;
+  const std::string disk =
+      "<disk type='volume'><driver type='qcow2'/><source pool='vms' volume='a.qcow2'/>"
+      "<backingStore/></disk>";
+  CHECK_FALSE(image.call_with(disk).ok());
+  std::ofstream(image.folder.path + "/vms.xml")
+      << "<poolstate><pool type='dir'><target><path>" << image.folder.path
+      << "</path></target></pool></poolstate>";
+  CHECK(image.call_with(disk).ok());
+  CHECK_FALSE(image.has(image.bitmap));
+}
+
+TEST_CASE("a revert removes the bitmaps of an encrypted image") {
+  const BackedUpImage image;
+  const std::string key = "--object=secret,id=key,data=secret";
+  const std::string options = "driver=qcow2,encrypt.key-secret=key,file.filename=" + image.path;
+  REQUIRE(image.qemu_img({"create", key, "-f", "qcow2", "-o",
+                          "encrypt.format=luks,encrypt.key-secret=key,encrypt.iter-time=10",
+                          image.path, "1M"}));
+  REQUIRE(image.qemu_img({"bitmap", key, "--add", "--image-opts", options, image.bitmap}));
+  const std::string uuid = "aaaaaaaa-2222-3333-4444-555555555555";
+  const std::string stem = image.folder.path + "/" + uuid;
+  std::ofstream(stem + ".xml")
+      << "<secret><uuid>" << uuid
+      << "</uuid><usage type='volume'><volume>/a</volume></usage></secret>";
+  const std::string reference = GENERATE(true, false) ? "uuid='" + uuid + "'" : "usage='/a'";
+  const std::string disk = "<disk><driver type='qcow2'/><source file='" + image.path +
+                           "'><encryption format='luks'><secret " + reference +
+                           "/></encryption></source></disk>";
+  CHECK_FALSE(image.call_with(disk).ok());
+  std::ofstream(stem + ".base64") << "c2VjcmV0";
+  CHECK(image.call_with(disk).ok());
+  CHECK_FALSE(image.qemu_img({"bitmap", key, "--enable", "--image-opts", options, image.bitmap}));
 }
 
 TEST_CASE("an ordinary start keeps the bitmaps of backups") {
