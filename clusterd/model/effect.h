@@ -51,7 +51,7 @@ using Effect =
                  CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
                  CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
                  PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
-                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead>;
+                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

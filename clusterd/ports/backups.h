@@ -26,6 +26,8 @@ class Backups {
   virtual void thaw(const ThawGuest& request) = 0;
   // Posts exactly one BackupsCleanedUp.
   virtual void clean_up(const CleanUpBackups& request) = 0;
+  // Waits for the end of the VM's capture. Posts nothing, and logs a failure.
+  virtual void remove_bitmaps(const RemoveBitmaps& request) = 0;
 };
 
 }  // namespace clusterd

@@ -429,6 +429,9 @@ void Driver::execute(const ThawGuest& effect) {
 void Driver::execute(const CleanUpBackups& effect) {
   if (ports_.backups != nullptr) ports_.backups->clean_up(effect);
 }
+void Driver::execute(const RemoveBitmaps& effect) {
+  if (ports_.backups != nullptr) ports_.backups->remove_bitmaps(effect);
+}
 void Driver::execute(const CheckResources& effect) {
   if (ports_.checker != nullptr) ports_.checker->check(effect);
 }

@@ -12,6 +12,8 @@
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_job.h"
 #include "resource-agents/backup/restore_test.h"
+#include "resource-agents/block/capture/capture.h"
+#include "resource-agents/block/guest/active_domain.h"
 
 namespace clusterd::backup {
 namespace {
@@ -40,6 +42,16 @@ BackupResult unstarted_job(BackupError error, const std::string& detail) {
   BackupResult result = failed_job(error, detail);
   result.untouched = true;
   return result;
+}
+
+Status remove_unused_bitmaps(block::JobContext& context, const RemoveBitmaps& request) {
+  if (!context.await_capture(request.vm, {})) return Error{"the job was cancelled"};
+  const auto domain = block::find_active_domain(context.session, request.vm);
+  if (!domain) return domain.error();
+  if (!domain.value() || !block::is_guest_running(domain.value().get())) return ok_status();
+  return block::remove_bitmaps(
+      {context.session, domain.value().get()},
+      [&](const std::string& name) { return name.starts_with(request.prefix); });
 }
 
 }  // namespace
@@ -186,6 +198,19 @@ void BackupAdapter::thaw(const ThawGuest& request) {
 
 void BackupAdapter::clean_up(const CleanUpBackups&) {
   shared_->report_cleanup(true);
+}
+
+void BackupAdapter::remove_bitmaps(const RemoveBitmaps& request) {
+  const auto log = [runner = runner_, vm = request.vm](const Status& outcome) {
+    if (outcome) return;
+    runner->options().log(
+        outcome.error().in("Unused bitmaps remain in the VM " + vm.str()).message);
+  };
+  log(runner_->start([runner = runner_, request, log](libvirt::Session& session) {
+    log(runner->run_job(
+        session, [] { return false; },
+        [&](block::JobContext& context) { log(remove_unused_bitmaps(context, request)); }));
+  }));
 }
 
 }  // namespace clusterd::backup

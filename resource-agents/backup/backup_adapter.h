@@ -30,6 +30,7 @@ class BackupAdapter final : public Backups {
   void seal(const SealPoint& request) override;
   void thaw(const ThawGuest& request) override;
   void clean_up(const CleanUpBackups& request) override;
+  void remove_bitmaps(const RemoveBitmaps& request) override;
 
  private:
   class Shared;

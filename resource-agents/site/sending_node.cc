@@ -252,7 +252,6 @@ void SendingNode::configure(const ConfigureReplication& request,
           [thread, limit](libvirt::Session& session) { thread->run(session, limit); });
       if (started) {
         threads_[vm] = thread;
-        tracked_.insert(vm);
       } else {
         post_(ReplicationObserved{
             vm, {plan.generation, std::nullopt, std::nullopt, 0, {}, started.error().message}});
@@ -262,24 +261,6 @@ void SendingNode::configure(const ConfigureReplication& request,
   for (const auto& [vm, thread] : retired) {
     if (!threads_.contains(vm)) thread->retire(hold);
   }
-  std::erase_if(tracked_, [&](VmId vm) {
-    const bool has_left = request.members && !request.members->contains(vm);
-    if (has_left) remove_bitmaps(vm);
-    return has_left;
-  });
-}
-
-void SendingNode::remove_bitmaps(VmId vm) {
-  const auto log = [runner = runner_, vm](const Status& outcome) {
-    if (outcome) return;
-    runner->options().log(
-        outcome.error().in("The bitmaps of replication remain in the VM " + vm.str()).message);
-  };
-  log(runner_->start([runner = runner_, vm, log](libvirt::Session& session) {
-    log(runner->run_job(
-        session, [] { return false; },
-        [&](block::JobContext& context) { log(remove_replication_bitmaps(context, vm)); }));
-  }));
 }
 
 void SendingNode::accept(const AcceptRead& request) {

@@ -5,7 +5,6 @@
 #include <functional>
 #include <map>
 #include <memory>
-#include <set>
 #include <string>
 
 #include "clusterd/ports/replication.h"
@@ -29,13 +28,10 @@ class SendingNode {
   void accept(const AcceptRead& request);
 
  private:
-  void remove_bitmaps(VmId vm);
-
   const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   std::map<VmId, std::shared_ptr<SendingThread>> threads_;
   std::map<std::string, std::shared_ptr<BandwidthLimit>> limits_;  // by site
-  std::set<VmId> tracked_;  // this daemon may have given them a bitmap
 };
 
 }  // namespace clusterd::site

@@ -70,6 +70,7 @@ void Player::declare_backups(Declarations& all, const Words& words) const {
     if (name != "all" && name != vm_name) continue;
     sim::declare_restorable_image(all, vm_name);
     vm.policy.backup = policy;
+    if (policy.repository == "none") vm.policy.backup.reset();
   }
 }
 

@@ -1,4 +1,5 @@
 // The part of SimBackups that stores a point: bitmaps, the freeze, the capture and the seal.
+#include <algorithm>
 #include <utility>
 
 #include "tests/sim/backups.h"
@@ -152,6 +153,19 @@ void SimBackups::end_capture(VmId vm, const SimCapture& capture, bool sealed) {
     return is_obsolete_bitmap(bitmap.first, kBackupBitmapPrefix, capture.point, sealed);
   });
   world_.captures.erase(vm);
+}
+
+void SimBackups::remove_bitmaps(const RemoveBitmaps& request) {
+  const bool busy = std::ranges::any_of(world_.jobs, [&](const auto& job) {
+    return job.second.request.vm.id == request.vm && job.second.process != 0;
+  });
+  if (busy) return in_daemon(seconds(1), [this, request] { remove_bitmaps(request); });
+  const SimDomain* domain = guest(request.vm);
+  if (!libvirt_.available() || domain == nullptr) return;
+  const auto disk = world_.disks.find(boot_disk_of(domain->devices));
+  if (disk == world_.disks.end()) return;
+  std::erase_if(disk->second.bitmaps,
+                [&](const auto& bitmap) { return bitmap.first.starts_with(request.prefix); });
 }
 
 // The agent handles its commands in order, so it does not respond while a freeze is pending.

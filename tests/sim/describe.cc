@@ -465,6 +465,7 @@ class Describer {
   std::string operator()(const CancelBackupJob& e) const { return "cancels job " + e.job.str(); }
   std::string operator()(const SealPoint& e) const { return "seals job " + e.job.str(); }
   std::string operator()(const ThawGuest& e) const { return "thaws " + vm(e.vm); }
+  std::string operator()(const RemoveBitmaps& e) const { return "removes the bitmaps " + e.prefix; }
   std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
 
   // ---- disaster recovery -----------------------------------------------------------------------

@@ -269,6 +269,18 @@ struct CleanUpBackups {
   }
 };
 
+// Removes the bitmaps whose names begin with `prefix` from a VM, if it runs on this node.
+struct RemoveBitmaps {
+  VmId vm;
+  std::string prefix;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.prefix);
+  }
+  friend auto operator<=>(const RemoveBitmaps&, const RemoveBitmaps&) = default;
+};
+
 // Event: a job has made progress. The adapter posts at most a few of them each second.
 struct BackupJobProgressed {
   OpId job;

@@ -102,7 +102,7 @@ struct ConfigureReplication {
   std::map<std::string, PeerSite> peers;
   std::map<std::string, SentPlan> sent;
   std::map<std::string, KeptPlan> kept;
-  // All VMs of all plans, with their plans. The bitmaps and journals of other VMs may be removed.
+  // All VMs of all plans, with their plans. The journals of other VMs may be removed.
   // nullopt: this node does not have the current state, and removes nothing.
   std::optional<std::map<VmId, std::string>> members;
 

@@ -13,10 +13,12 @@ namespace clusterd {
 struct DiskRecord {
   std::optional<WatchedDisks> watched;  // nullopt: no disk has had a status yet
   std::optional<VmRestore> restore;     // that has not succeeded yet
+  // The VM has once lost its backup policy or left a plan, so its images may have unused bitmaps.
+  bool tracking_ended = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.watched, s.restore);
+    f(s.watched, s.restore, s.tracking_ended);
   }
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };

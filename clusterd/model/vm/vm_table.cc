@@ -37,6 +37,8 @@ bool is_in(VmSet set, const VmState& vm) {
       return !vm.definition.resources.empty();
     case VmSet::restoring:
       return vm.disks.restore.has_value();
+    case VmSet::untracked:
+      return vm.disks.tracking_ended;
     case VmSet::count:
       break;
   }

@@ -41,6 +41,7 @@ enum class VmSet : std::uint8_t {
   failing,     // a holder reports the guest as suspect or unhealthy
   activating,  // lists resources that are activated for it
   restoring,   // has an unfinished restore
+  untracked,   // may have unused bitmaps
   count,       // not a set
 };
 

@@ -321,14 +321,4 @@ std::unique_ptr<VmSource> make_vm_source(SourceContext context, VmId id, const S
   return std::make_unique<StoppedSource>(std::move(context), id, sent);
 }
 
-Status remove_replication_bitmaps(JobContext& context, VmId vm) {
-  if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
-  const auto domain = block::find_active_domain(context.session, vm);
-  if (!domain) return domain.error();
-  if (!domain.value()) return ok_status();
-  return block::remove_bitmaps(
-      {context.session, domain.value().get()},
-      [](const std::string& name) { return name.starts_with(kReplicationBitmapPrefix); });
-}
-
 }  // namespace clusterd::site

@@ -18,7 +18,4 @@ struct SourceContext {
 [[nodiscard]] std::unique_ptr<VmSource> make_vm_source(SourceContext context, VmId id,
                                                        const SentVm& sent);
 
-// Removes the bitmaps of replication from the VM, if it is active on this node.
-[[nodiscard]] Status remove_replication_bitmaps(block::JobContext& context, VmId vm);
-
 }  // namespace clusterd::site

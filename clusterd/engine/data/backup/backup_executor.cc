@@ -7,7 +7,9 @@
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/test_copies/test_memory.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/data/capture_plan.h"
 
 namespace clusterd {
 namespace {
@@ -81,6 +83,7 @@ void BackupExecutor::reconcile(StepContext& context, bool fenced) {
   // The evidence goes first, so that the next backup finds no intent.
   thawer_.reconcile(context, [&](const VmId& vm) { return may_freeze(context, vm); });
   if (!context.follows_log()) return;
+  if (!fenced && context.may_act()) remove_unused_bitmaps(context);
   for (auto next = jobs_.begin(); next != jobs_.end();) {
     const auto job = next++;
     if (own_job(context, job->first) == nullptr) {
@@ -89,6 +92,25 @@ void BackupExecutor::reconcile(StepContext& context, bool fenced) {
       context.propose(*job->second.end);
     }
   }
+}
+
+// The image of a stopped VM is not written, because any node may start it. The log has no result,
+// so the request is repeated for each run, which also retries a failure.
+void BackupExecutor::remove_unused_bitmaps(StepContext& context) {
+  const ClusterState& state = context.state();
+  if (std::exchange(removed_at_, state.position) == state.position) return;
+  std::set<RemoveBitmaps> unused;
+  for (const auto& [id, vm] : state.vms.in(VmSet::untracked)) {
+    const auto held = vm.holders.find(context.self_boot());
+    const bool runs = held != vm.holders.end() && held->second.state == DomainState::running;
+    if (!runs || vm.operation || vm.disks.restore) continue;
+    if (!state.backups.vms.contains(id)) unused.insert(RemoveBitmaps{id, kBackupBitmapPrefix});
+    if (plan_of(state, id) == nullptr) unused.insert(RemoveBitmaps{id, kReplicationBitmapPrefix});
+  }
+  for (const RemoveBitmaps& request : unused) {
+    if (!removed_.contains(request)) context.emit(RemoveBitmaps(request));
+  }
+  removed_ = std::move(unused);
 }
 
 void BackupExecutor::try_begin(StepContext& context, const OpId& id, const BackupJob& job) {

@@ -3,6 +3,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 
 #include "clusterd/engine/data/backup/guest_thawer.h"
 #include "clusterd/engine/kernel/step_context.h"
@@ -24,7 +25,8 @@ class BackupExecutor {
   void on(StepContext& context, const GuestThawed& event) { thawer_.on(context, event); }
 
   // Begins, cancels and reports jobs. `fenced` means that this boot was confirmed dead (R21). Call
-  // it before VM operations are dispatched. Takes O(open jobs).
+  // it before VM operations are dispatched. Also removes unused bitmaps. Takes O(open jobs), and
+  // after a log entry O(VMs that may have such bitmaps).
   void reconcile(StepContext& context, bool fenced);
 
   // Returns whether a start, a stop or a migration must not begin yet, because a capture of the VM
@@ -36,7 +38,7 @@ class BackupExecutor {
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.jobs_, s.thawer_, s.cleanup_since_, s.cleaned_up_);
+    f(s.jobs_, s.thawer_, s.cleanup_since_, s.cleaned_up_, s.removed_, s.removed_at_);
   }
 
  private:
@@ -67,6 +69,7 @@ class BackupExecutor {
   void decline(StepContext& context, const OpId& id, const BackupJob& job, BackupError error,
                std::optional<Notice> reason = std::nullopt);
   void supervise(StepContext& context, const OpId& id, LocalJob& local, bool fenced);
+  void remove_unused_bitmaps(StepContext& context);
   // Returns whether the port still runs a job that conflicts with the task.
   [[nodiscard]] bool has_predecessor(const BackupTask& task) const;
   [[nodiscard]] bool may_freeze(const StepContext& context, const VmId& vm) const;
@@ -75,6 +78,8 @@ class BackupExecutor {
   GuestThawer thawer_;
   std::optional<Instant> cleanup_since_;
   bool cleaned_up_ = false;
+  std::set<RemoveBitmaps> removed_;  // the requests for the VMs that ran here at `removed_at_`
+  Position removed_at_;
 };
 
 }  // namespace clusterd

@@ -249,7 +249,11 @@ void update_backup_records(ClusterState& state) {
       *series = {};
       if (series == &record.backup) record.since = state.time;
     }
-    if (has_policy) kept[id] = std::move(record);
+    if (has_policy) {
+      kept[id] = std::move(record);
+    } else if (state.vms.contains(id)) {
+      state.vms.at(id).disks.tracking_ended = true;
+    }
   }
   backups.vms = std::move(kept);
   for (const auto& [name, repository] : config.repositories) {

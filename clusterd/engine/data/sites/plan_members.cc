@@ -50,6 +50,7 @@ void release_member(ClusterState& state, const std::string& name, const VmId& id
     state.partial_disks.merge(exclusive_disks(domain->devices));
   }
   vm.restraints.plan = PlanGate::open;
+  vm.disks.tracking_ended = true;
 }
 
 // While the VMs are away from home, or on their way, the sites could not agree on a change. A VM
