@@ -73,10 +73,11 @@ struct KeptVm {
   PlanGeneration term;
   ClusterTime since;
   bool receives = true;  // false: deltas are refused, and the VM waits for its activation
+  bool has_point = false;  // as in PlanVm; it is in a journal unless the origin is `handed_over`
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.origin, s.term, s.since, s.receives);
+    f(s.vm, s.origin, s.term, s.since, s.receives, s.has_point);
   }
   friend bool operator==(const KeptVm&, const KeptVm&) = default;
 };

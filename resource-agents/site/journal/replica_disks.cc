@@ -158,6 +158,16 @@ void drop_backing_chain(ReplicaDisk& disk) {
   disk.image.options["backing"] = nullptr;
 }
 
+Status check_disk_unused(const block::JobContext& context, const ReplicaDisk& disk) {
+  const block::Destination destination = disk.destination(false);
+  if (disk.image.path.empty()) {
+    const bool exists = block::destination_exists(context, destination);
+    return exists ? foreign_disk(disk.identity.location) : ok_status();
+  }
+  return destination.is_file() ? check_file_missing(disk.image)
+                               : check_blank_device(disk.image.path);
+}
+
 Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& disk,
                            std::uint64_t size, const std::function<Status()>& claim) {
   const block::Destination destination = disk.destination(false);
@@ -165,11 +175,10 @@ Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& 
     // Only the creation itself proves that an RBD image did not exist.
     const Status created = block::create_image(context, destination, size);
     if (created) return claim();
-    return block::destination_exists(context, destination) ? foreign_disk(disk.identity.location)
-                                                           : created.error();
+    const Status unused = check_disk_unused(context, disk);
+    return unused ? created : unused;
   }
-  Status done =
-      destination.is_file() ? check_file_missing(disk.image) : check_blank_device(disk.image.path);
+  Status done = check_disk_unused(context, disk);
   if (done) done = claim();
   return done ? block::create_image(context, destination, size) : done;
 }

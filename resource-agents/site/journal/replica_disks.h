@@ -48,8 +48,11 @@ void drop_backing_chain(ReplicaDisk& disk);
 [[nodiscard]] Status provide_parent(libvirt::Session& session, const KeptPlan& plan,
                                     const std::string& location);
 
+// Fails if the disk exists, unless it is a block device that begins with 1 MiB of zeros.
+[[nodiscard]] Status check_disk_unused(const block::JobContext& context, const ReplicaDisk& disk);
+
 // Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.
-// Fails if it exists, unless it is a block device that begins with 1 MiB of zeros.
+// Fails as check_disk_unused() does.
 [[nodiscard]] Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& disk,
                                          std::uint64_t size, const std::function<Status()>& claim);
 

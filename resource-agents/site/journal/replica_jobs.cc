@@ -46,6 +46,7 @@ class VmReplica::Jobs {
     auto found = find_replica_disks(context_.session, plan_, vm_);
     if (!found) return found.error();
     disks_ = std::move(found).value();
+    if (Status own = check_journal_not_missing(); !own) return own;
     omit_dropped_chains();
     if (Status followed = follow_declaration(); !followed) return followed;
     if (Status renewed = renew_journal(); !renewed) return renewed;
@@ -156,6 +157,23 @@ class VmReplica::Jobs {
     if (!noted) context_.log(noted.error().in("The journal may remain after a restart").message);
     replica_.log_.emplace(std::move(opened).value());
     was_opened_ = true;
+    return ok_status();
+  }
+
+  // The journal that has the VM's recovery points may only be unmounted, or in a former
+  // `journal_dir`. A second journal would overwrite the disks on which those points are based, and
+  // the first one would later apply its deltas to the wrong content (V4).
+  Status check_journal_not_missing() {
+    const bool is_missing = read_content(
+        [this](const JournalContent&) { return is_journal_missing(*replica_.log_, vm_); });
+    if (!is_missing) return ok_status();
+    for (const auto& [target, disk] : disks_) {
+      const Status unused = check_disk_unused(context_, disk);
+      if (unused) continue;
+      return unused.error().in(
+          fmt::format("the journal {} is missing. Mount it or move it there. Only if it is lost",
+                      journal_path(plan_.site.journal_dir, replica_.vm_)));
+    }
     return ok_status();
   }
 

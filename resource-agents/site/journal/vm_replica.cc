@@ -34,6 +34,11 @@ bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
   return record.term == vm.term.value && record.since == vm.since;
 }
 
+bool is_journal_missing(const DeltaLog& log, const KeptVm& vm) {
+  return vm.has_point && vm.origin != ReplicaOrigin::handed_over &&
+         (log.is_new() || !is_journal_of(log.content().record, vm));
+}
+
 bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner) {
   while (!object.expired() && !runner.stopping()) std::this_thread::sleep_for(kReplicaPoll);
   return object.expired();
@@ -348,6 +353,8 @@ std::optional<std::uint64_t> VmReplica::due_delta(const ReceivedPlan& plan) cons
 void VmReplica::publish() {
   if (ended() || (!log_ && failure_.empty())) return;
   const auto plan = orders().plan;
+  // A report without a point and without an error would remove the point from the cluster state.
+  if (failure_.empty() && is_journal_missing(*log_, plan->kept.vms.at(vm_))) return;
   VmReplication report{plan->kept.generation, std::nullopt, std::nullopt, report_.bytes};
   report.error =
       DisplayText(sanitize_line(failure_.empty() ? rejection_ : failure_, kBackupDetailLimit));

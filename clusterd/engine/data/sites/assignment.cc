@@ -96,6 +96,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
         if (replica_blocker(state, plan, id)) continue;
         work.vms[id] = {name, plan.generation, true, false, {}, member.term};
         write(inputs, member.origin);
+        write(inputs, member.has_point);
       } else {
         // A VM is sent only while the other site lists it, so that its removal can be confirmed.
         if (!sends || member.disks != DiskRole::live) continue;
@@ -129,8 +130,9 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
         request.kept[assigned.plan] = kept_plan(state, declaration, plan.generation);
       }
       const PlanMember& member = plan.vms.at(id);
-      request.kept.at(assigned.plan).vms[id] = {replicated_vm(state, id), member.origin,
-                                                member.term, member.since, !plan.is_owner()};
+      request.kept.at(assigned.plan).vms[id] = {
+          replicated_vm(state, id), member.origin,   member.term, member.since,
+          !plan.is_owner(),         member.has_point};
       continue;
     }
     if (!request.sent.contains(assigned.plan)) {

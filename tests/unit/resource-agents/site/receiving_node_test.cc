@@ -358,6 +358,31 @@ TEST_CASE("A replica has no recovery point while one of its disks is missing") {
   CHECK(history.matches(bench, 2));
 }
 
+TEST_CASE("The disks of a recovery point are not written while its journal is missing") {
+  Bench bench;
+  const History history(bench);
+  bench.stop();
+  const std::string away = bench.folder.path + "/away";
+  fs::rename(bench.journal(), away);
+  bench.plan.declaration.received = false;  // the home site owns its disks without a claim
+  bench.kept().origin = ReplicaOrigin::reprotected;
+  bench.kept().has_point = true;
+  CHECK(bench.send({{"vda", history.disks[2]}}).code == DataCode::failed);
+  CHECK(history.matches(bench, 0));
+  bench.stop();
+  SECTION("the points return with the journal") {
+    fs::remove_all(bench.journal());
+    fs::rename(away, bench.journal());
+    CHECK(bench.activate(history.times[1]).point == history.times[1]);
+  }
+  SECTION("the VM is copied again after an operator has removed the disks") {
+    fs::remove(bench.path("vda"));
+    const ClusterTime point = bench.replicate({{"vda", history.disks[1]}});
+    CHECK(bench.activate().point == point);
+  }
+  CHECK(history.matches(bench, 1));
+}
+
 TEST_CASE("A journal that other users can replace is not used") {
   Bench bench;
   fs::create_directory(bench.plan.site.journal_dir);

@@ -100,7 +100,9 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
   CHECK(daemon.only<ConfigureReplication>().kept.empty());
   daemon.all_durable = true;
   daemon.step();
-  CHECK(daemon.only<ConfigureReplication>().kept.at("shop").vms.at(south.web).receives);
+  const KeptVm kept = daemon.only<ConfigureReplication>().kept.at("shop").vms.at(south.web);
+  CHECK(kept.receives);
+  CHECK(kept.has_point);
   south.node_state("n1").maintenance = true;
   daemon.step();
   const auto request = daemon.only<ConfigureReplication>();
