@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Checks that tests/scenario/coverage.md lists every scenario, and only tests that exist.
+"""Checks that tests/scenario/coverage.md lists every scenario, and only tests that exist, and
+that a test names each row of the table of alarms.
 
   coverage.py [ROOT]      prints each problem; exits with 1 if there is any
   coverage.py --selftest  checks that each kind of problem is detected
@@ -13,6 +14,11 @@ REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 TABLE = "tests/scenario/coverage.md"
 CASES = "tests/scenario"
 WAITING_HEADING = "## Scenarios that wait for a capability"
+ALARMS = "clusterd/notices/alarms.cc"
+ALARM_TESTS = ("tests/scenario/*/*.scn", "tests/unit/**/*.cc", "tests/integration/*.cc",
+               "tests/lab/scenarios/*.py")
+# These tests check the table itself, and raise no alarm.
+TABLE_TESTS = ("advice.cc", "alarm_table.cc")
 
 
 def rows(text):
@@ -44,6 +50,15 @@ def problems(root, text, cases):
             yield f"{key} does not name the missing capability"
 
 
+def untested_alarms(table, tests):
+    """Returns the codes in the source `table` that no text in `tests` names. Comments and negated
+    conditions of scenarios do not count."""
+    ignored = re.compile(r"^\s*(#|//).*|^  +\d+\.\d+ .*|\b(no|not) alarm .*", re.MULTILINE)
+    named = {word for text in tests for word in re.findall(r"\w+", ignored.sub("", text))}
+    return [code for code in re.findall(r'\{"(\w+)",\s+(?:critical|warning),', table)
+            if code not in named]
+
+
 def selftest():
     valid = f"| R1 | x | one {TABLE} |\n"
     examples = {
@@ -60,6 +75,11 @@ def selftest():
         if found != expected:
             print(f"expected {expected}, but found {found}")
             return 1
+    table = '{"a", critical, "A"}, {"b", warning, "B"}, {"c", warning, "C"}, {"d", warning, "D"}'
+    found = untested_alarms(table, ["expect alarm a\nexpect no alarm b\n# c", "notice::d_e"])
+    if found != ["b", "c", "d"]:
+        print(f"expected the untested alarms b, c and d, but found {found}")
+        return 1
     return 0
 
 
@@ -71,7 +91,12 @@ def main():
     found = list(problems(root, (root / TABLE).read_text(encoding="utf-8"), cases))
     for problem in found:
         print(f"{TABLE}: {problem}")
-    return 1 if found else 0
+    tests = (path.read_text(encoding="utf-8") for pattern in ALARM_TESTS
+             for path in root.glob(pattern) if path.name not in TABLE_TESTS)
+    untested = untested_alarms((root / ALARMS).read_text(encoding="utf-8"), tests)
+    for code in untested:
+        print(f"{ALARMS}: no test names {code}")
+    return 1 if found or untested else 0
 
 
 if __name__ == "__main__":

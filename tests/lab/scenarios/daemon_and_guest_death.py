@@ -22,6 +22,11 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 DEADLINE = 30.0
+START_TIMEOUT = 60.0  # the default
+STALL_HOOK = """#!/bin/sh
+cat >/dev/null
+while [ "$2" = start ] && [ -e "$0" ]; do sleep 0.1; done
+"""
 
 
 def body(scenario):
@@ -32,6 +37,7 @@ def body(scenario):
         daemon_hangs(scenario, cluster)
         qemu_is_killed(scenario, cluster)
         guest_shuts_itself_down(scenario, cluster)
+        start_hangs_in_libvirt(scenario, cluster)
         daemons_crash_in_a_loop(scenario, cluster)
     scenario.require_no_duplicates(witness)
 
@@ -94,8 +100,21 @@ def guest_shuts_itself_down(scenario, cluster):
               0.5)
     found = select(events(cluster, "n1", since), "vm_failed", "vm_starting", vm="vm3")
     expect(not found, f"vm3 neither failed nor started: {found}")
-    scenario.step("an operator starts it again")
-    cluster.ctl("n1", "vm", "start", "vm3")
+
+
+def start_hangs_in_libvirt(scenario, cluster):
+    scenario.step("an operator starts vm3 again, and an alarm lasts while that hangs in a hook")
+    hook = cluster.node("n3").disk("/etc/libvirt/hooks/qemu.d/zz-stall")
+    with open(hook, "w", encoding="utf-8") as file:
+        file.write(STALL_HOOK)
+    os.chmod(hook, 0o755)
+
+    def has_alarm():
+        return has(status(cluster, "n3")["alarms"], "alarm_libvirt_unresponsive")
+    cluster.ctl("n1", "vm", "start", "vm3", "--no-wait")
+    wait_until(has_alarm, START_TIMEOUT + DEADLINE, "the alarm is raised", 0.5)
+    os.remove(hook)
+    wait_until(lambda: not has_alarm(), DEADLINE, "the alarm ends", 0.5)
     wait_vms(cluster, "n1", {"vm3": "n3"})
     wait_agents(cluster, {"vm3": "n3"})
 

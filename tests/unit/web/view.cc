@@ -62,6 +62,27 @@ TEST_CASE("web view: VMs are grouped by state and reason, undeclared and worst f
   CHECK(nodes_view(status).at(0).at("groups").at(0).at("unlinked") == "old1, old2");
 }
 
+TEST_CASE("web view: a condition without an alarm is the headline while it lasts") {
+  Json healthy = status_of(Json::array({vm("a", "running")}));
+  healthy["cluster"].update(
+      Json{{"initialized", true}, {"quorate", true}, {"armed", true}, {"blocked_by", nullptr}});
+  healthy["vms"][0]["readiness"] = {{"best", "ready"}};
+  for (const char* list : {"alarms", "operations", "violations"}) healthy[list] = Json::array();
+  CHECK(summary_view(healthy).at("code") == "healthy");
+  const auto check_headline = [&](const char* path, const Json& value, const char* code) {
+    Json status = healthy;
+    status[Json::json_pointer(path)] = value;
+    const Json summary = summary_view(status);
+    CHECK(summary.at("code") == code);
+    CHECK_FALSE(summary.at("advice").is_null());
+  };
+  check_headline("/cluster/quorate", false, "no_quorum");
+  check_headline("/cluster/synced", false, "not_synced");
+  check_headline("/vms/0/state", "pending", "vms_down");
+  check_headline("/violations/0", Json::object(), "rules_violated");
+  check_headline("/vms/0/readiness/best", "unknown", "readiness_unverified");
+}
+
 TEST_CASE("web view: the reason of a node is omitted if the reason of its VMs includes it") {
   Json status = status_of(Json::array({vm("a", "unknown", reason("x", {{"cause", reason("y")}}))}));
   status["nodes"][0]["reason"] = reason("y");

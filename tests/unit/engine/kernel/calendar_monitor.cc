@@ -56,4 +56,12 @@ TEST_CASE_METHOD(CalendarBench, "calendar: a certificate expires by the wall clo
   CHECK(alarms() == std::vector{notice::alarm_certificate_expired("n2", "/ca.pem", expires)});
 }
 
+TEST_CASE_METHOD(CalendarBench, "calendar: an unreadable certificate raises an alarm") {
+  auto& expiring = cluster.node_state("n2").checks.calendar.expiring;
+  expiring["/ca.pem"] = std::nullopt;
+  CHECK(alarms() == std::vector{notice::alarm_certificate_unreadable("n2", "/ca.pem")});
+  expiring.clear();
+  CHECK(alarms().empty());
+}
+
 }  // namespace calendar_monitor_test
