@@ -4,8 +4,6 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/codec/json_notice.h"
-#include "clusterd/codec/json_object.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/quantity.h"
@@ -181,14 +179,6 @@ SortedJson changes_between(Configuration before, Configuration after) {
   return changes_of(config_json(before), config_json(after));
 }
 
-SortedJson consequence_json(const Consequence& consequence) {
-  static constexpr const char* kSteps[] = {"start", "stop", "wait", "resize"};
-  return {{"vm", consequence.vm},
-          {"step", kSteps[static_cast<std::size_t>(consequence.step)]},
-          {"node", consequence.node.empty() ? SortedJson() : SortedJson(consequence.node)},
-          {"reason", SortedJson(notice_json(consequence.reason))}};
-}
-
 }  // namespace
 
 std::string configuration_json(const Configuration& config) {
@@ -198,31 +188,10 @@ std::string configuration_json(const Configuration& config) {
 }
 
 std::string review_json(const Configuration& before, const ConfigurationReview& review) {
-  SortedJson findings = SortedJson::array();
-  for (const Finding& finding : review.validated.findings) {
-    SortedJson json(notice_json(finding.notice));
-    json["path"] = finding.path;
-    json["related"] = finding.related;
-    json["severity"] = finding.severity == Severity::error ? "error" : "warning";
-    findings.push_back(std::move(json));
-  }
-  SortedJson through = SortedJson::array();
-  for (const auto& [vm, profile] : review.through_profile) {
-    through.push_back({{"vm", vm}, {"profile", profile}});
-  }
-  SortedJson consequences = SortedJson::array();
-  for (const auto& consequence : review.consequences)
-    consequences.push_back(consequence_json(consequence));
-  return dump_redacted({{"version", before.version.value},
-                        {"findings", findings},
-                        {"changes", changes_between(before, review.validated.next)},
-                        {"through_profile", through},
-                        {"consequences", consequences},
-                        {"migrations", SortedJson::parse(JsonObject::encode(review.migrations))},
-                        {"violations", SortedJson::parse(JsonObject::encode(review.violations))},
-                        {"reserve", review.reserve ? SortedJson::parse(to_json(*review.reserve))
-                                                   : SortedJson(nullptr)},
-                        {"blocked_by", SortedJson(notice_json(review.blocked_by))}});
+  SortedJson json = SortedJson::parse(to_json(review));
+  json["version"] = before.version.value;
+  json["changes"] = changes_between(before, review.validated.next);
+  return dump_redacted(std::move(json));
 }
 
 }  // namespace clusterd

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/codec/json_object.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
 
 namespace clusterd {
@@ -51,6 +52,11 @@ ordered_json tree_json(const NoticeTree& tree) {
 }  // namespace
 
 void describe(JsonObject& out, const Notice& notice) {
+  // The JSON does not distinguish numbers, sizes and durations, so only the text can be read.
+  if (Notice* read = out.target(notice)) {
+    *read = notice::external_message(out.input().at("message").get<std::string>());
+    return;
+  }
   const NoticeTree tree = tree_of(notice);
   out.component("Notice", "A reason, an alarm or a rejection.");
   out("code", tree.part->code, "A stable identifier of the condition.");

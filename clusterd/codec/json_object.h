@@ -1,4 +1,4 @@
-// Derives both the JSON of a report and its OpenAPI schema from one function:
+// Derives the JSON of a report, its reader and its OpenAPI schema from one function:
 //
 //     void describe(JsonObject& out, const HoldReport& hold) {
 //       out("node", hold.node, "The node that the VM left.");
@@ -16,9 +16,13 @@
 //     ClusterTime            RFC 3339              map of strings, Json     an object with any keys
 //     enum, named()          one of its names      lambda, any other type   a described object
 //
+// The reader assigns a key to its value if that is a member of the described object, or or_null(),
+// named() or each() of one. It skips the keys whose values the function computes.
+//
 // Only the codec's .cc files include this header.
 #pragma once
 
+#include <functional>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
@@ -37,21 +41,25 @@ template <class T>
   return condition ? std::optional<T>(value) : std::nullopt;
 }
 
-// Returns `value`, or nullopt if it is empty or zero.
 template <class T>
-[[nodiscard]] std::optional<T> or_null(const T& value) {
-  return only_if(value != T(), value);
+struct JsonOrNull {
+  const T& value;
+};
+// Stands for `value`, or for null if it is empty or zero.
+template <class T>
+[[nodiscard]] JsonOrNull<T> or_null(const T& value) {
+  return {value};
 }
 
 template <class T, class Name>
 struct JsonName {
-  T value;
+  const T& value;
   Name name;
 };
 // Stands for the string `name(value)`. `value` is a bool, an enum or an optional enum, so that the
 // schema can list all names.
 template <class T, class Name>
-[[nodiscard]] JsonName<T, Name> named(T value, Name name) {
+[[nodiscard]] JsonName<T, Name> named(const T& value, Name name) {
   return {value, name};
 }
 
@@ -72,7 +80,7 @@ struct EncodedJson {
   std::string_view text;
 };
 
-// Receives the keys of one object, and produces either its text or its schema.
+// Receives the keys of one object, and produces its text or its schema, or reads its members.
 class JsonObject {
  public:
   using Json = nlohmann::ordered_json;
@@ -80,6 +88,7 @@ class JsonObject {
   // Adds a key, which must need no escaping. `description` is a sentence for the schema.
   template <class T>
   void operator()(const char* key, const T& value, const char* description = nullptr) {
+    if (input_ != nullptr) return read_key(key, value);
     if (text_ == nullptr) return add_property(key, schema_of(value, *components_), description);
     separate(*text_).append("\"").append(key).append("\":");
     append(*text_, value);
@@ -96,6 +105,26 @@ class JsonObject {
     append(text, value);
     return text;
   }
+
+  // Returns the value whose JSON is `json`. A member keeps its default if no key is assigned to it,
+  // or if the key names an unknown enumerator. Throws Json::exception if a key is missing or has
+  // another type.
+  template <class T>
+  [[nodiscard]] static T decode(const Json& json) {
+    T value{};
+    read(json, value);
+    return value;
+  }
+
+  // Returns `value` for assignment if it is a part of the object that is being read, or else null.
+  template <class T>
+  [[nodiscard]] T* target(const T& value) const {
+    const std::less<const void*> less;
+    return !less(&value, begin_) && less(&value, end_) ? const_cast<T*>(&value) : nullptr;
+  }
+
+  // Returns the JSON that is being read. Requires that target() has returned a value.
+  [[nodiscard]] const Json& input() const { return *input_; }
 
   // Returns the schema for the type of `value`, and adds those that it refers to to `components`.
   template <class T>
@@ -130,6 +159,78 @@ class JsonObject {
 
  private:
   JsonObject(std::string* text, Json* components) : text_(text), components_(components) {}
+
+  template <class T>
+  JsonObject(const Json& input, T* object) : input_(&input), begin_(object), end_(object + 1) {}
+
+  template <class T>
+  static void read(const Json& json, T& value) {
+    using namespace serialize_detail;
+    if constexpr (std::is_arithmetic_v<T> || std::is_same_v<T, Json>) {
+      value = json.get<T>();
+    } else if constexpr (is_text<T>) {
+      value = json.get<std::string>();
+    } else if constexpr (is_map<T>::value) {
+      for (const auto& item : json.items()) read(item.value(), value[item.key()]);
+    } else if constexpr (std::is_same_v<T, Duration>) {
+      value = Duration(json.get<Duration::rep>());
+    } else if constexpr (std::is_same_v<T, ClusterTime>) {
+      value = parse_time(json.get<std::string>()).value_or(value);
+    } else if constexpr (std::is_enum_v<T>) {
+      read_name(json, value, public_name<T>);
+    } else if constexpr (is_optional<T>::value) {
+      json.is_null() ? value.reset() : read(json, value.emplace(typename T::value_type()));
+    } else if constexpr (is_list<T>::value) {
+      for (const Json& element : json) read(element, value.emplace_back());
+    } else {
+      JsonObject(json, &value).add_keys(value);
+    }
+  }
+
+  template <class T>
+  static void read(const Json&, EncodedJson<T>&) {}
+
+  // Keeps `value` if it has the name already, because an earlier key may have been more specific.
+  template <class T, class Name>
+  static void read_name(const Json& json, T& value, Name name) {
+    const auto wanted = json.get<std::string>();
+    for (const T one : all_values<T>()) {
+      if (wanted != name(value) && wanted == name(one)) value = one;
+    }
+  }
+
+  template <class T>
+  void read_key(const char* key, const T& value) {
+    if (T* member = target(value)) read(input_->at(key), *member);
+  }
+
+  template <class T>
+  void read_key(const char* key, const JsonOrNull<T>& value) {
+    if (!input_->at(key).is_null()) read_key(key, value.value);
+  }
+
+  template <class T, class Name>
+  void read_key([[maybe_unused]] const char* key, [[maybe_unused]] const JsonName<T, Name>& value) {
+    if constexpr (std::is_enum_v<T>) {
+      if (T* member = target(value.value)) read_name(input_->at(key), *member, value.name);
+    }
+  }
+
+  template <class Range, class Describe>
+  void read_key(const char* key, const JsonArray<Range, Describe>& array) {
+    Range* member = target(array.elements);
+    if (member == nullptr) return;
+    for (const Json& json : input_->at(key)) {
+      auto& element = member->emplace_back();
+      JsonObject object(json, &element);
+      array.describe_element(object, element);
+    }
+  }
+
+  template <class T>
+  static Json schema_of(const JsonOrNull<T>&, Json& components) {
+    return schema_of(std::optional<T>(), components);
+  }
 
   template <class T, class Name>
   static Json schema_of(const JsonName<T, Name>& value, Json&) {
@@ -184,6 +285,11 @@ class JsonObject {
     }
   }
 
+  template <class T>
+  static void append(std::string& text, const JsonOrNull<T>& value) {
+    value.value != T() ? append(text, value.value) : append_plain(text, nullptr);
+  }
+
   template <class T, class Name>
   static void append(std::string& text, const JsonName<T, Name>& value) {
     append_plain(text, value.name(value.value));
@@ -221,8 +327,11 @@ class JsonObject {
   void add_property(const char* key, Json schema, const char* description);
   Json finish_schema();
 
-  std::string* text_;  // null while a schema is derived
-  Json* components_;   // null while text is written
+  std::string* text_ = nullptr;  // set while text is written
+  Json* components_ = nullptr;   // set while a schema is derived
+  const Json* input_ = nullptr;  // set while the object from `begin_` to `end_` is read
+  const void* begin_ = nullptr;
+  const void* end_ = nullptr;
   const char* name_ = nullptr;
   const char* description_ = nullptr;
   Json properties_;

@@ -444,32 +444,64 @@ static void describe(JsonObject& out, const RebalanceReport& report) {
   out("imbalance_after", report.spread_after / 1e6);
 }
 
+// Reviews of configuration changes.
+
+static constexpr Severity enum_last(Severity) {
+  return Severity::warning;
+}
+
+static constexpr NextStep enum_last(NextStep) {
+  return NextStep::resize;
+}
+
+static void describe(JsonObject& out, const Finding& finding) {
+  describe(out, finding.notice);
+  out("path", finding.path);
+  out("related", finding.related);
+  out("severity", named(finding.severity,
+                        [](Severity one) { return one == Severity::error ? "error" : "warning"; }));
+}
+
+static void describe(JsonObject& out, const Consequence& consequence) {
+  static constexpr const char* kSteps[] = {"start", "stop", "wait", "resize"};
+  out("vm", consequence.vm);
+  out("step", named(consequence.step, [](NextStep one) { return kSteps[static_cast<int>(one)]; }));
+  out("node", or_null(consequence.node));
+  out("reason", consequence.reason);
+}
+
+static void describe(JsonObject& out, const ConfigurationReview& review) {
+  const auto changed_vm = [](JsonObject& item, const std::pair<std::string, std::string>& entry) {
+    item("vm", entry.first);
+    item("profile", entry.second);
+  };
+  out("findings", review.validated.findings);
+  out("through_profile", each(review.through_profile, changed_vm));
+  out("consequences", review.consequences);
+  out("migrations", review.migrations);
+  out("violations", review.violations);
+  out("reserve", review.reserve);
+  out("blocked_by", review.blocked_by);
+}
+
 // The history.
 
 namespace {
 
 // Returns the name of the event's VM, its UUID if the VM was deleted, or "" if there is none.
-std::string vm_of(const HistoryEvent& event, const ClusterState* state) {
+std::string vm_of(const HistoryEvent& event, const ClusterState& state) {
   if (!event.vm) return {};
-  if (state == nullptr) return event.vm->str();
-  const auto vm = state->vms.find(*event.vm);
-  return vm == state->vms.end() ? event.vm->str() : vm->second.name;
+  const auto vm = state.vms.find(*event.vm);
+  return vm == state.vms.end() ? event.vm->str() : vm->second.name;
 }
 
-std::string node_of(const HistoryEvent& event, const ClusterState* state) {
-  if (!event.node || state == nullptr) return {};
-  const auto node = state->nodes.find(*event.node);
-  return node == state->nodes.end() ? "" : node->second.name;
+std::string node_of(const HistoryEvent& event, const ClusterState& state) {
+  if (!event.node) return {};
+  const auto node = state.nodes.find(*event.node);
+  return node == state.nodes.end() ? "" : node->second.name;
 }
 
-// An event with the names of its node and its VM.
-struct NamedEvent {
-  HistoryEvent event;
-  std::string node;
-  std::string vm;
-};
-
-NamedEvent with_names(const HistoryEvent& event, const ClusterState* state) {
+NamedEvent with_names(const HistoryEvent& event, const ClusterState& state) {
   return {event, node_of(event, state), vm_of(event, state)};
 }
 
@@ -480,25 +512,54 @@ std::optional<T> value_for_node(const FlatMap<NodeId, T>& values, NodeId node) {
   return found == values.end() ? std::nullopt : std::optional<T>(found->second);
 }
 
+FailoverReport report_failover(const ClusterState& state, const FailoverRecord& record) {
+  const auto since_ring = [&](const std::optional<ClusterTime>& at) {
+    return only_if(at.has_value(), at.value_or(record.ring) - record.ring);
+  };
+  FailoverReport report{.id = record.id,
+                        .epoch = record.epoch,
+                        .ring = record.ring,
+                        .coordinator = node_name(state, record.coordinator),
+                        .done = record.done,
+                        .phases = phases_of(record)};
+  for (const auto& [node, fenced] : record.fenced) {
+    report.lost.push_back(
+        {node_name(state, node), since_ring(fenced), value_for_node(record.confirmation, node),
+         since_ring(value_for_node(record.found_off, node)), value_for_node(record.cut_off, node)});
+  }
+  for (const auto& [id, vm] : record.vms) {
+    report.vms.push_back({record.names.contains(id) ? record.names.at(id) : id.str(),
+                          node_name(state, vm.from.node), vm.to ? node_name(state, *vm.to) : "",
+                          since_ring(vm.planned), since_ring(vm.active),
+                          since_ring(vm.create_returned), since_ring(vm.agent), vm.migrations});
+  }
+  return report;
+}
+
+void describe_event(JsonObject& out, const HistoryEvent& event, const std::string& node,
+                    const std::string& vm) {
+  out.component("Event");
+  out("sequence", event.sequence);
+  out("at", event.at);
+  out("at_ms", event.at.ms);
+  out("kind", event.kind);
+  out("node", or_null(node));
+  out("vm", or_null(vm));
+  describe(out, event.notice);
+  out("by", or_null(event.by), "The user and the node of a command.");
+}
+
 }  // namespace
 
 static void describe(JsonObject& out, const NamedEvent& line) {
-  out.component("Event");
-  out("sequence", line.event.sequence);
-  out("at", line.event.at);
-  out("at_ms", line.event.at.ms);
-  out("kind", line.event.kind);
-  out("node", or_null(line.node));
-  out("vm", or_null(line.vm));
-  describe(out, line.event.notice);
-  out("by", or_null(line.event.by), "The user and the node of a command.");
+  describe_event(out, line.event, line.node, line.vm);
 }
 
-static void describe_history(JsonObject& out, const std::vector<EncodedJson<NamedEvent>>& events,
-                             bool more) {
+template <class Event>
+static void describe(JsonObject& out, const HistoryPage<Event>& page) {
   out.component("History");
-  out("events", events, "At most 10,000 events, oldest first.");
-  out("more", more, "More events match. Request them with `after` or `until`.");
+  out("events", page.events, "At most 10,000 events, oldest first.");
+  out("more", page.more, "More events match. Request them with `after` or `until`.");
 }
 
 static void describe(JsonObject& out, const ExplainReport::Candidate& candidate) {
@@ -509,12 +570,13 @@ static void describe(JsonObject& out, const ExplainReport::Candidate& candidate)
 }
 
 void describe(JsonObject& out, const ExplainReport& report) {
-  std::vector<NamedEvent> history;
-  for (const HistoryEvent& event : report.history) history.push_back(with_names(event, nullptr));
+  const auto unnamed_event = [](JsonObject& item, const HistoryEvent& event) {
+    describe_event(item, event, "", event.vm ? event.vm->str() : "");
+  };
   out("vm", report.vm);
   out("reasons", report.reasons, "The most important first.");
   out("nodes", report.nodes);
-  out("history", history);
+  out("history", each(report.history, unnamed_event));
 }
 
 static void describe(JsonObject& out, const SavedDiagnostics::File& file) {
@@ -529,35 +591,36 @@ static void describe(JsonObject& out, const SavedDiagnostics& saved) {
   out("files", saved.files);
 }
 
+static void describe(JsonObject& out, const DiagnosticsList& list) {
+  out("diagnostics", list.kept);
+  out("elsewhere", list.elsewhere);
+}
+
 static void describe(JsonObject& out, const FailoverPhases& phases) {
   for (const FailoverPhase& phase : phases) out(phase.name, phase.at);
 }
 
-static void describe_failover(JsonObject& out, const ClusterState& state,
-                              const FailoverRecord& record) {
-  const auto since_ring = [&](const std::optional<ClusterTime>& at) {
-    return only_if(at.has_value(), at.value_or(record.ring) - record.ring);
-  };
-  const auto lost_node = [&](JsonObject& item, const auto& entry) {
-    const auto& [node, fenced] = entry;
-    item("node", node_name(state, node));
-    item("fenced_ms", since_ring(fenced));
-    item("confirmation", value_for_node(record.confirmation, node));
-    item("found_off_ms", since_ring(value_for_node(record.found_off, node)),
-         "When the node was found powered off without a fence. Usually negative.");
-    item("cut_off", value_for_node(record.cut_off, node));
-  };
-  const auto recovered_vm = [&](JsonObject& item, const auto& entry) {
-    const auto& [id, vm] = entry;
-    item("vm", record.names.contains(id) ? record.names.at(id) : id.str());
-    item("from", node_name(state, vm.from.node));
-    item("to", only_if(vm.to.has_value(), node_name(state, vm.to.value_or(NodeId()))));
-    item("planned_ms", since_ring(vm.planned));
-    item("active_ms", since_ring(vm.active));
-    item("create_returned_ms", since_ring(vm.create_returned));
-    item("agent_ms", since_ring(vm.agent));
-    item("room_migrations", vm.migrations);
-  };
+static void describe(JsonObject& out, const FailoverReport::Node& lost) {
+  out("node", lost.node);
+  out("fenced_ms", lost.fenced);
+  out("confirmation", lost.confirmation);
+  out("found_off_ms", lost.found_off,
+      "When the node was found powered off without a fence. Usually negative.");
+  out("cut_off", lost.cut_off);
+}
+
+static void describe(JsonObject& out, const FailoverReport::Vm& vm) {
+  out("vm", vm.vm);
+  out("from", vm.from);
+  out("to", or_null(vm.to));
+  out("planned_ms", vm.planned);
+  out("active_ms", vm.active);
+  out("create_returned_ms", vm.create_returned);
+  out("agent_ms", vm.agent);
+  out("room_migrations", vm.migrations);
+}
+
+static void describe(JsonObject& out, const FailoverReport& record) {
   out.component("Failover",
                 "Except for ring_at_ms, times are in milliseconds from the new Corosync ring, or "
                 "null if not reached.");
@@ -565,25 +628,17 @@ static void describe_failover(JsonObject& out, const ClusterState& state,
   out("epoch", record.epoch.value);
   out("ring_at", record.ring);
   out("ring_at_ms", record.ring.ms);
-  out("coordinator", node_name(state, record.coordinator));
+  out("coordinator", record.coordinator);
   out("done", record.done);
-  out("lost", each(record.fenced, lost_node));
-  out("vms", each(record.vms, recovered_vm));
-  out("phases_ms", phases_of(record));
+  out("lost", record.lost);
+  out("vms", record.vms);
+  out("phases_ms", record.phases);
 }
 
-static void describe_failovers(JsonObject& out, const ClusterState& state,
-                               std::optional<std::uint64_t> id, Duration detection) {
-  std::vector<FailoverRecord> records;
-  for (const auto& [number, record] : state.failovers) {
-    if (!id || *id == number) records.push_back(record);
-  }
-  const auto failover = [&](JsonObject& item, const FailoverRecord& record) {
-    describe_failover(item, state, record);
-  };
+static void describe(JsonObject& out, const FailoverList& list) {
   out.component("Failovers");
-  out("failovers", each(records, failover), "Oldest first.");
-  out("detection_ms", or_null(detection),
+  out("failovers", list.failovers, "Oldest first.");
+  out("detection_ms", or_null(list.detection),
       "The longest time that Corosync needs to detect a failed node.");
 }
 
@@ -594,8 +649,8 @@ std::string api_schemas() {
   add(ForecastReport{});
   add([](JsonObject& out) { describe(out, ExplainReport{}, Configuration{}); });
   add(TaskListReport{});
-  add([](JsonObject& out) { describe_history(out, {}, false); });
-  add([](JsonObject& out) { describe_failovers(out, ClusterState{}, std::nullopt, Duration(0)); });
+  add(HistoryPage<>{});
+  add(FailoverList{});
   return components.dump();
 }
 
@@ -605,6 +660,7 @@ std::string to_json(const Report& report) {
 }
 template std::string to_json(const BackupJobReport&);
 template std::string to_json(const BackupReport&);
+template std::string to_json(const ConfigurationReview&);
 template std::string to_json(const CoverageReport&);
 template std::string to_json(const DisasterRecoveryReport&);
 template std::string to_json(const ExplainReport&);
@@ -616,12 +672,28 @@ template std::string to_json(const ReserveReport&);
 template std::string to_json(const StatusReport&);
 template std::string to_json(const TaskListReport&);
 template std::string to_json(const TaskReport&);
+template std::string to_json(const std::vector<Finding>&);
 template std::string to_json(const std::vector<NodeReport>&);
 template std::string to_json(const std::vector<UndeclaredReport>&);
-template std::string to_json(const std::vector<ViolationReport>&);
+
+template <class Report>
+Report read_report(const JsonObject::Json& json) {
+  return JsonObject::decode<Report>(json);
+}
+template ConfigurationReview read_report(const JsonObject::Json&);
+template DiagnosticsList read_report(const JsonObject::Json&);
+template ExplainReport read_report(const JsonObject::Json&);
+template FailoverList read_report(const JsonObject::Json&);
+template Finding read_report(const JsonObject::Json&);
+template ForecastReport read_report(const JsonObject::Json&);
+template HistoryPage<> read_report(const JsonObject::Json&);
+
+std::string alarm_json(const Notice& alarm) {
+  return JsonObject::encode([&](JsonObject& out) { describe_alarm(out, alarm); });
+}
 
 HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
-  const NamedEvent line = with_names(event, &state);
+  const NamedEvent line = with_names(event, state);
   return {event.sequence, event.at, line.vm, line.node, JsonObject::encode(line)};
 }
 
@@ -632,8 +704,8 @@ std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHisto
     const HistoryEvent& event = entry.second;
     const bool matches = (!wanted.since || event.at >= *wanted.since) &&
                          (!wanted.until || event.at <= *wanted.until) &&
-                         (wanted.vm.empty() || vm_of(event, &state) == wanted.vm) &&
-                         (wanted.node.empty() || node_of(event, &state) == wanted.node);
+                         (wanted.vm.empty() || vm_of(event, state) == wanted.vm) &&
+                         (wanted.node.empty() || node_of(event, state) == wanted.node);
     if (matches) lines.push_back(history_line(state, event));
     return lines.size() > wanted.limit();
   };
@@ -652,30 +724,30 @@ std::string history_json(const GetHistory& wanted, const std::vector<HistoryLine
   const std::size_t all = old.size() + recent.size();
   const std::size_t count = std::min<std::size_t>(all, wanted.limit());
   const std::size_t first = wanted.newest == 0 ? 0 : all - count;
-  std::vector<EncodedJson<NamedEvent>> events;
+  HistoryPage<EncodedJson<NamedEvent>> page{.more = all > count};
   for (std::size_t i = first; i < first + count; ++i) {
-    events.push_back({i < old.size() ? old[i].json : recent[i - old.size()].json});
+    page.events.push_back({i < old.size() ? old[i].json : recent[i - old.size()].json});
   }
-  return JsonObject::encode([&](JsonObject& out) { describe_history(out, events, all > count); });
+  return JsonObject::encode(page);
 }
 
 std::string diagnostics_json(const ClusterState& state, const VmId& vm, NodeId here,
                              const std::vector<SavedDiagnostics>& kept) {
-  std::vector<NamedEvent> elsewhere;
+  DiagnosticsList list{.kept = kept};
   for (const auto& [sequence, event] : state.history) {
     if (event.kind != EventKind::vm_diagnostics || event.vm != vm || event.node == here) continue;
-    elsewhere.push_back(with_names(event, &state));
+    list.elsewhere.push_back(with_names(event, state));
   }
-  return JsonObject::encode([&](JsonObject& out) {
-    out("diagnostics", kept);
-    out("elsewhere", elsewhere);
-  });
+  return JsonObject::encode(list);
 }
 
 std::string failovers_json(const ClusterState& state, std::optional<std::uint64_t> id,
                            Duration detection) {
-  return JsonObject::encode(
-      [&](JsonObject& out) { describe_failovers(out, state, id, detection); });
+  FailoverList list{.detection = detection};
+  for (const auto& [number, record] : state.failovers) {
+    if (!id || *id == number) list.failovers.push_back(report_failover(state, record));
+  }
+  return JsonObject::encode(list);
 }
 
 }  // namespace clusterd

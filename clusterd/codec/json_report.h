@@ -1,23 +1,84 @@
-// Encodes reports as JSON. docs/reference/api.md documents the shapes, and a unit test compares
-// them.
+// Encodes reports as JSON, and reads them back. docs/reference/api.md documents the shapes, and a
+// unit test compares them.
 #pragma once
 
+#include <nlohmann/json_fwd.hpp>
 #include <string>
 #include <vector>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/model/api/control.h"
+#include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/history_line.h"
-#include "clusterd/model/api/report.h"
+#include "clusterd/model/api/review.h"
 #include "clusterd/model/vm/health.h"
 
 namespace clusterd {
 
 struct ClusterState;
 
+// An event with the names of its node and its VM, which are empty if it has none.
+struct NamedEvent {
+  HistoryEvent event;
+  std::string node;
+  std::string vm;
+};
+
+template <class Event = NamedEvent>
+struct HistoryPage {
+  std::vector<Event> events;
+  bool more = false;
+};
+
+struct DiagnosticsList {
+  std::vector<SavedDiagnostics> kept;
+  std::vector<NamedEvent> elsewhere;
+};
+
+// A FailoverRecord with names instead of ids, and with times that are counted from `ring`.
+struct FailoverReport {
+  struct Node {
+    std::string node;
+    std::optional<Duration> fenced;
+    std::optional<Notice> confirmation;
+    std::optional<Duration> found_off;
+    std::optional<Notice> cut_off;
+  };
+  struct Vm {
+    std::string vm;
+    std::string from;
+    std::string to;  // empty until it is planned
+    std::optional<Duration> planned;
+    std::optional<Duration> active;
+    std::optional<Duration> create_returned;
+    std::optional<Duration> agent;
+    std::uint32_t migrations = 0;
+  };
+  std::uint64_t id = 0;
+  Epoch epoch;
+  ClusterTime ring;
+  std::string coordinator;
+  bool done = false;
+  std::vector<Node> lost;
+  std::vector<Vm> vms;
+  FailoverPhases phases = phases_of({});
+};
+
+struct FailoverList {
+  std::vector<FailoverReport> failovers;
+  Duration detection{0};
+};
+
 // Returns the JSON of one of the types that json_report.cc lists. Cannot fail.
 template <class Report>
 [[nodiscard]] std::string to_json(const Report& report);
+// Returns the report that `json` shows, for one of the types that json_report.cc lists. Each notice
+// in it is an external_message with the text of the original. Members that the JSON shows only in a
+// derived form keep their defaults. Throws nlohmann::json::exception if the JSON has another shape.
+template <class Report>
+[[nodiscard]] Report read_report(const nlohmann::ordered_json& json);
+// Returns the JSON of an alarm as the status lists it, with its severity and its runbook.
+[[nodiscard]] std::string alarm_json(const Notice& alarm);
 [[nodiscard]] HistoryLine history_line(const ClusterState& state, const HistoryEvent& event);
 // Returns the matching events of the state, oldest first. Returns wanted.limit() + 1 events if
 // there are more matches than requested.

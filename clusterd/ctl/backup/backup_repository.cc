@@ -62,28 +62,15 @@ Json point_json(const SelectedRepository& repository, const mover::Point& point)
           {"snapshot", point.snapshot}};
 }
 
-// Returns a time of format_time() as the local time of `zone`, with its offset from UTC.
-std::string format_in_zone(const std::string& utc, const UtcOffsets& zone) {
-  const auto at = parse_time(utc);
-  if (!at || zone.empty()) return utc;
-  const Duration offset = utc_offset_at(zone, *at);
+// Returns the local time of `zone`, with its offset from UTC.
+std::string format_in_zone(ClusterTime at, const UtcOffsets& zone) {
+  if (zone.empty()) return format_time(at);
+  const Duration offset = utc_offset_at(zone, at);
   const auto total_minutes = std::chrono::abs(offset) / std::chrono::minutes(1);
-  std::string local = format_time(*at + offset);
+  std::string local = format_time(at + offset);
   local.pop_back();  // the "Z"
   return fmt::format("{}{}{:02}:{:02}", local, offset < Duration(0) ? '-' : '+', total_minutes / 60,
                      total_minutes % 60);
-}
-
-std::string format_points(const Json& points, const UtcOffsets& zone) {
-  Table table({"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY"});
-  for (const Json& point : points) {
-    table.add({field(point, "vm"), field(point, "id"), format_in_zone(field(point, "time"), zone),
-               field(point, "name", "-"), field(point, "consistency"),
-               format_size(point.at("size").get<std::uint64_t>()),
-               format_size(point.at("bytes_added").get<std::uint64_t>()),
-               field(point, "repository")});
-  }
-  return table.empty() ? "There are no restore points\n" : table.str();
 }
 
 // A repository that fails does not hide the points of the others, but makes the command fail.
@@ -93,6 +80,7 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
   if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
   ControlReply reply;
   Json points = Json::array();
+  Table table({"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY"});
   for (const SelectedRepository& repository : std::get<Selections>(found)) {
     const auto listed = mover::run_mover(repository.access, mover::List{});
     if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
@@ -109,6 +97,10 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     for (const mover::Point& point : std::get<mover::Points>(listed).points) {
       if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
       points.push_back(point_json(repository, point));
+      const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
+      table.add({point.vm_name, point.id, format_in_zone(ClusterTime{point.time_ms}, zone),
+                 or_dash(point.name), point.consistency, format_size(point.size),
+                 format_size(point.bytes_added), label_of(repository)});
     }
   }
   // A location is read without a cluster, so its names cannot be checked.
@@ -116,7 +108,7 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     reply = check_known_names(options, vm).value_or(reply);
   }
   if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
-    print_text(format_points(points, std::get<Selections>(found).front().utc_offsets));
+    print_text(table.empty() ? "There are no restore points\n" : table.str());
   }
   return finish(options, reply, {{"points", points}});
 }

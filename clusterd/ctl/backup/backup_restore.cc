@@ -111,9 +111,9 @@ std::optional<ControlReply> review_declaration(const Options& options, const New
     }
   }
   // Without --dry-run, the request that declares the VM reports such an error by its code.
-  for (const Json& finding : review.at("findings")) {
-    if (!dry_run || field(finding, "severity") != "error") continue;
-    return refusal(notice::ctl_restore_invalid_domain(vm.name, field(finding, "message")));
+  for (const Finding& finding : read_report<ConfigurationReview>(review).validated.findings) {
+    if (!dry_run || finding.severity != Severity::error) continue;
+    return refusal(notice::ctl_restore_invalid_domain(vm.name, render(finding.notice)));
   }
   return std::nullopt;
 }

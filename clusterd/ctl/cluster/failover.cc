@@ -5,86 +5,84 @@
 #include <algorithm>
 #include <limits>
 
+#include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/cluster/failover_costs.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
-#include "clusterd/model/api/names.h"
 #include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
 namespace {
 
 // Formats a time that is counted from the new ring, or "-" if it has not been reached.
-std::string offset_field(const Json& object, const char* key) {
-  const auto offset = duration_field(object, key);
+std::string format_offset(const std::optional<Duration>& offset) {
   return offset ? (*offset < Duration(0) ? "" : "+") + format_duration(*offset) : "-";
+}
+
+std::string lost_node_names(const FailoverReport& record) {
+  std::string names;
+  for (const FailoverReport::Node& lost : record.lost) add_to_list(names, lost.node);
+  return names;
 }
 
 std::string format_failover_list(const Json& list) {
   Table table({"ID", "TIME", "LOST NODES", "VMS", "FENCED", "FIRST VM UP", "LAST VM UP",
                "GUEST AGENTS UP", "STATE"});
-  for (const Json& record : list.at("failovers")) {
-    const Json& phases = record.at("phases_ms");
-    table.add({field(record, "id"), field(record, "ring_at"), join_names(record.at("lost"), "node"),
-               std::to_string(record.at("vms").size()), offset_field(phases, "fenced"),
-               offset_field(phases, "first_active"), offset_field(phases, "last_active"),
-               offset_field(phases, "agents"),
-               record.at("done").get<bool>() ? "finished" : "in progress"});
+  for (const FailoverReport& record : read_report<FailoverList>(list).failovers) {
+    const auto phase = [&](const char* name) { return format_offset(phase_time(record, name)); };
+    table.add({std::to_string(record.id), format_time(record.ring), lost_node_names(record),
+               std::to_string(record.vms.size()), phase("fenced"), phase("first_active"),
+               phase("last_active"), phase("agents"), record.done ? "finished" : "in progress"});
   }
   return table.empty() ? "No failovers are recorded\n" : table.str();
 }
 
-// Returns the time of the failover's last event, in milliseconds since 1970. An unfinished failover
-// has no end, so that its timeline includes the later events that show why.
-std::int64_t failover_end_ms(const Json& record, const Json& events) {
-  if (!record.at("done").get<bool>()) return std::numeric_limits<std::int64_t>::max();
-  const auto begin = record.at("ring_at_ms").get<std::int64_t>();
-  const auto finished = std::find_if(events.begin(), events.end(), [&](const Json& event) {
-    return event.at("at_ms") >= begin && field(event, "kind") == name_of(EventKind::failover_done);
+// Returns the time of the failover's last event. An unfinished failover has no end, so that its
+// timeline includes the later events that show why.
+ClusterTime failover_end(const FailoverReport& record, const std::vector<NamedEvent>& events) {
+  if (!record.done) return ClusterTime{std::numeric_limits<std::int64_t>::max()};
+  const auto finished = std::ranges::find_if(events, [&](const NamedEvent& line) {
+    return line.event.at >= record.ring && line.event.kind == EventKind::failover_done;
   });
-  std::int64_t end = finished == events.end() ? begin : finished->at("at_ms").get<std::int64_t>();
-  for (const Json& phase : record.at("phases_ms")) {
-    if (!phase.is_null()) end = std::max(end, begin + phase.get<std::int64_t>());
+  ClusterTime end = finished == events.end() ? record.ring : finished->event.at;
+  for (const FailoverPhase& phase : record.phases) {
+    if (phase.at) end = std::max(end, record.ring + *phase.at);
   }
   return end;
 }
 
-std::string format_timeline(const Json& record, const Json& events) {
-  const auto begin = record.at("ring_at_ms").get<std::int64_t>();
-  const std::int64_t end = failover_end_ms(record, events);
+std::string format_timeline(const FailoverReport& record, const std::vector<NamedEvent>& events) {
+  const ClusterTime end = failover_end(record, events);
   std::string text = "## Timeline\n\nTimes are counted from the change of the Corosync ring.\n\n";
-  for (const Json& event : events) {
-    const auto at = event.at("at_ms").get<std::int64_t>();
-    if (at < begin || at > end) continue;
-    text += fmt::format("- {}: {}\n", format_duration(Duration(at - begin)), format_event(event));
+  for (const auto& [event, node, vm] : events) {
+    if (event.at < record.ring || event.at > end) continue;
+    text += fmt::format("- {}: {}\n", format_duration(event.at - record.ring), format_event(event));
   }
   return text;
 }
 
-std::string format_recovery_summary(const Json& record, const FailoverCosts& costs) {
+std::string format_recovery_summary(const FailoverReport& record, const FailoverCosts& costs) {
   if (costs.downtime) {
     return fmt::format("All VMs were running again after {}.", format_duration(*costs.downtime));
   }
-  if (!record.at("done").get<bool>()) return "Not all VMs are running again yet.";
-  const Json& vms = record.at("vms");
-  const auto restarted = std::count_if(
-      vms.begin(), vms.end(), [](const Json& vm) { return !vm.at("active_ms").is_null(); });
+  if (!record.done) return "Not all VMs are running again yet.";
+  const auto restarted =
+      std::ranges::count_if(record.vms, [](const auto& vm) { return vm.active.has_value(); });
   return fmt::format("{} of {} had to be restarted on another node.", restarted,
-                     count_of(vms.size(), "VM"));
+                     count_of(record.vms.size(), "VM"));
 }
 
 int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   const ControlReply reply = send_request(options, GetFailovers{id});
   if (reply.code != ReplyCode::done) return finish(options, reply);
-  const Json list = Json::parse(reply.payload);
-  if (list.at("failovers").empty()) return reject(options, notice::ctl_failover_not_recorded(id));
+  const auto [failovers, detection] = read_report<FailoverList>(Json::parse(reply.payload));
+  if (failovers.empty()) return reject(options, notice::ctl_failover_not_recorded(id));
   if (options.json) {
     print_text(reply.payload + "\n");
     return 0;
   }
-  const Json& record = list.at("failovers").at(0);
-  const Duration detection = duration_field(list, "detection_ms").value_or(Duration(0));
+  const FailoverReport& record = failovers.at(0);
   const ControlReply stored = send_request(options, GetConfiguration{});
   if (stored.code != ReplyCode::done) return finish(options, stored);
   const Json config = Json::parse(stored.payload);
@@ -93,55 +91,46 @@ int show_failover(const Options& options, std::uint64_t id, bool markdown) {
     return 0;
   }
   // Request the oldest events since the failover began. Any number of newer ones may exist.
-  const ControlReply history = send_request(
-      options,
-      GetHistory{.since = ClusterTime{record.at("ring_at_ms").get<std::int64_t>()}, .newest = 0});
+  const ControlReply history = send_request(options, GetHistory{.since = record.ring, .newest = 0});
   if (history.code != ReplyCode::done) return finish(options, history);
-  print_text(
-      format_failover_report(record, detection, config, Json::parse(history.payload).at("events")));
+  const auto page = read_report<HistoryPage<>>(Json::parse(history.payload));
+  print_text(format_failover_report(record, detection, config, page.events));
   return 0;
 }
 
 }  // namespace
 
-std::string format_failover(const Json& record, Duration detection, const Json& config) {
-  std::string text =
-      fmt::format("Failover {}: ring changed at {}, coordinator {}\n", field(record, "id"),
-                  field(record, "ring_at"), field(record, "coordinator"));
-  for (const Json& lost : record.at("lost"))
-    text += format_lost_node(lost, record.at("done").get<bool>());
+std::string format_failover(const FailoverReport& record, Duration detection, const Json& config) {
+  std::string text = fmt::format("Failover {}: ring changed at {}, coordinator {}\n", record.id,
+                                 format_time(record.ring), record.coordinator);
+  for (const FailoverReport::Node& lost : record.lost) text += format_lost_node(lost, record.done);
   Table milestones({"MILESTONE", "AFTER RING CHANGE"});
-  const Json& phases = record.at("phases_ms");
-  for (const auto& phase : phases.items()) {
-    milestones.add({phase.key(), offset_field(phases, phase.key().c_str())});
-  }
+  for (const auto& [name, at] : record.phases) milestones.add({name, format_offset(at)});
   Table vms({"VM", "FROM", "TO", "PLANNED", "ACTIVE", "START COMPLETED", "GUEST AGENT UP"});
-  for (const Json& vm : record.at("vms")) {
-    vms.add({field(vm, "vm"), field(vm, "from"), field(vm, "to", "-"),
-             offset_field(vm, "planned_ms"), offset_field(vm, "active_ms"),
-             offset_field(vm, "create_returned_ms"), offset_field(vm, "agent_ms")});
+  for (const FailoverReport::Vm& vm : record.vms) {
+    vms.add({vm.vm, vm.from, or_dash(vm.to), format_offset(vm.planned), format_offset(vm.active),
+             format_offset(vm.create_returned), format_offset(vm.agent)});
   }
   std::string recoveries = vms.str();
-  for (const Json& vm : record.at("vms")) {
-    const std::uint32_t migrations = vm.value("room_migrations", 0U);
-    if (migrations == 0) continue;
-    recoveries += fmt::format("Live migrations that were needed to make room for {}: {}\n",
-                              field(vm, "vm"), migrations);
+  for (const FailoverReport::Vm& vm : record.vms) {
+    if (vm.migrations == 0) continue;
+    recoveries += fmt::format("Live migrations that were needed to make room for {}: {}\n", vm.vm,
+                              vm.migrations);
   }
   const FailoverCosts costs = analyze_failover(record, detection, config);
   text += fmt::format("\n{}\n{}\n{}", milestones.str(), recoveries, phase_table(costs).str());
   return costs.alternatives.empty() ? text : text + "\n" + alternative_table(costs).str();
 }
 
-std::string format_failover_report(const Json& record, Duration detection, const Json& config,
-                                   const Json& events) {
+std::string format_failover_report(const FailoverReport& record, Duration detection,
+                                   const Json& config, const std::vector<NamedEvent>& events) {
   const FailoverCosts costs = analyze_failover(record, detection, config);
-  const bool done = record.at("done").get<bool>();
+  std::string vm_names;
+  for (const FailoverReport::Vm& vm : record.vms) add_to_list(vm_names, vm.vm);
   std::string text = fmt::format(
       "# Failover {}, {}\n\nLost nodes: {}. Affected VMs: {}. {}\n\n## Duration by phase\n\n{}",
-      field(record, "id"), field(record, "ring_at"), join_names(record.at("lost"), "node"),
-      join_names(record.at("vms"), "vm"), format_recovery_summary(record, costs),
-      phase_table(costs).markdown());
+      record.id, format_time(record.ring), lost_node_names(record), vm_names,
+      format_recovery_summary(record, costs), phase_table(costs).markdown());
   const auto longest =
       std::max_element(costs.phases.begin(), costs.phases.end(),
                        [](const auto& a, const auto& b) { return a.duration < b.duration; });
@@ -153,14 +142,14 @@ std::string format_failover_report(const Json& record, Duration detection, const
     text += "\n## Possible improvements\n\n" + alternative_table(costs).markdown();
   }
   text += "\n## Lost nodes\n\n";
-  for (const Json& lost : record.at("lost")) text += format_lost_node(lost, done) + "\n";
+  for (const FailoverReport::Node& lost : record.lost)
+    text += format_lost_node(lost, record.done) + "\n";
   Table vms({"VM", "FROM", "TO", "DOWNTIME"});
-  for (const Json& vm : record.at("vms")) {
-    const auto active = duration_field(vm, "active_ms");
-    vms.add({field(vm, "vm"), field(vm, "from"), field(vm, "to", "-"),
-             active ? format_duration(*active + detection)
-             : done ? "-"
-                    : "still down"});
+  for (const FailoverReport::Vm& vm : record.vms) {
+    vms.add({vm.vm, vm.from, or_dash(vm.to),
+             vm.active     ? format_duration(*vm.active + detection)
+             : record.done ? "-"
+                           : "still down"});
   }
   return fmt::format("{}## VMs\n\n{}\n{}", text, vms.markdown(), format_timeline(record, events));
 }

@@ -3,16 +3,18 @@
 
 #include <string>
 
+#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/session.h"
 
 namespace clusterd::ctl {
 
 // Returns the output of `failover show`. The arguments are those of analyze_failover().
-[[nodiscard]] std::string format_failover(const Json& record, Duration detection,
+[[nodiscard]] std::string format_failover(const FailoverReport& record, Duration detection,
                                           const Json& config);
 
 // Returns the same as an incident report in Markdown. `events` is the history since the new ring.
-[[nodiscard]] std::string format_failover_report(const Json& record, Duration detection,
-                                                 const Json& config, const Json& events);
+[[nodiscard]] std::string format_failover_report(const FailoverReport& record, Duration detection,
+                                                 const Json& config,
+                                                 const std::vector<NamedEvent>& events);
 
 }  // namespace clusterd::ctl

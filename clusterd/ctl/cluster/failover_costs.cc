@@ -13,7 +13,7 @@ namespace clusterd::ctl {
 namespace {
 
 struct PhaseLabel {
-  const char* end;  // the key in "phases_ms"
+  const char* end;  // the name of a FailoverPhase
   const char* name;
   const char* depends_on;
 };
@@ -35,14 +35,15 @@ constexpr Duration kPrecheckDuration{2000};
 constexpr Duration kMinSaving{100};
 
 // A phase that ended together with an earlier one, or before it, has a duration of zero.
-std::vector<FailoverCosts::Phase> phase_durations(const Json& record, Duration detection) {
+std::vector<FailoverCosts::Phase> phase_durations(const FailoverReport& record,
+                                                  Duration detection) {
   std::vector<FailoverCosts::Phase> phases;
   if (detection > Duration(0)) {
     phases.push_back({"failure detection (at most)", "`token` in corosync.conf", detection});
   }
   Duration previous{0};
   for (const PhaseLabel& label : kPhaseLabels) {
-    const auto end = duration_field(record.at("phases_ms"), label.end);
+    const auto end = phase_time(record, label.end);
     if (!end) continue;
     phases.push_back({label.name, label.depends_on, std::max(*end - previous, Duration(0))});
     previous = std::max(previous, *end);
@@ -71,10 +72,10 @@ Duration configured_fence_delay(const Json& config, const std::string& node) {
 // Returns when fencing would have ended, counted from the new ring, if each lost node had been
 // confirmed dead earlier by saving(node, actual time). Fencing cannot end before the view changes.
 template <class Saving>
-Duration estimate_fencing_end(const Json& record, Saving saving) {
-  Duration end = duration_field(record.at("phases_ms"), "view_installed").value_or(Duration(0));
-  for (const Json& lost : record.at("lost")) {
-    const Duration actual = duration_field(lost, "fenced_ms").value_or(Duration(0));
+Duration estimate_fencing_end(const FailoverReport& record, Saving saving) {
+  Duration end = phase_time(record, "view_installed").value_or(Duration(0));
+  for (const FailoverReport::Node& lost : record.lost) {
+    const Duration actual = lost.fenced.value_or(Duration(0));
     end = std::max(end, std::min(actual, actual - saving(lost, actual)));
   }
   return end;
@@ -82,36 +83,34 @@ Duration estimate_fencing_end(const Json& record, Saving saving) {
 
 // Returns when the last VM would have been active, counted from the new ring, if all VMs had been
 // started together with the first one.
-Duration estimate_parallel_start(const Json& record, Duration last_active) {
+Duration estimate_parallel_start(const FailoverReport& record, Duration last_active) {
   Duration first_planned = last_active;
   Duration longest_start{0};
-  for (const Json& vm : record.at("vms")) {
-    const auto planned = duration_field(vm, "planned_ms");
-    const auto active = duration_field(vm, "active_ms");
-    if (!planned || !active) return last_active;
-    first_planned = std::min(first_planned, *planned);
-    longest_start = std::max(longest_start, *active - *planned);
+  for (const FailoverReport::Vm& vm : record.vms) {
+    if (!vm.planned || !vm.active) return last_active;
+    first_planned = std::min(first_planned, *vm.planned);
+    longest_start = std::max(longest_start, *vm.active - *vm.planned);
   }
   return first_planned + longest_start;
 }
 
-std::vector<FailoverCosts::Alternative> estimate_alternatives(const Json& record,
+std::vector<FailoverCosts::Alternative> estimate_alternatives(const FailoverReport& record,
                                                               Duration detection,
                                                               const Json& config) {
-  const auto active = duration_field(record.at("phases_ms"), "last_active");
-  const auto fenced = duration_field(record.at("phases_ms"), "fenced");
+  const auto active = phase_time(record, "last_active");
+  const auto fenced = phase_time(record, "fenced");
   if (detection == Duration(0) || !active || !fenced) return {};
   std::vector<FailoverCosts::Alternative> alternatives;
   const auto add = [&](const char* change, Duration saving) {
     if (saving >= kMinSaving) alternatives.push_back({change, *active + detection - saving});
   };
-  const auto with_precheck = [&](const Json& lost, Duration actual) {
+  const auto with_precheck = [&](const FailoverReport::Node& lost, Duration actual) {
     // An isolated node still had power, so the pre-check could not have found it off.
-    if (!lost.at("cut_off").is_null()) return Duration(0);
+    if (lost.cut_off) return Duration(0);
     return actual - std::max(kPrecheckDuration - detection, Duration(0));
   };
-  const auto without_delay = [&](const Json& lost, Duration) {
-    return configured_fence_delay(config, field(lost, "node"));
+  const auto without_delay = [&](const FailoverReport::Node& lost, Duration) {
+    return configured_fence_delay(config, lost.node);
   };
   add("an effective Corosync `token` of 1 s, the shortest safe value", detection - kMinDetection);
   add("power loss confirmed before the ring changed (requires a host that cannot suspend)",
@@ -125,9 +124,15 @@ std::vector<FailoverCosts::Alternative> estimate_alternatives(const Json& record
 
 }  // namespace
 
-FailoverCosts analyze_failover(const Json& record, Duration detection, const Json& config) {
+std::optional<Duration> phase_time(const FailoverReport& record, std::string_view name) {
+  const auto found = std::ranges::find(record.phases, name, &FailoverPhase::name);
+  return record.phases.at(static_cast<std::size_t>(found - record.phases.begin())).at;
+}
+
+FailoverCosts analyze_failover(const FailoverReport& record, Duration detection,
+                               const Json& config) {
   FailoverCosts costs;
-  if (const auto active = duration_field(record.at("phases_ms"), "last_active")) {
+  if (const auto active = phase_time(record, "last_active")) {
     costs.downtime = *active + detection;
   }
   costs.phases = phase_durations(record, detection);
@@ -149,24 +154,24 @@ Table alternative_table(const FailoverCosts& costs) {
   return table;
 }
 
-std::string format_lost_node(const Json& lost, bool done) {
-  const std::string node = field(lost, "node");
+std::string format_lost_node(const FailoverReport::Node& lost, bool done) {
+  const std::string& node = lost.node;
   std::string text;
-  if (const auto fenced = duration_field(lost, "fenced_ms")) {
+  if (const auto fenced = lost.fenced) {
     text = fmt::format("{} was confirmed dead {} after the ring changed: {}\n", node,
-                       format_duration(*fenced), field(lost, "confirmation"));
+                       format_duration(*fenced), render(lost.confirmation));
   } else if (done) {
     text = node + " was not confirmed dead: it rejoined, or its VMs no longer needed recovery\n";
   } else {
     text = node + " is not confirmed dead yet\n";
   }
-  if (const auto off = duration_field(lost, "found_off_ms")) {
+  if (const auto off = lost.found_off) {
     text += fmt::format("{} was found powered off {} {} the ring changed\n", node,
                         format_duration(std::chrono::abs(*off)),
                         *off < Duration(0) ? "before" : "after");
   }
-  if (!lost.at("cut_off").is_null()) {
-    text += fmt::format("{} was isolated but still running: {}\n", node, field(lost, "cut_off"));
+  if (lost.cut_off) {
+    text += fmt::format("{} was isolated but still running: {}\n", node, render(lost.cut_off));
   }
   return text;
 }

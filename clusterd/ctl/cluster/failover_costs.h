@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/session.h"
 #include "clusterd/ctl/core/table.h"
 
@@ -25,16 +26,20 @@ struct FailoverCosts {
   std::vector<Alternative> alternatives;  // only those that would have been faster
 };
 
-// `record` is one element of "failovers" in the daemon's JSON. `detection` is the longest time from
-// a failure to the new ring, or 0 if unknown. `config` is the output of `get config --json`.
-[[nodiscard]] FailoverCosts analyze_failover(const Json& record, Duration detection,
+// Returns when `record` reached the phase with this name. Throws std::out_of_range for other names.
+[[nodiscard]] std::optional<Duration> phase_time(const FailoverReport& record,
+                                                 std::string_view name);
+
+// `detection` is the longest time from a failure to the new ring, or 0 if unknown. `config` is the
+// output of `get config --json`.
+[[nodiscard]] FailoverCosts analyze_failover(const FailoverReport& record, Duration detection,
                                              const Json& config);
 
 [[nodiscard]] Table phase_table(const FailoverCosts& costs);
 [[nodiscard]] Table alternative_table(const FailoverCosts& costs);
 
 // Returns lines that state when and how a node was confirmed dead, and whether it was only
-// isolated. `lost` is one element of a record's "lost", and `done` is whether the failover ended.
-[[nodiscard]] std::string format_lost_node(const Json& lost, bool done);
+// isolated. `done` is whether the failover ended.
+[[nodiscard]] std::string format_lost_node(const FailoverReport::Node& lost, bool done);
 
 }  // namespace clusterd::ctl

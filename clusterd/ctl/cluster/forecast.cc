@@ -4,62 +4,60 @@
 
 #include <algorithm>
 #include <cmath>
+#include <span>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
 
 namespace clusterd::ctl {
 namespace {
 
-// Returns a table with the given keys of each object, and a blank line. Empty without objects.
-std::string format_section(const Json& objects, std::vector<std::string> header,
-                           std::initializer_list<const char*> keys) {
-  Table table(std::move(header));
-  for (const Json& object : objects) {
-    std::vector<std::string> row;
-    for (const char* key : keys) row.push_back(field(object, key, "-"));
-    table.add(std::move(row));
-  }
+// Returns the table and a blank line, or nothing if it has no rows.
+std::string format_section(const Table& table) {
   return table.empty() ? "" : table.str() + "\n";
 }
 
-std::string format_unplaced(const Json& vms) {
+std::string format_places(const std::vector<ForecastReport::Place>& places, Table table) {
+  for (const auto& [vm, node] : places) table.add({vm, node});
+  return format_section(table);
+}
+
+std::string format_unplaced(const std::vector<ForecastReport::Unplaced>& vms) {
   Table table({"UNPLACED VM", "NODE", "REASON"});
-  for (const Json& vm : vms) {
+  for (const ForecastReport::Unplaced& vm : vms) {
     // Only the first row of a VM shows its name.
-    std::string name = field(vm, "vm") + (vm.at("guaranteed").get<bool>() ? "" : " (preemptible)");
-    if (!vm.at("reason").is_null()) table.add({std::exchange(name, ""), "", field(vm, "reason")});
-    for (const Json& node : vm.at("reasons")) {
-      table.add({std::exchange(name, ""), field(node, "node"), field(node, "reason")});
+    std::string name = vm.vm + (vm.guaranteed ? "" : " (preemptible)");
+    if (vm.reason) table.add({std::exchange(name, ""), "", render(vm.reason)});
+    for (const auto& [node, reason] : vm.reasons) {
+      table.add({std::exchange(name, ""), node, render(reason)});
     }
   }
-  return table.empty() ? "" : table.str() + "\n";
+  return format_section(table);
 }
 
-std::string format_feasibility(const Json& forecast, bool colour) {
+std::string format_feasibility(const ForecastReport& forecast, bool colour) {
   const auto failure = [&](std::string_view label) {
     return colourize(label, Colour::red, colour);
   };
-  const Json& unplaced = forecast.at("unplaced");
-  const auto guaranteed = std::count_if(unplaced.begin(), unplaced.end(), [](const Json& vm) {
-    return vm.at("guaranteed").get<bool>();
-  });
+  const auto guaranteed =
+      std::ranges::count(forecast.unplaced, true, &ForecastReport::Unplaced::guaranteed);
   std::string text;
-  if (const std::string cause = field(forecast, "drain_rejected"); !cause.empty()) {
-    text += fmt::format("{}: {}\n", failure("The drain would be rejected"), cause);
+  if (const auto& cause = forecast.drain_rejected) {
+    text += fmt::format("{}: {}\n", failure("The drain would be rejected"), render(cause));
   }
-  if (const Json& limit = forecast.at("blocked_by"); !limit.is_null()) {
-    text += fmt::format("{} ({}): {}\n", failure("NOT RECOVERED"), field(limit, "code"),
-                        field(limit, "reason"));
+  if (const auto& limit = forecast.blocked_by) {
+    text += fmt::format("{} ({}): {}\n", failure("NOT RECOVERED"), names_of(limit->cause).code,
+                        render(limit->reason));
     if (guaranteed == 0) return text;
   }
-  if (const Json& problems = forecast.at("drain_problems"); !problems.empty()) {
+  if (!forecast.drain_problems.empty()) {
     text += failure("NOT FEASIBLE") + ": the drain would fail\n";
-    for (const Json& problem : problems) text += "  " + field(problem, "message") + "\n";
+    for (const Notice& problem : forecast.drain_problems) text += "  " + render(problem) + "\n";
     if (guaranteed == 0) return text;
   }
-  if (forecast.at("feasible").get<bool>()) {
+  if (forecast.feasible) {
     return text + colourize("Feasible", Colour::green, colour) +
            ": all guaranteed VMs can be placed\n";
   }
@@ -75,43 +73,46 @@ std::string describe_benefit(RebalanceReason reason) {
 
 }  // namespace
 
-std::string format_migrations(const Json& migrations) {
+std::string format_migrations(const std::vector<MigrationReport>& migrations) {
   std::string text;
-  for (const Json& one : migrations) {
-    text += fmt::format("{} will migrate from {} to {} ({})\n", field(one, "vm"),
-                        field(one, "from"), field(one, "to"), field(one, "cause"));
+  for (const MigrationReport& one : migrations) {
+    text += fmt::format("{} will migrate from {} to {} ({})\n", one.vm, one.from, one.to,
+                        text_of(one.cause));
   }
   return text;
 }
 
-std::string format_violations(const Json& violations) {
-  constexpr std::ptrdiff_t kShown = 20;
-  const std::ptrdiff_t omitted = std::max<std::ptrdiff_t>(std::ssize(violations) - kShown, 0);
-  const std::string table = format_section(Json(violations.begin(), violations.end() - omitted),
-                                           {"VIOLATING VM", "NODE", "RULE", "REPAIR", "REASON"},
-                                           {"vm", "node", "rule", "repair", "reason"});
-  return omitted == 0 ? table : fmt::format("{}Use --json to see {} more\n\n", table, omitted);
+std::string format_violations(const std::vector<ViolationReport>& violations) {
+  const std::size_t shown = std::min<std::size_t>(violations.size(), 20);
+  Table table({"VIOLATING VM", "NODE", "RULE", "REPAIR", "REASON"});
+  for (const ViolationReport& one : std::span(violations).first(shown)) {
+    table.add({one.vm, one.node, text_of(one.rule), text_of(one.repair), render(one.reason)});
+  }
+  if (shown == violations.size()) return format_section(table);
+  return fmt::format("{}\nUse --json to see {} more\n\n", table.str(), violations.size() - shown);
 }
 
-std::string format_forecast(const Json& forecast, bool colour) {
-  std::string text = format_section(forecast.at("assumed"), {"VM", "ASSUMED NODE"}, {"vm", "node"});
-  if (forecast.at("actions").empty()) text += "No VM would be started, stopped or migrated\n\n";
-  text += format_section(forecast.at("actions"), {"VM", "ACTION", "FROM", "TO"},
-                         {"vm", "action", "from", "to"});
-  if (const Json& migrations = forecast.at("migrations"); !migrations.empty()) {
-    text += format_migrations(migrations) + "\n";
+std::string format_forecast(const ForecastReport& forecast, bool colour) {
+  std::string text = format_places(forecast.assumed, Table({"VM", "ASSUMED NODE"}));
+  Table actions({"VM", "ACTION", "FROM", "TO"});
+  for (const ForecastReport::Action& one : forecast.actions) {
+    actions.add({one.vm, text_of(one.action), or_dash(one.from), or_dash(one.to)});
   }
-  text += format_violations(forecast.at("violations"));
-  text += format_unplaced(forecast.at("unplaced"));
   text +=
-      format_section(forecast.at("unrecovered"), {"UNRECOVERED VM", "FAILED NODE"}, {"vm", "node"});
-  text += format_section(forecast.at("staying"), {"REMAINING VM", "NODE", "REASON"},
-                         {"vm", "node", "reason"});
-  if (const Json& nodes = forecast.at("degraded"); !nodes.empty()) {
-    text += fmt::format("Memory overcommitted (degraded_memory) on: {}\n", join_names(nodes));
+      actions.empty() ? "No VM would be started, stopped or migrated\n\n" : actions.str() + "\n";
+  if (!forecast.migrations.empty()) text += format_migrations(forecast.migrations) + "\n";
+  text += format_violations(forecast.violations) + format_unplaced(forecast.unplaced);
+  text += format_places(forecast.unrecovered, Table({"UNRECOVERED VM", "FAILED NODE"}));
+  Table staying({"REMAINING VM", "NODE", "REASON"});
+  for (const ForecastReport::Staying& one : forecast.staying) {
+    staying.add({one.vm, one.node, or_dash(render(one.reason))});
   }
-  text += format_reserve("Reserve now", forecast.at("reserve_before"), colour);
-  text += format_reserve("Reserve afterwards", forecast.at("reserve"), colour);
+  text += format_section(staying);
+  if (!forecast.degraded.empty()) {
+    text += "Memory overcommitted (degraded_memory) on: " + joined(forecast.degraded) + "\n";
+  }
+  text += format_reserve("Reserve now", forecast.reserve_before, colour);
+  text += format_reserve("Reserve afterwards", forecast.reserve, colour);
   return text + format_feasibility(forecast, colour);
 }
 

@@ -7,14 +7,14 @@
 
 namespace clusterd::ctl {
 
-// Formats the JSON of a ForecastReport: the actions, the VMs that fit nowhere, and the N+k reserve.
-[[nodiscard]] std::string format_forecast(const Json& forecast, bool colour);
+// Formats the actions, the VMs that fit nowhere, and the N+k reserve.
+[[nodiscard]] std::string format_forecast(const ForecastReport& forecast, bool colour);
 
 // Formats a list of planned migrations, one on each line.
-[[nodiscard]] std::string format_migrations(const Json& migrations);
+[[nodiscard]] std::string format_migrations(const std::vector<MigrationReport>& migrations);
 
 // Formats a list of violated rules as a table and a blank line. Returns "" for an empty list.
-[[nodiscard]] std::string format_violations(const Json& violations);
+[[nodiscard]] std::string format_violations(const std::vector<ViolationReport>& violations);
 
 // Formats the recommended migrations, or why there are none.
 [[nodiscard]] std::string format_rebalance(const RebalanceReport& rebalance);

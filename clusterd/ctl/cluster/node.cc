@@ -38,20 +38,17 @@ ControlReply command_each_node(const Options& options, NodeCommand request,
 
 // Checks the connections to the targets of the predicted migrations as `doctor` does. The daemon
 // does not know their state. Without root's keys they cannot be checked, which is reported.
-void add_transport_problems(const Options& options, Json& forecast) {
+std::vector<Notice> transport_problems(const Options& options, const ForecastReport& forecast) {
   std::set<std::string> targets;
-  for (const Json& migration : forecast.at("migrations")) targets.insert(field(migration, "to"));
-  if (targets.empty()) return;
+  for (const MigrationReport& migration : forecast.migrations) targets.insert(migration.to);
+  if (targets.empty()) return {};
   const auto stored = fetch_configuration(options);
   const auto* config = std::get_if<Configuration>(&stored);
   if (config == nullptr || ::geteuid() != 0) {
     if (!options.json) print_text(render(notice::drain_transport_unchecked()) + "\n\n");
-    return;
+    return {};
   }
-  for (const Notice& problem : check_migration_paths(*config, targets).problems) {
-    forecast.at("drain_problems").push_back(notice_json(problem));
-    forecast["feasible"] = false;
-  }
+  return check_migration_paths(*config, targets).problems;
 }
 
 // Prints the forecast for the drain, and then drains the nodes.
@@ -64,16 +61,18 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
     const int code = finish(options, predicted);
     if (dry_run || names.size() > 1 || predicted.code == ReplyCode::unavailable) return code;
   } else {
-    Json forecast = Json::parse(predicted.payload);
-    if (request.force) forecast["drain_rejected"] = nullptr;
-    loses_quorum = !forecast.at("drain_rejected").is_null();
-    if (dry_run) add_transport_problems(options, forecast);
-    if (options.json) {
-      print_json(forecast);
-    } else {
-      print_text(format_forecast(forecast, options.terminal));
+    Json json = Json::parse(predicted.payload);
+    if (request.force) json.at("drain_rejected") = nullptr;
+    if (dry_run) {
+      for (const Notice& problem : transport_problems(options, read_report<ForecastReport>(json))) {
+        json.at("drain_problems").push_back(notice_json(problem));
+        json.at("feasible") = false;
+      }
     }
-    const bool succeeds = forecast.at("feasible").get<bool>() && !loses_quorum;
+    const auto forecast = read_report<ForecastReport>(json);
+    loses_quorum = forecast.drain_rejected.has_value();
+    options.json ? print_json(json) : print_text(format_forecast(forecast, options.terminal));
+    const bool succeeds = forecast.feasible && !loses_quorum;
     if (dry_run) return exit_code(succeeds ? ReplyCode::done : ReplyCode::rejected);
   }
   if (names.size() == 1) {

@@ -99,7 +99,7 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   if (!arguments.skip_schema) {
     for (Finding& finding : check_domain_schema(loaded)) offline.findings.push_back(finding);
   }
-  const Json findings = print_findings(findings_json(offline.findings), loaded, "saved status");
+  const Json findings = print_findings(json_of(offline.findings), loaded, "saved status");
   if (contains_error(findings)) {
     return finish(options, {ReplyCode::rejected, {notice::ctl_plan_invalid()}},
                   {{"findings", findings}});
@@ -120,8 +120,7 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   ForecastReport report = report_forecast(state, forecast_failure(state, down, state.time));
   report.reserve_before = report_reserve(state, reserve_of(state, state.time), state.time);
   if (place_first) report.assumed = active_placements(state);
-  const std::string json = to_json(report);
-  print_text(options.json ? json + "\n" : format_forecast(Json::parse(json), options.terminal));
+  print_text(options.json ? to_json(report) + "\n" : format_forecast(report, options.terminal));
   const bool violated =
       std::ranges::count(report.violations, Repair::impossible, &ViolationReport::repair) != 0;
   if (!options.json && violated) print_text("RULES VIOLATED: no live migration repairs them\n");
@@ -133,8 +132,9 @@ int run_what_if(const Options& options, const WhatIf& request) {
   if (request.down.empty() && request.drain.empty() && request.site.empty()) {
     return finish(options, {ReplyCode::usage, {notice::ctl_what_if_no_node()}});
   }
-  return run_query(options, request,
-                   [&](const Json& json) { return format_forecast(json, options.terminal); });
+  return run_query(options, request, [&](const Json& json) {
+    return format_forecast(read_report<ForecastReport>(json), options.terminal);
+  });
 }
 
 }  // namespace

@@ -36,17 +36,14 @@ std::string format_change(const Json& change) {
                      value.is_object() ? "" : ": " + inline_yaml(value));
 }
 
-std::string format_consequence(const Json& consequence) {
-  const std::string step = field(consequence, "step");
-  const std::string vm = field(consequence, "vm");
-  const std::string node = field(consequence, "node");
-  const std::string reason = field(consequence, "reason");
-  if (step == "resize") return fmt::format("{} will keep running: {}\n", vm, reason);
-  if (step == "wait") {
+std::string format_consequence(const Consequence& consequence) {
+  const auto& [vm, step, node, reason] = consequence;
+  if (step == NextStep::resize) return vm + " will keep running: " + render(reason) + "\n";
+  if (step == NextStep::wait) {
     return fmt::format("{} will be pending{}: {}\n", vm, node.empty() ? "" : " for " + node,
-                       reason);
+                       render(reason));
   }
-  return fmt::format("{} will {} on {}\n", vm, step, node);
+  return fmt::format("{} will {} on {}\n", vm, step == NextStep::start ? "start" : "stop", node);
 }
 
 // Adds the stored profiles that `applied` lacks, if one of its VMs needs any. Returns a failure.
@@ -72,28 +69,27 @@ Json root_commands_json(const Declarations& applied, const Json& changes) {
   return commands;
 }
 
-std::string format_review(const Json& review) {
-  if (review.at("changes").empty()) return "No changes\n";
+std::string format_review(const Json& json) {
+  if (json.at("changes").empty()) return "No changes\n";
+  const auto review = read_report<ConfigurationReview>(json);
   std::string text;
-  for (const Json& change : review.at("changes")) text += format_change(change);
-  for (const Json& vm : review.at("through_profile")) {
-    text += fmt::format("~ {}: changed by profile {}\n", field(vm, "vm"), field(vm, "profile"));
+  for (const Json& change : json.at("changes")) text += format_change(change);
+  for (const auto& [vm, profile] : review.through_profile) {
+    text += fmt::format("~ {}: changed by profile {}\n", vm, profile);
   }
-  for (const Json& one : review.value("runs_as_root", Json::array())) {
+  for (const Json& one : json.value("runs_as_root", Json::array())) {
     // JSON escapes the characters with which a command could hide itself on a terminal.
     text += fmt::format("! {} runs as root: {}\n", field(one, "path"),
                         one.at("command").dump(-1, ' ', true, Json::error_handler_t::replace));
   }
-  for (const Json& consequence : review.at("consequences")) text += format_consequence(consequence);
-  text += format_migrations(review.at("migrations"));
-  for (const Json& one : review.at("violations")) {
-    text += fmt::format("{} will keep violating a placement rule on {}: {}\n", field(one, "vm"),
-                        field(one, "node"), field(one, "reason"));
+  for (const Consequence& one : review.consequences) text += format_consequence(one);
+  text += format_migrations(review.migrations);
+  for (const ViolationReport& one : review.violations) {
+    text += fmt::format("{} will keep violating a placement rule on {}: {}\n", one.vm, one.node,
+                        render(one.reason));
   }
-  text += format_reserve("Reserve afterwards", review.at("reserve"), false);
-  if (const std::string blocker = field(review, "blocked_by"); !blocker.empty()) {
-    text += fmt::format("No VM can start at present: {}\n", blocker);
-  }
+  text += format_reserve("Reserve afterwards", review.reserve, false);
+  if (review.blocked_by) text += "No VM can start at present: " + render(review.blocked_by) + "\n";
   return text;
 }
 
@@ -110,7 +106,7 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
       too_large ? ControlReply{ReplyCode::rejected} : send_request(options, request);
   Json review;
   Json findings = Json::array();
-  if (too_large) findings = findings_json(check_state_limits({}, merge({}, request.upsert)));
+  if (too_large) findings = json_of(check_state_limits({}, merge({}, request.upsert)));
   if (reply.code == ReplyCode::done) {
     review = Json::parse(reply.payload);
     if (base && review.at("version") != base->value) {
@@ -118,7 +114,7 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
     }
     findings = review.at("findings");
   }
-  for (const Json& warning : findings_json(warnings)) findings.push_back(warning);
+  for (const Json& warning : json_of(warnings)) findings.push_back(warning);
   findings = print_findings(findings, loaded, "stored configuration");
   if (contains_error(findings)) {
     return finish(options, {ReplyCode::rejected, {notice::ctl_apply_invalid()}},

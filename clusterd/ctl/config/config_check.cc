@@ -48,7 +48,7 @@ int run_config_check(const Options& options, const ConfigCheckArguments& argumen
   if (arguments.skip_agents && !declared.fence_devices.empty()) {
     found.push_back({"fence_devices", notice::ctl_check_agents_skipped(), Severity::warning});
   }
-  const Json findings = print_findings(findings_json(found), loaded, "configuration");
+  const Json findings = print_findings(json_of(found), loaded, "configuration");
   const Notice passed = notice::ctl_check_passed(declared.nodes.size(), declared.vms.size());
   const ControlReply result = contains_error(findings)
                                   ? ControlReply{ReplyCode::rejected, {notice::ctl_check_invalid()}}

@@ -6,7 +6,6 @@
 #include <map>
 
 #include "clusterd/base/text.h"
-#include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/ctl.h"
@@ -25,57 +24,44 @@ std::optional<Place> place_of_object(const Places& places, std::string path) {
 }
 
 // A finding with several causes is reported at the first one that is in the files.
-std::optional<Place> place_of_finding(const Places& places, const Json& finding) {
-  if (finding.at("related").empty()) return find_place(places, field(finding, "path"));
-  std::optional<Place> place = place_of_object(places, field(finding, "path"));
-  for (const Json& path : finding.at("related")) {
-    if (!place) place = place_of_object(places, path.get<std::string>());
+std::optional<Place> place_of_finding(const Places& places, const Finding& finding) {
+  if (finding.related.empty()) return find_place(places, finding.path);
+  std::optional<Place> place = place_of_object(places, finding.path);
+  for (const std::string& path : finding.related) {
+    if (!place) place = place_of_object(places, path);
   }
   return place;
 }
 
-std::string format_finding(const Places& places, const Json& finding, std::string_view origin) {
+std::string format_finding(const Places& places, const Finding& finding, std::string_view origin) {
   std::string related;
-  for (const std::string& other : finding.at("related").get<std::vector<std::string>>()) {
+  for (const std::string& other : finding.related) {
     const auto place = place_of_object(places, other);
     add_to_list(related, place ? fmt::format("{} ({}:{})", other, place->file, place->line)
                                : fmt::format("{} ({})", other, origin));
   }
-  const std::string path = field(finding, "path");
-  return fmt::format("{}{}{}{}", finding.at("severity") == "error" ? "" : "warning: ",
-                     path.empty() ? "" : path + ": ", field(finding, "message"),
+  return fmt::format("{}{}{}{}", finding.severity == Severity::error ? "" : "warning: ",
+                     finding.path.empty() ? "" : finding.path + ": ", render(finding.notice),
                      related.empty() ? "" : ". See also " + related);
 }
 
-Json finding_json(const Finding& finding) {
-  Json json = notice_json(finding.notice);
-  json["path"] = finding.path;
-  json["related"] = finding.related;
-  json["severity"] = finding.severity == Severity::error ? "error" : "warning";
-  return json;
-}
-
 }  // namespace
-
-Json findings_json(const std::vector<Finding>& findings) {
-  Json json = Json::array();
-  for (const Finding& finding : findings) json.push_back(finding_json(finding));
-  return json;
-}
 
 Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
                     std::string_view origin) {
   Json printed = Json::array();
   std::map<ConfigError, Json> in_files;  // sorts by position and removes duplicates
   for (const ConfigError& error : loaded.errors) {
-    in_files[error] = finding_json({"", notice::ctl_file_invalid(error.message)});
+    in_files[error] =
+        json_of(std::vector<Finding>{{"", notice::ctl_file_invalid(error.message)}}).at(0);
   }
   for (const Json& finding : findings) {
     // Unreadable domain XML causes both an error of the loader and this finding.
     const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
     if (no_domain && !loaded.errors.empty()) continue;
-    const std::string text = format_finding(loaded.places, finding, origin);
-    if (const auto place = place_of_finding(loaded.places, finding)) {
+    const auto read = read_report<Finding>(finding);
+    const std::string text = format_finding(loaded.places, read, origin);
+    if (const auto place = place_of_finding(loaded.places, read)) {
       in_files[{*place, text}] = finding;
     } else {
       print_error(fmt::format("{}: {}", origin, text));
@@ -91,8 +77,9 @@ Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
 }
 
 bool contains_error(const Json& findings) {
-  return std::any_of(findings.begin(), findings.end(),
-                     [](const Json& finding) { return finding.at("severity") == "error"; });
+  return std::any_of(findings.begin(), findings.end(), [](const Json& finding) {
+    return read_report<Finding>(finding).severity == Severity::error;
+  });
 }
 
 }  // namespace clusterd::ctl

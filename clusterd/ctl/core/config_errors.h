@@ -5,17 +5,14 @@
 #include <vector>
 
 #include "clusterd/config/declarations_file.h"
-#include "clusterd/ctl/core/session.h"
+#include "clusterd/ctl/core/format.h"
 
 namespace clusterd::ctl {
-
-// Returns the findings as an array in the format of a review's "findings" (codec/json_config.h).
-[[nodiscard]] Json findings_json(const std::vector<Finding>& findings);
 
 // Prints the errors of `loaded` and the `findings` to standard error, sorted by position, as
 // "file:line:column: message". A finding about an object that is in no file comes first and is
 // attributed to `origin`, such as "stored configuration". Returns everything that it printed in the
-// format of `findings`, each with an additional "location".
+// format of `findings`, which is json_of() a list of findings, each with an additional "location".
 Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
                     std::string_view origin);
 

@@ -1,5 +1,4 @@
-// Formats the parts of reports that several commands print. The functions that take JSON
-// (docs/reference/api.md) throw Json::exception if a key is missing.
+// Formats the parts of reports that several commands print.
 #pragma once
 
 #include <cstdint>
@@ -29,14 +28,9 @@ template <class Enum>
   return text.empty() ? "-" : text;
 }
 
-// Returns the value at `key` as text. A notice becomes its message, and null becomes `if_null`.
-[[nodiscard]] std::string field(const Json& object, const char* key, std::string_view if_null = "");
-
-// Returns the number of milliseconds at `key`, or nullopt if the value is null.
-[[nodiscard]] std::optional<Duration> duration_field(const Json& object, const char* key);
-
-// Joins an array of strings or, with `key`, that field of each object in an array.
-[[nodiscard]] std::string join_names(const Json& array, const char* key = nullptr);
+// Returns the value at `key` as text, for JSON that read_report() does not cover. A notice becomes
+// its message, and null becomes empty. Throws Json::exception if the key is missing.
+[[nodiscard]] std::string field(const Json& object, const char* key);
 
 // Returns "1 VM" or "2 VMs".
 [[nodiscard]] std::string count_of(std::uint64_t count, std::string_view noun);
@@ -50,13 +44,14 @@ enum class Colour : std::uint8_t { green, yellow, red };
 [[nodiscard]] std::string outdated_note(bool synced, bool colour);
 
 // Describes how many node failures the cluster tolerates, in lines of which the first begins with
-// `label`. Returns an empty string if `reserve` is null.
-[[nodiscard]] std::string format_reserve(std::string_view label, const Json& reserve, bool colour);
+// `label`. Returns an empty string without a `reserve`.
+[[nodiscard]] std::string format_reserve(std::string_view label,
+                                         const std::optional<ReserveReport>& reserve, bool colour);
 
 // Returns the message of a history event, and the user if the event records a command.
-[[nodiscard]] std::string format_event(const Json& event);
+[[nodiscard]] std::string format_event(const HistoryEvent& event);
 
-// Returns one line for each event, with the time in the format that `history --since` accepts.
-[[nodiscard]] std::string format_events(const Json& events);
+// Returns the same as a line, with the time in the format that `history --since` accepts.
+[[nodiscard]] std::string format_event_line(const HistoryEvent& event);
 
 }  // namespace clusterd::ctl

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/codec/json_report.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 
@@ -20,7 +21,7 @@ std::optional<ControlReply> check_known_names(const Options& options, const std:
     const ControlReply history = send_request(
         options, GetHistory{.vm = is_vm ? name : "", .node = is_vm ? "" : name, .newest = 1});
     if (history.code != ReplyCode::done) return history;
-    if (!Json::parse(history.payload).at("events").empty()) continue;
+    if (!read_report<HistoryPage<>>(Json::parse(history.payload)).events.empty()) continue;
     return ControlReply{ReplyCode::rejected,
                         {is_vm ? notice::unknown_vm(name) : notice::unknown_node(name, known)}};
   }

@@ -14,7 +14,7 @@ constexpr int kJournalReadAttempts = 3;
 
 // Appends the recovery points of one VM, oldest first. Returns why some may be missing.
 std::optional<Notice> add_recovery_points(const std::string& vm, const std::string& path,
-                                          Json& points) {
+                                          Json& points, Table& table) {
   auto stored = site::read_journal(path);
   // The receiving node may have applied and removed deltas meanwhile.
   for (int attempt = 1; attempt < kJournalReadAttempts && stored && stored.value().cut; ++attempt) {
@@ -26,20 +26,11 @@ std::optional<Notice> add_recovery_points(const std::string& vm, const std::stri
   for (std::uint64_t number = content->record.touched; number <= content->last(); ++number) {
     const site::PointRecord& point = content->at(number);
     if (!point.time) continue;
-    points.push_back({{"vm", vm},
-                      {"time", format_time(*point.time)},
-                      {"bytes", number == content->record.applied ? 0 : point.length}});
+    const std::uint64_t bytes = number == content->record.applied ? 0 : point.length;
+    points.push_back({{"vm", vm}, {"time", format_time(*point.time)}, {"bytes", bytes}});
+    table.add({vm, format_time(*point.time), format_size(bytes)});
   }
   return stored.value().cut ? std::optional(notice::ctl_journal_damaged(vm)) : std::nullopt;
-}
-
-std::string format_recovery_points(const Json& points) {
-  Table table({"VM", "TIME", "IN JOURNAL"});
-  for (const Json& point : points) {
-    table.add({field(point, "vm"), field(point, "time"),
-               format_size(point.at("bytes").get<std::uint64_t>())});
-  }
-  return table.empty() ? "There are no recovery points\n" : table.str();
 }
 
 int list_recovery_points(const Options& options, const std::string& name) {
@@ -61,16 +52,17 @@ int list_recovery_points(const Options& options, const std::string& name) {
   const std::string& directory = config.sites.at(plan.site).journal_dir;
   ControlReply reply;
   Json points = Json::array();
+  Table table({"VM", "TIME", "IN JOURNAL"});
   for (const std::string& vm : plan.vms) {
     if (directory.empty() || !config.vms.contains(vm)) continue;
     const std::string path = site::journal_path(directory, config.vms.at(vm).domain.uuid);
-    if (const auto problem = add_recovery_points(vm, path, points)) {
+    if (const auto problem = add_recovery_points(vm, path, points, table)) {
       reply.code = ReplyCode::rejected;
       reply.notices.push_back(*problem);
     }
   }
   if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
-    print_text(format_recovery_points(points));
+    print_text(table.empty() ? "There are no recovery points\n" : table.str());
   }
   return finish(options, reply, {{"points", points}});
 }

@@ -434,7 +434,7 @@ void examine_configuration(const Options& options, const StatusReport& status,
 }
 
 // Doctor has a more detailed check for each of these alarms, and only warns about them.
-bool has_own_check(const Json& alarm) {
+bool has_own_check(const Notice& alarm) {
   static const std::set<std::string_view> kCodes{notice::alarm_failure_domain_at_risk.name,
                                                  notice::alarm_reserve_insufficient.name,
                                                  notice::alarm_rto_at_risk.name,
@@ -442,7 +442,7 @@ bool has_own_check(const Json& alarm) {
                                                  notice::alarm_vm_node_not_ready.name,
                                                  notice::alarm_vm_readiness_unknown.name,
                                                  notice::alarm_vm_without_backup.name};
-  return kCodes.contains(field(alarm, "code"));
+  return kCodes.contains(alarm.code());
 }
 
 void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
@@ -454,9 +454,9 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
   }
   const auto& status = std::get<StatusReport>(fetched);
   if (status.blocked_by) checks.add("cluster", CheckResult::problem, *status.blocked_by);
-  const Json encoded = json_of(status);  // gives each alarm its severity and its runbook
-  for (const Json& alarm : encoded.at("alarms")) {
-    if (!has_own_check(alarm)) checks.add("cluster", CheckResult::problem, alarm);
+  for (const Notice& alarm : status.alarms) {
+    if (has_own_check(alarm)) continue;
+    checks.add("cluster", CheckResult::problem, Json::parse(alarm_json(alarm)));
   }
   examine_downtime(status.vms, checks);
   examine_readiness(status.vms, outdated, checks);

@@ -8,8 +8,8 @@
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/core/format.h"
-#include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/model/api/vm_filter.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/scripting.h"
@@ -37,76 +37,65 @@ struct HealthResult {
 };
 
 // A state that is not normal is a warning. Only an alarm can be critical.
-void add_node_health(const Json& nodes, HealthResult& result) {
+void add_node_health(const std::vector<NodeReport>& nodes, HealthResult& result) {
   std::size_t online_nodes = 0;
-  for (const Json& node : nodes) {
-    if (field(node, "state") == name_of(NodeStatus::online)) {
+  for (const NodeReport& node : nodes) {
+    if (node.state == NodeStatus::online) {
       ++online_nodes;
     } else {
-      result.warn(notice::monitor_node_state(field(node, "name"), field(node, "state")));
+      result.warn(notice::monitor_node_state(node.name, name_of(node.state)));
     }
   }
   result.counts["nodes"] = nodes.size();
   result.counts["nodes_online"] = online_nodes;
 }
 
-void add_vm_health(const Json& vms, HealthResult& result) {
+void add_vm_health(const std::vector<VmReport>& vms, HealthResult& result) {
   std::size_t running_vms = 0;
-  for (const Json& vm : vms) {
-    const VmRow row = vm_row(vm);
-    if (row.state == VmStatus::running || row.state == VmStatus::migrating) ++running_vms;
-    if (!has_problem(row)) continue;
-    result.warn(notice::monitor_vm_state(row.name, field(vm, "state"), field(vm, "health")));
+  for (const VmReport& vm : vms) {
+    if (vm.state == VmStatus::running || vm.state == VmStatus::migrating) ++running_vms;
+    if (!has_problem(row_of(vm))) continue;
+    result.warn(notice::monitor_vm_state(vm.name, name_of(vm.state), name_of(vm.health)));
   }
   result.counts["vms"] = vms.size();
   result.counts["vms_running"] = running_vms;
 }
 
-HealthResult assess_cluster_health(const Json& status) {
+HealthResult assess_cluster_health(const StatusReport& status) {
   const auto only = [](PluginStatus level, const Notice& cause) {
     return HealthResult{{{level, notice_json(cause)}}};
   };
-  const Json& cluster = status.at("cluster");
-  if (!cluster.at("quorate").get<bool>()) {
-    return only(PluginStatus::critical, notice::monitor_no_quorum());
-  }
-  if (!cluster.at("initialized").get<bool>()) {
-    return only(PluginStatus::critical, notice::monitor_not_initialized());
-  }
-  if (!cluster.at("synced").get<bool>()) {
-    for (const Json& alarm : status.at("alarms")) {
-      if (field(alarm, "code") != notice::alarm_ring_stalled.name) continue;
-      return only(PluginStatus::critical, notice::alarm_ring_stalled());
-    }
-    return only(PluginStatus::unknown, notice::monitor_not_synced());
+  const auto has_alarm = [&](std::string_view code) {
+    return std::ranges::count(status.alarms, code, &Notice::code) != 0;
+  };
+  if (!status.quorate) return only(PluginStatus::critical, notice::monitor_no_quorum());
+  if (!status.initialized) return only(PluginStatus::critical, notice::monitor_not_initialized());
+  if (!status.synced) {
+    return has_alarm(notice::alarm_ring_stalled.name)
+               ? only(PluginStatus::critical, notice::alarm_ring_stalled())
+               : only(PluginStatus::unknown, notice::monitor_not_synced());
   }
   HealthResult result;
-  const Json& alarms = status.at("alarms");
-  for (const Json& alarm : alarms) {
-    const bool critical = alarm.at("severity") == name_of(AlarmSeverity::critical);
-    result.problems.push_back({critical ? PluginStatus::critical : PluginStatus::warning, alarm});
+  for (const Notice& alarm : status.alarms) {
+    const bool critical = alarm_type(alarm).severity == AlarmSeverity::critical;
+    result.problems.push_back({critical ? PluginStatus::critical : PluginStatus::warning,
+                               Json::parse(alarm_json(alarm))});
   }
-  const Json& blocker = cluster.at("blocked_by");
-  const auto is_blocker = [&](const Json& alarm) { return alarm.at("code") == blocker.at("code"); };
-  if (!blocker.is_null() && std::none_of(alarms.begin(), alarms.end(), is_blocker)) {
-    result.problems.push_back({PluginStatus::warning, blocker});
-  }
-  add_node_health(status.at("nodes"), result);
-  add_vm_health(status.at("vms"), result);
-  result.counts["alarms"] = alarms.size();
+  if (status.blocked_by && !has_alarm(status.blocked_by->code())) result.warn(*status.blocked_by);
+  add_node_health(status.nodes, result);
+  add_vm_health(status.vms, result);
+  result.counts["alarms"] = status.alarms.size();
   std::stable_sort(result.problems.begin(), result.problems.end(),
                    [](const auto& a, const auto& b) { return a.status > b.status; });
   return result;
 }
 
 HealthResult query_cluster_health(const Options& options) {
-  const ControlReply reply = send_request(options, GetStatus{});
-  Notice cause = reply.notices.empty() ? notice::ctl_reply_unreadable() : reply.notices.front();
-  try {
-    if (reply.code == ReplyCode::done) return assess_cluster_health(Json::parse(reply.payload));
-  } catch (const Json::exception&) {
-    cause = notice::ctl_reply_unreadable();
-  }
+  const auto fetched = fetch_status(options);
+  if (const auto* status = std::get_if<StatusReport>(&fetched))
+    return assess_cluster_health(*status);
+  const std::vector<Notice>& causes = std::get<ControlReply>(fetched).notices;
+  const Notice cause = causes.empty() ? notice::ctl_reply_unreadable() : causes.front();
   return {{{PluginStatus::unknown, notice_json(cause)}}};
 }
 

@@ -27,19 +27,24 @@ std::optional<ClusterTime> parse_time_or_age(const std::string& text) {
 // further pages until it has all of them. Returns the reply of the last request.
 ControlReply print_history(const Options& options, GetHistory& query, bool skip_empty) {
   Json events = Json::array();
+  std::string text;
   GetHistory next = query;
   bool more = false;
   do {
     const ControlReply reply = send_request(options, next);
     if (reply.code != ReplyCode::done) return reply;
-    const Json page = Json::parse(reply.payload);
-    for (const Json& event : page.at("events")) events.push_back(event);
-    more = page.at("more").get<bool>();
-    if (!events.empty()) next.after_sequence = events.back().at("sequence").get<std::uint64_t>();
+    const Json json = Json::parse(reply.payload);
+    for (const Json& event : json.at("events")) events.push_back(event);
+    const auto page = read_report<HistoryPage<>>(json);
+    for (const NamedEvent& line : page.events) {
+      text += format_event_line(line.event);
+      next.after_sequence = line.event.sequence;
+    }
+    more = page.more;
   } while (next.newest == 0 && more);
   query = next;
   if (!options.json) {
-    print_text(format_events(events));
+    print_text(text);
   } else if (!skip_empty || !events.empty()) {
     print_json({{"events", std::move(events)}, {"more", more}});
   }

@@ -110,21 +110,20 @@ std::string format_annotations(const Json& declaration) {
   return line("Description", field(declaration, "description")) + line("Labels", labels);
 }
 
-std::string format_explanation(const Json& explanation) {
-  const Json& vm = explanation.at("vm");
-  const std::string node = field(vm, "node");
-  std::string text = fmt::format("{}: {}{} (desired state: {}, health: {})\n", field(vm, "name"),
-                                 field(vm, "state"), node.empty() ? "" : " on " + node,
-                                 field(vm, "desired"), field(vm, "health"));
-  text += format_annotations(explanation.at("declaration"));
-  for (const Json& reason : explanation.at("reasons"))
-    text += "  " + field(reason, "message") + "\n";
+std::string format_explanation(const Json& json) {
+  const auto report = read_report<ExplainReport>(json);
+  const VmReport& vm = report.vm;
+  std::string text =
+      fmt::format("{}: {}{} (desired state: {}, health: {})\n", vm.name, text_of(vm.state),
+                  vm.node.empty() ? "" : " on " + vm.node, text_of(vm.desired), text_of(vm.health));
+  text += format_annotations(json.at("declaration"));
+  for (const Notice& reason : report.reasons) text += "  " + render(reason) + "\n";
   Table table({"NODE", "ELIGIBLE", "REASON"});
-  for (const Json& candidate : explanation.at("nodes")) {
-    table.add({field(candidate, "node"), candidate.at("fits").get<bool>() ? "yes" : "no",
-               field(candidate, "reason")});
+  for (const ExplainReport::Candidate& candidate : report.nodes) {
+    table.add({candidate.node, candidate.fits ? "yes" : "no", render(candidate.reason)});
   }
-  const std::string events = format_events(explanation.at("history"));
+  std::string events;
+  for (const HistoryEvent& event : report.history) events += format_event_line(event);
   return text + "\n" + table.str() + (events.empty() ? "" : "\n" + events);
 }
 
@@ -185,9 +184,9 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   text += omitted(status.alarms.size(), "alarms");
   if (!status.initialized) return text;
   if (const auto& violations = status.scheduling.violations; !violations.empty()) {
-    text += "\n" + format_violations(json_of(violations));
+    text += "\n" + format_violations(violations);
   }
-  if (status.reserve) text += format_reserve("Reserve", json_of(*status.reserve), colour);
+  text += format_reserve("Reserve", status.reserve, colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
   text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +

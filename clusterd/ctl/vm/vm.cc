@@ -16,14 +16,15 @@
 namespace clusterd::ctl {
 namespace {
 
-std::string format_diagnostics(const Json& list) {
+std::string format_diagnostics(const Json& json) {
+  const auto list = read_report<DiagnosticsList>(json);
   Table table({"NAME", "FILES", "REASON"});
-  for (const Json& record : list.at("diagnostics")) {
-    table.add(
-        {field(record, "name"), join_names(record.at("files"), "name"), field(record, "reason")});
+  for (const SavedDiagnostics& record : list.kept) {
+    table.add({record.name, joined(names_in(record.files)), record.reason});
   }
-  return (table.empty() ? "This node has no diagnostics for the VM\n" : table.str()) +
-         format_events(list.at("elsewhere"));
+  std::string text = table.empty() ? "This node has no diagnostics for the VM\n" : table.str();
+  for (const NamedEvent& line : list.elsewhere) text += format_event_line(line.event);
+  return text;
 }
 
 // Copies the files of one set of diagnostics to `directory`. An empty `name` selects the newest.
@@ -31,30 +32,29 @@ int save_diagnostics(const Options& options, const std::string& vm, const std::s
                      const std::string& directory) {
   const ControlReply reply = send_request(options, GetDiagnostics{vm, {}, {}});
   if (reply.code != ReplyCode::done) return finish(options, reply);
-  const Json list = Json::parse(reply.payload);
-  const Json* selected = nullptr;
-  for (const Json& record : list.at("diagnostics")) {
-    if (name.empty() || record.at("name") == name) selected = &record;
+  const auto list = read_report<DiagnosticsList>(Json::parse(reply.payload));
+  const SavedDiagnostics* selected = nullptr;
+  for (const SavedDiagnostics& record : list.kept) {
+    if (name.empty() || record.name == name) selected = &record;
   }
   if (selected == nullptr) {
     std::set<std::string> other_nodes;
-    for (const Json& event : list.at("elsewhere")) other_nodes.insert(field(event, "node", "?"));
+    for (const auto& line : list.elsewhere) other_nodes.insert(line.node.empty() ? "?" : line.node);
     return reject(options, notice::ctl_diagnostics_not_found(vm, name, other_nodes));
   }
   if (const Status created = create_private_directory(directory); !created) {
     return reject(options, notice::ctl_write_failed(created.error().message));
   }
-  const std::string record = field(*selected, "name");
+  const std::string& record = selected->name;
   std::vector<std::string> paths;
-  for (const Json& file : selected->at("files")) {
-    if (!file.at("path").is_null()) {  // a memory dump, which is too large to copy
-      paths.push_back(field(file, "path"));
+  for (const SavedDiagnostics::File& file : selected->files) {
+    if (!file.path.empty()) {  // a memory dump, which is too large to copy
+      paths.push_back(file.path);
       continue;
     }
-    const ControlReply content =
-        send_request(options, GetDiagnostics{vm, record, field(file, "name")});
+    const ControlReply content = send_request(options, GetDiagnostics{vm, record, file.name});
     if (content.code != ReplyCode::done) return finish(options, content);
-    paths.push_back(fmt::format("{}/{}-{}-{}", directory, vm, record, field(file, "name")));
+    paths.push_back(fmt::format("{}/{}-{}-{}", directory, vm, record, file.name));
     if (const Status written = write_new_file(paths.back(), content.payload); !written) {
       return reject(options, notice::ctl_write_failed(written.error().message));
     }

@@ -56,18 +56,6 @@ std::string shortened_vms(const StatusReport& status) {
 
 }  // namespace
 
-// A value from a newer daemon counts as unknown, and thus as a problem.
-VmRow vm_row(const Json& vm) {
-  const auto text = [&](const char* key) -> std::string_view {
-    if (vm.at(key).is_null()) return {};
-    return vm.at(key).get_ref<const std::string&>();
-  };
-  return {text("name"), text("node"),
-          value_named<VmStatus>(text("state")).value_or(VmStatus::unknown),
-          value_named<Health>(text("health")).value_or(Health::unknown),
-          value_named<DesiredState>(text("desired")).value_or(DesiredState::running)};
-}
-
 std::optional<ControlReply> check_filter(const StatusReport& status, const VmFilter& filter) {
   const std::vector<std::string> nodes = names_in(status.nodes);
   if (!filter.node.empty() && std::ranges::find(nodes, filter.node) == nodes.end()) {

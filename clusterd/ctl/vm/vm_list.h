@@ -18,9 +18,6 @@ struct VmSelection {
   bool all = false;
 };
 
-// Returns the row of a VM in the status JSON. The row refers to the strings of `vm`.
-[[nodiscard]] VmRow vm_row(const Json& vm);
-
 // Returns a failed reply if the filter names an unknown node, or if its name matches no VM.
 [[nodiscard]] std::optional<ControlReply> check_filter(const StatusReport& status,
                                                        const VmFilter& filter);

@@ -1,4 +1,4 @@
-// Tests that the text and the schema of an object both follow from its description.
+// Tests that the text, the reader and the schema of an object follow from its description.
 #include "clusterd/codec/json_object.h"
 
 #include "tests/support/catch.h"
@@ -38,6 +38,16 @@ TEST_CASE("json: an object has its keys in the described order, and valid UTF-8"
   CHECK(JsonObject::encode(Whole{Duration(5), Proof::exact, {{"\"["}, {""}}, Part{"\xff"}}) ==
         R"({"wait_ms":5,"proof":"exact","size":"some","parts":[{"name":"\"["},{"name":null}],)"
         "\"spare\":{\"name\":\"\xef\xbf\xbd\"}}");
+}
+
+TEST_CASE("json: the reader assigns the members, skips computed keys, and needs every other key") {
+  const std::string text =
+      JsonObject::encode(Whole{Duration(5), Proof::unknown, {{"a"}, {""}}, Part{"b"}});
+  auto json = JsonObject::Json::parse(text);
+  json.erase("size");
+  CHECK(JsonObject::encode(JsonObject::decode<Whole>(json)) == text);
+  json.erase("proof");
+  CHECK_THROWS_AS(JsonObject::decode<Whole>(json), Json::exception);
 }
 
 TEST_CASE("json: a schema has the types, the nulls and the names of the C++ types") {

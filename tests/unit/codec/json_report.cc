@@ -13,6 +13,7 @@
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/source_file.h"
+#include "tests/unit/formats/filled_report.h"
 
 namespace json_report_test {
 
@@ -173,6 +174,17 @@ TEST_CASE("json: a forecast has the documented shape") {
             why +
             "},"
             R"("reserve_before":null,"drain_rejected":null,"drain_problems":[]})");
+}
+
+TEST_CASE("json: a report that was read back has the same JSON") {
+  for (std::size_t variation = 0; variation < 2 * all_values<LimitCause>().size(); ++variation) {
+    const std::string forecast = to_json(test::filled<ForecastReport>(variation));
+    CHECK(to_json(read_report<ForecastReport>(Json::parse(forecast))) == forecast);
+    const Json explanation = Json::parse(to_json(test::filled<ExplainReport>(variation)));
+    const Json again = Json::parse(to_json(read_report<ExplainReport>(explanation)));
+    CHECK(again.at("nodes") == explanation.at("nodes"));
+    CHECK(again.at("vm").at("state") == explanation.at("vm").at("state"));
+  }
 }
 
 }  // namespace json_report_test

@@ -2,49 +2,41 @@
 
 #include "clusterd/ctl/cluster/failover_costs.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/notices/core.h"
 #include "tests/support/catch.h"
 
 namespace failover_test {
 
 using namespace clusterd::ctl;
-using clusterd::Duration;
+using namespace clusterd;
 
 namespace {
 
 constexpr Duration kDetection{5100};
 
 // n1 was lost with two VMs, which started one after the other.
-Json recovered() {
-  return Json::parse(R"(
-      {"id": 12, "ring_at": "2026-12-17T03:12:00.000Z", "ring_at_ms": 1000000, "coordinator": "n2",
-       "done": true,
+FailoverReport recovered() {
+  const Json list = Json::parse(R"({"detection_ms": null, "failovers": [
+      {"id": 12, "epoch": 3, "ring_at": "1970-01-01T00:16:40.000Z", "ring_at_ms": 1000000,
+       "coordinator": "n2", "done": true,
        "lost": [{"node": "n1", "fenced_ms": 7000, "confirmation": {"message": "CONFIRMATION"},
                  "found_off_ms": null, "cut_off": null}],
        "vms": [{"vm": "a", "from": "n1", "to": "n4", "planned_ms": 7010, "active_ms": 9000,
-                "create_returned_ms": 9000, "agent_ms": null},
+                "create_returned_ms": 9000, "agent_ms": null, "room_migrations": 0},
                {"vm": "b", "from": "n1", "to": "n4", "planned_ms": 9010, "active_ms": 12000,
-                "create_returned_ms": 12000, "agent_ms": null}],
+                "create_returned_ms": 12000, "agent_ms": null, "room_migrations": 0}],
        "phases_ms": {"ring": 0, "view_installed": 12, "fenced": 7000, "planned": 9010,
                      "first_active": 9000, "last_active": 12000, "create_returned": 12000,
-                     "agents": null}})");
+                     "agents": null}}]})");
+  return read_report<FailoverList>(list).failovers.at(0);
 }
 
 // n1 is not confirmed dead, and no VM was started.
-Json unconfirmed(bool done) {
-  Json record = recovered();
-  record["done"] = done;
-  record["lost"][0]["fenced_ms"] = nullptr;
-  record["lost"][0]["confirmation"] = nullptr;
-  for (Json& vm : record["vms"]) {
-    for (const char* key : {"to", "planned_ms", "active_ms", "create_returned_ms"}) {
-      vm[key] = nullptr;
-    }
-  }
-  for (const char* phase :
-       {"fenced", "planned", "first_active", "last_active", "create_returned"}) {
-    record["phases_ms"][phase] = nullptr;
-  }
-  return record;
+FailoverReport unconfirmed(bool done) {
+  return {.ring = recovered().ring,
+          .done = done,
+          .lost = {{.node = "n1"}},
+          .vms = {{.vm = "a", .from = "n1"}, {.vm = "b", .from = "n1"}}};
 }
 
 Json fencing_config() {
@@ -52,19 +44,17 @@ Json fencing_config() {
                          "fence_devices": {"bmc-n1": {"options": {"power_wait": "5"}}}})");
 }
 
-Json event_json(std::int64_t at_ms, const char* kind, const char* message) {
-  return {{"at", "2026-12-17T03:12:00.000Z"},
-          {"at_ms", at_ms},
-          {"kind", kind},
-          {"message", message},
-          {"by", nullptr}};
+NamedEvent event_at(std::int64_t ms, EventKind kind, const char* message) {
+  return {
+      .event = {.at = ClusterTime{ms}, .kind = kind, .notice = notice::external_message(message)}};
 }
 
-std::string plain_text(const Json& record) {
+std::string plain_text(const FailoverReport& record) {
   return format_failover(record, kDetection, fencing_config());
 }
 
-std::string markdown_text(const Json& record, const Json& events = Json::array()) {
+std::string markdown_text(const FailoverReport& record,
+                          const std::vector<NamedEvent>& events = {}) {
   return format_failover_report(record, kDetection, fencing_config(), events);
 }
 
@@ -84,8 +74,8 @@ TEST_CASE("failover: the phases add up to the downtime, and each alternative sho
 }
 
 TEST_CASE("failover: the power pre-check is no alternative for a node that was only isolated") {
-  Json record = recovered();
-  record["lost"][0]["cut_off"] = {{"message", "HEARTBEAT"}};
+  FailoverReport record = recovered();
+  record.lost[0].cut_off = notice::external_message("HEARTBEAT");
   CHECK(analyze_failover(record, kDetection, fencing_config()).alternatives.size() == 3);
   CHECK_THAT(plain_text(record), Catch::Contains("HEARTBEAT"));
 }
@@ -97,7 +87,7 @@ TEST_CASE("failover: there are no alternatives while VMs are down or the token i
 
 TEST_CASE("failover: the text and the Markdown report show the same confirmation and durations") {
   const FailoverCosts costs = analyze_failover(recovered(), kDetection, fencing_config());
-  const std::string confirmation = format_lost_node(recovered().at("lost").at(0), true);
+  const std::string confirmation = format_lost_node(recovered().lost.at(0), true);
   CHECK_THAT(confirmation, Catch::Contains(" 7 s ") && Catch::Contains("CONFIRMATION"));
   CHECK_THAT(plain_text(recovered()), Catch::Contains(confirmation) &&
                                           Catch::Contains(phase_table(costs).str()) &&
@@ -108,26 +98,27 @@ TEST_CASE("failover: the text and the Markdown report show the same confirmation
 }
 
 TEST_CASE("failover: the output shows whether a node was found off before or after the new ring") {
-  Json record = recovered();
-  record["lost"][0]["found_off_ms"] = -800;
+  FailoverReport record = recovered();
+  record.lost[0].found_off = Duration(-800);
   CHECK_THAT(plain_text(record), Catch::Contains(" 0.8 s before "));
-  record["lost"][0]["found_off_ms"] = 300;
+  record.lost[0].found_off = Duration(300);
   CHECK_THAT(plain_text(record), Catch::Contains(" 0.3 s after "));
 }
 
 TEST_CASE("failover: the report of an unfinished failover includes all later events") {
-  const Json events = Json::array({event_json(1'090'000, "fence_failed", "FENCE FAILED")});
+  const std::vector<NamedEvent> events = {
+      event_at(1'090'000, EventKind::fence_failed, "FENCE FAILED")};
   CHECK_THAT(markdown_text(unconfirmed(false), events),
-             Catch::Contains(format_lost_node(unconfirmed(false).at("lost").at(0), false)) &&
+             Catch::Contains(format_lost_node(unconfirmed(false).lost.at(0), false)) &&
                  Catch::Contains("| a | n1 | - | still down |\n") &&
                  Catch::Contains("- 90 s: FENCE FAILED\n"));
 }
 
 TEST_CASE("failover: the report ends when the node rejoins without having been confirmed dead") {
-  const Json events = {event_json(1'004'000, "node_joined", "JOINED"),
-                       event_json(1'004'100, "failover_done", "FINISHED"),
-                       event_json(1'900'000, "command", "UNRELATED")};
-  const Json lost = unconfirmed(true).at("lost").at(0);
+  const std::vector<NamedEvent> events = {event_at(1'004'000, EventKind::node_joined, "JOINED"),
+                                          event_at(1'004'100, EventKind::failover_done, "FINISHED"),
+                                          event_at(1'900'000, EventKind::command, "UNRELATED")};
+  const FailoverReport::Node lost = unconfirmed(true).lost.at(0);
   const std::string rejoined = format_lost_node(lost, true);
   CHECK(rejoined != format_lost_node(lost, false));
   CHECK_THAT(markdown_text(unconfirmed(true), events),
@@ -137,10 +128,10 @@ TEST_CASE("failover: the report ends when the node rejoins without having been c
 }
 
 TEST_CASE("history: a line has the time in the format of --since, and the user of a command") {
-  Json events = Json::array({event_json(1, "command", "node drain n1")});
-  CHECK(format_events(events) == "2026-12-17T03:12:00.000Z  node drain n1\n");
-  events[0]["by"] = "alice on n2";
-  CHECK(format_events(events) == "2026-12-17T03:12:00.000Z  node drain n1 (alice on n2)\n");
+  HistoryEvent event = event_at(1, EventKind::command, "node drain n1").event;
+  CHECK(format_event_line(event) == "1970-01-01T00:00:00.001Z  node drain n1\n");
+  event.by = "alice on n2";
+  CHECK(format_event_line(event) == "1970-01-01T00:00:00.001Z  node drain n1 (alice on n2)\n");
 }
 
 }  // namespace failover_test
