@@ -15,6 +15,7 @@
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd {
 namespace {
@@ -22,11 +23,6 @@ namespace {
 constexpr std::size_t kMaxSecret = 4096;
 // The input must fit into a pipe that has no reader yet. The usual capacity is 64 KiB.
 constexpr std::size_t kMaxInput = 48 * 1024;
-
-std::string system_error(int number) {
-  std::array<char, 128> buffer{};
-  return strerror_r(number, buffer.data(), buffer.size());
-}
 
 bool is_plain_name(std::string_view name) {
   return !name.empty() && std::all_of(name.begin(), name.end(), [](char c) {
@@ -76,9 +72,9 @@ Result<WipedText> read_secret(const std::string& path) {
   const std::string what = "secret file " + path;
   // Without O_NONBLOCK, opening a FIFO would block indefinitely.
   const Descriptor file{::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)};
-  if (!file) return Error{what + ": " + system_error(errno)};
+  if (!file) return system_error(what, errno);
   struct stat info {};
-  if (::fstat(file.get(), &info) != 0) return Error{what + ": " + system_error(errno)};
+  if (::fstat(file.get(), &info) != 0) return system_error(what, errno);
   if (const auto problem = secret_file_problem(info)) {
     return Error{fmt::format("{} {}", what, *problem)};
   }
@@ -92,7 +88,7 @@ Result<WipedText> read_secret(const std::string& path) {
   secret.append(value);
   const std::optional<Notice> invalid = check_fence_value(value);
   explicit_bzero(buffer.data(), buffer.size());
-  if (got < 0) return Error{fmt::format("{} cannot be read: {}", what, system_error(error))};
+  if (got < 0) return system_error(what + " cannot be read", error);
   if (invalid) return Error{fmt::format("{} {}", what, render(invalid))};
   if (value.empty()) return Error{what + " is empty"};
   return secret;

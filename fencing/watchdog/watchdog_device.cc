@@ -10,26 +10,21 @@
 #include <cerrno>
 #include <cstring>
 
+#include "clusterd/os/file.h"
+
 namespace clusterd {
-namespace {
-
-Error failed(const std::string& what) {
-  return Error{what + ": " + std::strerror(errno)};
-}
-
-}  // namespace
 
 Result<std::unique_ptr<WatchdogDevice>> WatchdogDevice::open(const std::string& path,
                                                              std::chrono::seconds timeout) {
   struct stat found {};
-  if (stat(path.c_str(), &found) != 0) return failed(path);
+  if (stat(path.c_str(), &found) != 0) return system_error(path, errno);
   const bool is_fifo = S_ISFIFO(found.st_mode);
   if (!is_fifo && !S_ISCHR(found.st_mode)) return Error{path + " is not a character device"};
   const int fd = ::open(path.c_str(), O_WRONLY | O_CLOEXEC | (is_fifo ? O_NONBLOCK : 0));
   if (fd < 0 && errno == EBUSY) {
     return Error{path + " is in use; check systemd (RuntimeWatchdogSec), wdmd and sbd"};
   }
-  if (fd < 0) return failed(path);
+  if (fd < 0) return system_error(path, errno);
   std::unique_ptr<WatchdogDevice> device(new WatchdogDevice(fd, is_fifo));
   if (const Status set = device->set_up(timeout); !set) {
     const bool stopped = device->stop();
@@ -47,15 +42,19 @@ Status WatchdogDevice::set_up(std::chrono::seconds timeout) {
   }
   watchdog_info info{};
   const int fd = fd_.get();
-  if (ioctl(fd, WDIOC_GETSUPPORT, &info) != 0) return failed("cannot identify the watchdog");
+  if (ioctl(fd, WDIOC_GETSUPPORT, &info) != 0) {
+    return system_error("cannot identify the watchdog", errno);
+  }
   const auto* name = reinterpret_cast<const char*>(info.identity);
   identity_.assign(name, strnlen(name, sizeof info.identity));
   int seconds = static_cast<int>(timeout.count());
   // A device with a fixed timeout rejects the request. The timeout that it reports applies.
   if (ioctl(fd, WDIOC_SETTIMEOUT, &seconds) != 0 && errno != EOPNOTSUPP && errno != ENOTTY) {
-    return failed(fmt::format("cannot set a timeout of {} s", seconds));
+    return system_error(fmt::format("cannot set a timeout of {} s", seconds), errno);
   }
-  if (ioctl(fd, WDIOC_GETTIMEOUT, &seconds) != 0) return failed("cannot read the timeout");
+  if (ioctl(fd, WDIOC_GETTIMEOUT, &seconds) != 0) {
+    return system_error("cannot read the timeout", errno);
+  }
   timeout_ = std::chrono::seconds(seconds);
   if (identity_ == "Software Watchdog") {
     unsafe_ = "softdog is a kernel timer, which stops when the host hangs or is suspended";
@@ -68,7 +67,7 @@ Status WatchdogDevice::set_up(std::chrono::seconds timeout) {
 Status WatchdogDevice::feed() {
   const int fd = fd_.get();
   const bool fed = is_fifo_ ? write(fd, "", 1) == 1 : ioctl(fd, WDIOC_KEEPALIVE, 0) == 0;
-  return fed ? ok_status() : failed("cannot feed the watchdog");
+  return fed ? ok_status() : system_error("cannot feed the watchdog", errno);
 }
 
 bool WatchdogDevice::stop() {

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <cstdio>
-#include <system_error>
 #include <tuple>
 
 #include "clusterd/os/file.h"
@@ -21,10 +20,6 @@ constexpr const char* kStagedSuffix = ".clusterd-restore";
 constexpr std::uint64_t kStagingMargin = 256U << 20;
 // QEMU locks these bytes while it writes to an image, and while no other program may do so.
 constexpr off_t kQemuWriteLocks[] = {101, 201};
-
-Error staging_error(const std::string& context) {
-  return Error{std::generic_category().message(errno)}.in(context);
-}
 
 }  // namespace
 
@@ -46,11 +41,11 @@ Status check_unlocked(const block::Destination& disk) {
   const block::ActingAs acting(disk.image.user);
   const std::string& path = disk.image.path;
   const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  if (!file) return staging_error("cannot open " + path);
+  if (!file) return system_error("cannot open " + path, errno);
   for (const off_t byte : kQemuWriteLocks) {
     struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
     if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
-      return staging_error("cannot query the locks of " + path);
+      return system_error("cannot query the locks of " + path, errno);
     }
     if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
   }
@@ -62,7 +57,7 @@ Status discard_staged(const block::Destination& disk) {
   const block::ActingAs acting(disk.image.user);
   const std::string path = disk.image.path + kStagedSuffix;
   if (::unlink(path.c_str()) == 0 || errno == ENOENT) return ok_status();
-  return staging_error("cannot remove " + path);
+  return system_error("cannot remove " + path, errno);
 }
 
 StagedDisk::StagedDisk(const block::Destination& disk, Kind kind)
@@ -96,7 +91,7 @@ Status StagedDisk::install(const block::JobContext& context) const {
                     (disk_.image.user || ::fchown(file.get(), old.st_uid, old.st_gid) == 0) &&
                     ::fchmod(file.get(), old.st_mode & 0777) == 0 && ::fsync(file.get()) == 0 &&
                     ::rename(staged, path.c_str()) == 0;
-  return done ? sync_directory_of(path) : staging_error("cannot replace " + path);
+  return done ? sync_directory_of(path) : system_error("cannot replace " + path, errno);
 }
 
 }  // namespace clusterd::backup

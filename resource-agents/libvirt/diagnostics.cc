@@ -14,6 +14,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/screenshot.h"
@@ -178,7 +179,7 @@ Status find_and_dump(Session& session, DiagnosticsStore& files, const std::strin
 
 Result<std::string> read_log_tail(const std::string& path, std::size_t limit) {
   const Descriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC));
-  if (!file) return Error{path + ": " + std::strerror(errno)};
+  if (!file) return system_error(path, errno);
   struct stat found {};
   if (::fstat(file.get(), &found) != 0 || !S_ISREG(found.st_mode)) {
     return Error{path + " is not a regular file"};
@@ -187,7 +188,7 @@ Result<std::string> read_log_tail(const std::string& path, std::size_t limit) {
   const std::size_t begin = size > limit ? size - limit : 0;
   std::string text(size - begin, '\0');
   const ssize_t got = ::pread(file.get(), text.data(), text.size(), static_cast<off_t>(begin));
-  if (got < 0) return Error{path + ": " + std::strerror(errno)};
+  if (got < 0) return system_error(path, errno);
   text.resize(static_cast<std::size_t>(got));
   const std::size_t line = begin == 0 ? std::string::npos : text.find('\n');
   return sanitize_text(line == std::string::npos ? text : text.substr(line + 1), limit);

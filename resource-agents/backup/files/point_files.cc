@@ -7,10 +7,10 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <system_error>
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/helper/sandbox.h"
 
 namespace clusterd::files {
@@ -18,10 +18,6 @@ namespace {
 
 constexpr const char* kPrivateDirectory = "/run/clusterd-files";
 constexpr Duration kMountPoll{10};
-
-Error setup_error(const std::string& what) {
-  return Error{what + ": " + std::generic_category().message(errno)};
-}
 
 bool has_filesystem(const GuestFilesystems& filesystems, const std::string& name) {
   return std::any_of(filesystems.begin(), filesystems.end(),
@@ -36,7 +32,7 @@ Result<std::string> enter_private_directory() {
       ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0 ||
       (::mkdir(kPrivateDirectory, 0755) != 0 && errno != EEXIST) ||
       ::mount("tmpfs", kPrivateDirectory, "tmpfs", MS_NOSUID | MS_NODEV, options.c_str()) != 0) {
-    return setup_error("cannot create a private mount, which needs root");
+    return system_error("cannot create a private mount, which needs root", errno);
   }
   return std::string(kPrivateDirectory);
 }
@@ -51,7 +47,7 @@ PointFiles::PointFiles(const mover::PointServer& server, const std::string& dire
 Status PointFiles::open(const std::string& only, bool replay_journal) {
   if (::mkdir(options_.home.c_str(), 0700) != 0 ||
       ::chown(options_.home.c_str(), kParserId, kParserId) != 0) {
-    return setup_error("cannot create " + options_.home);
+    return system_error("cannot create " + options_.home, errno);
   }
   const auto images = attach_images();
   if (!images) return images.error();
@@ -80,7 +76,7 @@ Result<DiskPaths> PointFiles::attach_images() {
   for (const auto& [target, socket] : sockets_) {
     const std::string folder = directory_ + "/" + target + ".mount";
     const std::string ready = directory_ + "/" + target + ".pid";
-    if (::mkdir(folder.c_str(), 0755) != 0) return setup_error("cannot create " + folder);
+    if (::mkdir(folder.c_str(), 0755) != 0) return system_error("cannot create " + folder, errno);
     images[target] = folder + "/disk";
     auto launched =
         helper::launch(helper::mounting_sandbox(),

@@ -6,22 +6,15 @@
 #include <sys/statvfs.h>
 
 #include <algorithm>
-#include <system_error>
 
+#include "clusterd/os/file.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::block {
-namespace {
-
-Error scratch_error(const std::string& context) {
-  return Error{std::generic_category().message(errno)}.in(context);
-}
-
-}  // namespace
 
 Result<Descriptor> create_qcow2(const std::string& path, std::uint64_t size) {
   Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (!file) return scratch_error("cannot create " + path);
+  if (!file) return system_error("cannot create " + path, errno);
   const auto created =
       run_tool({"/usr/bin/qemu-img", "create", "-q", "-f", "qcow2", path, std::to_string(size)},
                Duration(60'000), ToolStderr::captured);
@@ -44,12 +37,12 @@ Result<ScratchFile> ScratchFile::create(const std::string& path, std::uint64_t s
 
 Status ScratchFile::renew() {
   struct stat status {};
-  if (::fstat(file_.get(), &status) != 0) return scratch_error("cannot examine " + path_);
+  if (::fstat(file_.get(), &status) != 0) return system_error("cannot examine " + path_, errno);
   const auto used = static_cast<std::uint64_t>(status.st_size);
   if (allocated_ >= std::min(largest_, used + reserve_ / 4 * 3)) return ok_status();
   const std::uint64_t wanted = std::min(largest_, used + reserve_);
   struct statvfs space {};
-  if (::fstatvfs(file_.get(), &space) != 0) return scratch_error("cannot examine " + path_);
+  if (::fstatvfs(file_.get(), &space) != 0) return system_error("cannot examine " + path_, errno);
   const std::uint64_t available = space.f_bavail * space.f_frsize;
   const std::uint64_t needed = wanted - allocated_ + reserve_;
   if (available < needed) {
@@ -60,7 +53,7 @@ Status ScratchFile::renew() {
   if (::fallocate(file_.get(), FALLOC_FL_KEEP_SIZE, static_cast<off_t>(allocated_),
                   static_cast<off_t>(wanted - allocated_)) != 0 &&
       errno != EOPNOTSUPP) {
-    return scratch_error("cannot reserve space for " + path_);
+    return system_error("cannot reserve space for " + path_, errno);
   }
   allocated_ = wanted;
   return ok_status();

@@ -6,10 +6,10 @@
 
 #include <cerrno>
 #include <future>
-#include <system_error>
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/tool.h"
 
@@ -95,7 +95,7 @@ Status TestNetwork::create(const std::optional<IpAddress>& lease) {
     thread_id_ = ::gettid();
   });
   if (error != 0) {
-    return Error{"cannot create a network namespace: " + std::generic_category().message(error)};
+    return system_error("cannot create a network namespace", error);
   }
   const bool fixed = lease && lease->is_ipv4();
   IpCommands commands{

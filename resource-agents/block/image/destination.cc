@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <cstring>
 #include <filesystem>
-#include <system_error>
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/mounts.h"
@@ -112,7 +111,7 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
     // qemu-img would make a new file readable by all users, and would not refuse an existing one.
     const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL);
     if (!Descriptor(::open(disk.image.path.c_str(), flags, 0600))) {
-      return Error{std::generic_category().message(errno)}.in("cannot create " + disk.image.path);
+      return system_error("cannot create " + disk.image.path, errno);
     }
     if (Status synced = sync_directory_of(disk.image.path); !synced) return synced;
   }
@@ -179,7 +178,7 @@ Status provide_directory(const std::string& directory) {
   // The restore of another VM may create it at the same time.
   if (::mkdir(directory.c_str(), 0711) == 0 ? ::chmod(directory.c_str(), 0711) != 0
                                             : errno != EEXIST) {
-    return Error{std::generic_category().message(errno)}.in("cannot create " + directory);
+    return system_error("cannot create " + directory, errno);
   }
   return sync_directory_of(directory);
 }
@@ -188,7 +187,7 @@ Status check_writable(const std::string& path) {
   if (::faccessat(AT_FDCWD, path.c_str(), W_OK, AT_EACCESS) == 0) return ok_status();
   const std::string parent = std::filesystem::path(path).parent_path();
   if (errno == ENOENT && !parent.empty()) return check_writable(parent);
-  return Error{std::generic_category().message(errno)}.in("cannot write to " + path);
+  return system_error("cannot write to " + path, errno);
 }
 
 Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {
@@ -198,7 +197,7 @@ Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t s
   const std::string needed =
       disk.is_file() ? std::filesystem::path(path).parent_path().string() : path;
   const Descriptor opened(::open(needed.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  if (!opened) return Error{std::generic_category().message(errno)}.in("cannot open " + needed);
+  if (!opened) return system_error("cannot open " + needed, errno);
   for (const std::string& written : {needed, path}) {
     if (const Status writable = check_writable(written); !writable) return writable.error();
   }

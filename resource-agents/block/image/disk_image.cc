@@ -12,10 +12,10 @@
 #include <memory>
 #include <pugixml.hpp>
 #include <sstream>
-#include <system_error>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/helper/supervise.h"
 #include "resource-agents/block/image/overlay.h"
@@ -204,7 +204,7 @@ Status sync_image(const DiskImage& image) {
   const ActingAs acting(image.user);
   const Descriptor file(::open(image.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
   if (file && ::fsync(file.get()) == 0) return ok_status();
-  return Error{std::generic_category().message(errno)}.in("cannot sync " + image.path);
+  return system_error("cannot sync " + image.path, errno);
 }
 
 Status check_readable(const JobContext& context, const DiskImage& image) {
@@ -222,7 +222,7 @@ Result<Descriptor> connect_socket(const std::string& path) {
   const timeval timeout{10, 0};
   if (::setsockopt(connection.get(), SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) != 0 ||
       ::connect(connection.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) != 0) {
-    return Error{std::generic_category().message(errno)}.in("cannot connect to the NBD server");
+    return system_error("cannot connect to the NBD server", errno);
   }
   return Result<Descriptor>(std::move(connection));
 }
@@ -232,7 +232,7 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
   std::string directory = context.directory + "/nbd-XXXXXX";
   if (::mkdtemp(directory.data()) == nullptr ||
       (image.user && ::chown(directory.c_str(), image.user->uid, image.user->gid) != 0)) {
-    return Error{std::generic_category().message(errno)}.in("cannot create " + directory);
+    return system_error("cannot create " + directory, errno);
   }
   // qemu-nbd writes this file after it has begun to listen.
   const std::string ready = directory + "/pid";

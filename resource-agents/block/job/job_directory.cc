@@ -20,16 +20,12 @@ namespace {
 constexpr const char* kJobPrefix = "job-";
 constexpr const char* kJobNote = "/note";
 
-Error directory_error(const std::string& context) {
-  return Error{std::generic_category().message(errno)}.in(context);
-}
-
 // The lock belongs to every process that inherits the descriptor. It is on a file, because the
 // descriptor of a directory would lead a helper out of its sandbox.
 Result<Descriptor> lock_directory(const std::string& path) {
   Descriptor lock(
       ::open((path + "/lock").c_str(), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
-  if (!lock) return directory_error("cannot open " + path);
+  if (!lock) return system_error("cannot open " + path, errno);
   if (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
     return Error{"a process of the job still has the lock of " + path};
   }
@@ -45,12 +41,12 @@ Status check_scratch_dir(const std::string& path) {
 
 Result<JobDirectory> create_job_directory(const std::string& scratch_dir, const std::string& note) {
   if (::mkdir(scratch_dir.c_str(), 0711) != 0 && errno != EEXIST) {
-    return directory_error("cannot create " + scratch_dir);
+    return system_error("cannot create " + scratch_dir, errno);
   }
   if (const Status trusted = check_scratch_dir(scratch_dir); !trusted) return trusted.error();
   std::string path = scratch_dir + "/" + kJobPrefix + "XXXXXX";
   if (::mkdtemp(path.data()) == nullptr || ::chmod(path.c_str(), 0711) != 0) {
-    return directory_error("cannot create a directory in " + scratch_dir);
+    return system_error("cannot create a directory in " + scratch_dir, errno);
   }
   auto lock = lock_directory(path);
   const Status ready = lock ? replace_file(path + kJobNote, note) : lock.error();

@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <system_error>
 #include <utility>
 
+#include "clusterd/os/file.h"
 #include "resource-agents/block/image/overlay.h"
 
 namespace clusterd::site {
@@ -68,7 +68,7 @@ Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
     if (::chmod(hidden.c_str(), 0600) != 0 ||
         ::lchown(hidden.c_str(), user, static_cast<gid_t>(-1)) != 0 ||
         ::link(hidden.c_str(), disk.socket.c_str()) != 0) {
-      return Error{std::generic_category().message(errno)}.in("cannot create " + disk.socket);
+      return system_error("cannot create " + disk.socket, errno);
     }
     const Status made = block::create_overlay(disk.overlay, point_.sizes.at(target));
     if (!made) return made.error();

@@ -8,11 +8,11 @@
 #include <algorithm>
 #include <functional>
 #include <memory>
-#include <system_error>
 #include <utility>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/helper/caller.h"
 #include "resource-agents/site/delta/data_protocol.h"
 
@@ -21,10 +21,6 @@ namespace {
 
 constexpr std::uint64_t kApplierScan = 1U << 30;
 constexpr std::uint64_t kApplierRead = 2U << 20;
-
-Error applier_errno(const std::string& what) {
-  return Error{std::generic_category().message(errno)}.in(what);
-}
 
 // Takes the changes of one disk. Each begins at a block.
 class BlockSink {
@@ -170,7 +166,7 @@ class HashFile final : public BlockSink {
   Status finish() override { return ::fdatasync(file_) == 0 ? ok_status() : failed(); }
 
  private:
-  static Status failed() { return applier_errno("cannot write the hashes"); }
+  static Status failed() { return system_error("cannot write the hashes", errno); }
 
   Status store(std::uint64_t block, const std::vector<BlockHash>& hashes) {
     const std::size_t size = hashes.size() * sizeof(BlockHash);
@@ -232,7 +228,7 @@ class Applier {
     if (delta.length == 0) return ok_status();
     const std::string path = request_.directory + "/" + delta.name;
     const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!file) return applier_errno("cannot open " + delta.name);
+    if (!file) return system_error("cannot open " + delta.name, errno);
     std::string bytes;
     for (std::uint64_t at = 0; at < delta.length; at += sizeof(std::uint32_t) + bytes.size()) {
       if (Status read = read_next(file, bytes, sizeof(std::uint32_t)); !read) return read;
@@ -267,7 +263,7 @@ class Applier {
     bytes.resize(size);
     for (std::size_t done = 0; done < size;) {
       const ssize_t count = ::read(file.get(), bytes.data() + done, size - done);
-      if (count < 0) return applier_errno("cannot read a delta");
+      if (count < 0) return system_error("cannot read a delta", errno);
       if (count == 0) return damage("the file is too short");
       done += static_cast<std::size_t>(count);
     }

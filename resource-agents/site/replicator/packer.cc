@@ -3,9 +3,9 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <system_error>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/helper/caller.h"
 #include "resource-agents/block/nbd/nbd_source.h"
 
@@ -103,7 +103,7 @@ class Packer {
     for (std::string_view rest = record; !rest.empty();) {
       const ssize_t count = ::write(request_.file, rest.data(), rest.size());
       if (count < 0) {
-        return Error{std::generic_category().message(errno)}.in("cannot write to scratch_dir");
+        return system_error("cannot write to scratch_dir", errno);
       }
       rest.remove_prefix(static_cast<std::size_t>(count));
     }

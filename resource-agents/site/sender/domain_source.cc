@@ -6,12 +6,12 @@
 
 #include <algorithm>
 #include <chrono>
-#include <system_error>
 #include <vector>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/file.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/capture.h"
 #include "resource-agents/block/guest/active_domain.h"
@@ -139,7 +139,7 @@ class DomainSource : public VmSource {
                      const std::function<Status()>& supervise) {
     const std::string path = job.directory + "/parts";
     Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-    if (!file) return Error{std::generic_category().message(errno)}.in("cannot create " + path);
+    if (!file) return system_error("cannot create " + path, errno);
     std::vector<int> descriptors{file.get(), job.lock_fd};
     request.file = 3;
     for (std::size_t i = 0; i < disks.size(); ++i) {
