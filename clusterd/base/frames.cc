@@ -19,10 +19,7 @@ Digest chained(Digest previous, std::string_view payload) {
 void append_frame(std::string& out, FrameEnd& end, std::string_view payload) {
   CLUSTERD_ASSERT(payload.size() <= kMaxFrame);
   const Digest chain = chained(end.chain, payload);
-  StringSink header;
-  write(header, static_cast<std::uint32_t>(payload.size()));
-  write(header, chain);
-  out += std::move(header).take();
+  out += to_bytes(static_cast<std::uint32_t>(payload.size()), chain);
   out.append(payload);
   end = {end.offset + kFrameHeader + payload.size(), chain};
 }

@@ -449,11 +449,11 @@ class StringSink {
   }
 };
 
-// Returns the plain encoding of a value. Cannot fail.
-template <class T>
-[[nodiscard]] std::string to_bytes(const T& value) {
+// Returns the plain encodings of the values, one after the other. Cannot fail.
+template <class... Ts>
+[[nodiscard]] std::string to_bytes(const Ts&... values) {
   StringSink sink;
-  write(sink, value);
+  (write(sink, values), ...);
   return std::move(sink).take();
 }
 

@@ -55,9 +55,8 @@ std::string encode_with(const ClusterState& state, DisplayLimits display_limits)
   ShorteningSink known(sink, state.feature_level, display_limits);
   write(known, state);
   std::string bytes = std::move(sink).take();
-  StringSink checksum;
-  write(checksum, digest_of(std::string_view(bytes).substr(kHeaderSize + kChecksumSize)));
-  bytes.replace(kHeaderSize, kChecksumSize, std::move(checksum).take());
+  const Digest checksum = digest_of(std::string_view(bytes).substr(kHeaderSize + kChecksumSize));
+  bytes.replace(kHeaderSize, kChecksumSize, to_bytes(checksum));
   return bytes;
 }
 

@@ -51,7 +51,7 @@ void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
 }
 
 void HeartbeatClient::send() {
-  if (request_) connection_.send(to_packet(*request_));
+  if (request_) connection_.send(to_bytes(*request_));
 }
 
 void HeartbeatClient::unreachable(const std::string& why) {

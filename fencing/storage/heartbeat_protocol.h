@@ -48,20 +48,11 @@ struct HeartbeatResult {
   }
 };
 
-template <class T>
-[[nodiscard]] std::string to_packet(const T& value) {
-  StringSink sink;
-  write(sink, value);
-  return std::move(sink).take();
-}
-
 // Returns nullopt if the packet is malformed or has another version.
 template <class T>
 [[nodiscard]] std::optional<T> from_packet(std::string_view packet) {
-  T value;
-  Reader reader(packet);
-  reader.read(value);
-  if (!reader.complete() || value.version != kHeartbeatVersion) return std::nullopt;
+  auto value = from_bytes<T>(packet);
+  if (!value || value->version != kHeartbeatVersion) return std::nullopt;
   return value;
 }
 

@@ -64,7 +64,7 @@ struct HeartbeatWriter::Connection {
   }
   // Drops the packet if the daemon is not reading.
   void send_result(const HeartbeatResult& result) {
-    const std::string packet = to_packet(result);
+    const std::string packet = to_bytes(result);
     const std::lock_guard lock(mutex);
     if (!client) return;
     static_cast<void>(

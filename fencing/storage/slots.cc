@@ -18,9 +18,7 @@ std::string encode_slot(const Slot& slot) {
   sink.bytes(kMagic.data(), kMagic.size());
   write(sink, slot);
   std::string block = std::move(sink).take();
-  StringSink digest;
-  write(digest, digest_of(block));
-  block += std::move(digest).take();
+  block += to_bytes(digest_of(block));
   block.resize(kSlotSize);
   return block;
 }

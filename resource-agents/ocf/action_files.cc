@@ -21,19 +21,15 @@ struct OcfResult {
 
 template <class T>
 Status write_action_file(const std::string& path, const T& value) {
-  StringSink sink;
-  write(sink, value);
-  return publish_file(path, path + "." + value.id, std::move(sink).take());
+  return publish_file(path, path + "." + value.id, to_bytes(value));
 }
 
 template <class T>
 std::optional<T> read_action_file(const std::string& path, const std::string& id) {
   std::ifstream file(path, std::ios::binary);
   const std::string bytes{std::istreambuf_iterator<char>(file), {}};
-  T value;
-  Reader reader(bytes);
-  reader.read(value);
-  if (!reader.complete() || value.id != id) return std::nullopt;
+  auto value = from_bytes<T>(bytes);
+  if (!value || value->id != id) return std::nullopt;
   return value;
 }
 

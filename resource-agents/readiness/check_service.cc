@@ -22,6 +22,7 @@
 #include <system_error>
 #include <thread>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/mailbox.h"
 #include "clusterd/os/packet_socket.h"
@@ -137,12 +138,11 @@ class Service {
   void receive() {
     const ssize_t size = ::recv(STDIN_FILENO, packet_.data(), packet_.size(), 0);
     if (size <= 0) ::_exit(0);
-    Reader reader(std::string_view{packet_.data(), static_cast<std::size_t>(size)});
-    CheckResources request;
-    reader.read(request);
-    if (!reader.complete()) ::_exit(1);
-    rbd_.request(request);
-    queue_.request(request);
+    const auto request =
+        from_bytes<CheckResources>({packet_.data(), static_cast<std::size_t>(size)});
+    if (!request) ::_exit(1);
+    rbd_.request(*request);
+    queue_.request(*request);
   }
 
   void note_change(Source source) {
@@ -266,7 +266,7 @@ class Service {
 
   static void report(Digest key, ResourceResult result) {
     result.detail.resize(std::min(result.detail.size(), kNeedDetail));
-    const std::string packet = packet_of(ResourcesChecked{{{key, std::move(result)}}});
+    const std::string packet = to_bytes(ResourcesChecked{{{key, std::move(result)}}});
     if (::send(STDIN_FILENO, packet.data(), packet.size(), MSG_NOSIGNAL) < 0) ::_exit(0);
   }
 

@@ -3,8 +3,6 @@
 
 #include <string>
 
-#include "clusterd/base/serialize.h"
-
 namespace clusterd::readiness {
 
 // The daemon runs its own program with this option, libvirt's URI, and kHostMounts if it is in the
@@ -15,12 +13,5 @@ inline constexpr const char* kHostMounts = "--host-mounts";
 // Reads CheckResources packets from the socket on standard input, and writes ResourcesChecked
 // packets to it. Ends the process when the daemon closes the socket, even if a check hangs.
 [[noreturn]] void run_check_service(const std::string& libvirt_uri, bool enter_host_mounts);
-
-template <class Message>
-[[nodiscard]] std::string packet_of(const Message& message) {
-  StringSink sink;
-  write(sink, message);
-  return std::move(sink).take();
-}
 
 }  // namespace clusterd::readiness

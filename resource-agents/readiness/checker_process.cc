@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <utility>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/os/packet_socket.h"
 #include "resource-agents/readiness/check_service.h"
@@ -98,8 +99,8 @@ void CheckerProcess::send() {
   for (; !unsent_.empty(); unsent_.erase(unsent_.begin())) {
     const Digest key = *unsent_.begin();
     const auto need = needs_.find(key);
-    const std::string packet = readiness::packet_of(
-        need == needs_.end() ? CheckResources{{}, {key}} : CheckResources{{need->second}, {}});
+    const std::string packet = to_bytes(need == needs_.end() ? CheckResources{{}, {key}}
+                                                             : CheckResources{{need->second}, {}});
     if (packet.size() > kMaxPacket) {
       sink_.post(
           ResourcesChecked{{{key, {CheckCause::undetermined, "its description is too long"}}}});
@@ -119,11 +120,9 @@ void CheckerProcess::receive() {
     const ssize_t size = ::recv(socket_.get(), packet.data(), packet.size(), MSG_DONTWAIT);
     if (size < 0 && (errno == EAGAIN || errno == EINTR)) break;
     if (size <= 0) return fail("the process for the checks has ended");
-    Reader reader(std::string_view{packet.data(), static_cast<std::size_t>(size)});
-    ResourcesChecked one;
-    reader.read(one);
-    if (!reader.complete()) return fail("the process for the checks has sent an invalid result");
-    for (auto& [key, result] : one.results) event.results[key] = std::move(result);
+    auto one = from_bytes<ResourcesChecked>({packet.data(), static_cast<std::size_t>(size)});
+    if (!one) return fail("the process for the checks has sent an invalid result");
+    for (auto& [key, result] : one->results) event.results[key] = std::move(result);
   }
   problem_.clear();
   sink_.post(std::move(event));

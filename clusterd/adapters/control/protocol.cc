@@ -24,15 +24,6 @@ std::string with_header(const std::string& body) {
   return serialized(Header{.length = static_cast<std::uint32_t>(body.size())}) + body;
 }
 
-template <class T>
-std::optional<T> decode(std::string_view bytes) {
-  T value;
-  Reader reader(bytes);
-  reader.read(value);
-  if (!reader.complete()) return std::nullopt;
-  return value;
-}
-
 }  // namespace
 
 Result<sockaddr_un> socket_address(const std::string& path) {
@@ -53,10 +44,10 @@ std::string encode(const ControlReply& reply) {
 }
 
 std::optional<ControlRequest> decode_request(std::string_view body) {
-  return decode<ControlRequest>(body);
+  return from_bytes<ControlRequest>(body);
 }
 std::optional<ControlReply> decode_reply(std::string_view body) {
-  return decode<ControlReply>(body);
+  return from_bytes<ControlReply>(body);
 }
 
 std::size_t MessageReader::missing() const {
@@ -68,7 +59,7 @@ MessageReader::Progress MessageReader::append(std::string_view bytes) {
   bytes_.append(bytes);
   if (missing() > 0) return Incomplete{};
   if (!body_size_) {
-    const Header header = *decode<Header>(bytes_);
+    const Header header = *from_bytes<Header>(bytes_);
     if (header.magic != kMagic) return FramingError::wrong_magic;
     if (header.version != kVersion) return FramingError::wrong_version;
     if (header.length > max_body_) return FramingError::too_large;

@@ -3,7 +3,6 @@
 #include <fmt/core.h>
 
 #include <optional>
-#include <utility>
 
 #include "clusterd/base/serialize.h"
 
@@ -14,15 +13,8 @@ constexpr std::uint64_t kSnapshotMagic = 0x3130'5041'4e53'4c43;  // "CLSNAP01" i
 constexpr std::uint64_t kLogMagic = 0x3130'3047'4f4c'4c43;       // "CLLOG001"
 constexpr std::size_t kSnapshotHeader = 32;
 
-template <class... Ts>
-std::string packed(const Ts&... values) {
-  StringSink sink;
-  (write(sink, values), ...);
-  return std::move(sink).take();
-}
-
 Digest log_digest(StoreGeneration generation) {
-  return digest_of(packed(kLogMagic, generation));
+  return digest_of(to_bytes(kLogMagic, generation));
 }
 
 Digest snapshot_digest(StoreGeneration generation, std::string_view payload) {
@@ -40,7 +32,7 @@ struct AckedPosition {
 };
 
 Digest position_digest(StoreGeneration generation, std::uint64_t turn, const LogEnd& end) {
-  return digest_of(packed(generation, turn, end.offset, end.chain));
+  return digest_of(to_bytes(generation, turn, end.offset, end.chain));
 }
 
 std::optional<AckedPosition> parse_position(std::string_view block, StoreGeneration generation) {
@@ -60,8 +52,9 @@ std::optional<AckedPosition> parse_position(std::string_view block, StoreGenerat
 }  // namespace
 
 std::string encode_snapshot(StoreGeneration generation, std::string_view payload) {
-  std::string bytes = packed(kSnapshotMagic, generation, static_cast<std::uint64_t>(payload.size()),
-                             snapshot_digest(generation, payload));
+  std::string bytes =
+      to_bytes(kSnapshotMagic, generation, static_cast<std::uint64_t>(payload.size()),
+               snapshot_digest(generation, payload));
   bytes.append(payload);
   return bytes;
 }
@@ -92,7 +85,7 @@ std::string log_name(StoreGeneration generation) {
 }
 
 std::string encode_empty_log(StoreGeneration generation) {
-  std::string bytes = packed(kLogMagic, generation, log_digest(generation));
+  std::string bytes = to_bytes(kLogMagic, generation, log_digest(generation));
   bytes.resize(kLogStart, '\0');
   const std::string position = encode_position(generation, 1, empty_log_end(generation));
   bytes.replace(static_cast<std::size_t>(position_offset(1)), position.size(), position);
@@ -104,7 +97,7 @@ LogEnd empty_log_end(StoreGeneration generation) {
 }
 
 std::string encode_position(StoreGeneration generation, std::uint64_t turn, const LogEnd& end) {
-  return packed(turn, end.offset, end.chain, position_digest(generation, turn, end));
+  return to_bytes(turn, end.offset, end.chain, position_digest(generation, turn, end));
 }
 
 std::uint64_t position_offset(std::uint64_t turn) {
@@ -113,7 +106,7 @@ std::uint64_t position_offset(std::uint64_t turn) {
 
 std::variant<LogFile, Damage> parse_log(std::string_view bytes, StoreGeneration generation) {
   if (bytes.size() < kLogStart) return Damage{"the log's header is truncated"};
-  if (!bytes.starts_with(packed(kLogMagic, generation, log_digest(generation)))) {
+  if (!bytes.starts_with(to_bytes(kLogMagic, generation, log_digest(generation)))) {
     return Damage{"the log's header is damaged or belongs to another log"};
   }
   std::optional<AckedPosition> newest;

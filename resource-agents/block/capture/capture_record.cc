@@ -9,20 +9,16 @@
 namespace clusterd::block {
 
 Status write_capture_record(const std::string& directory, const CaptureRecord& record) {
-  StringSink sink;
-  write(sink, record);
-  return replace_file(directory + "/capture", std::move(sink).take());
+  return replace_file(directory + "/capture", to_bytes(record));
 }
 
 Result<std::optional<CaptureRecord>> read_capture_record(const std::string& directory) {
   const auto content = read_stable(directory + "/capture");
   if (!content) return content.error();
   if (!content.value()) return std::optional<CaptureRecord>();
-  CaptureRecord record;
-  Reader reader(content.value()->bytes);
-  reader.read(record);
-  if (!reader.complete()) return Error{directory + "/capture is damaged"};
-  return std::optional(record);
+  auto record = from_bytes<CaptureRecord>(content.value()->bytes);
+  if (!record) return Error{directory + "/capture is damaged"};
+  return record;
 }
 
 // The name of a node has at most 31 characters, so it has a number in place of the target.
