@@ -69,13 +69,22 @@ bool is_utf8(std::string_view text) {
   return utf8_prefix(text) == text.size();
 }
 
+bool is_alphanumeric(char c) {
+  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+}
+
+bool is_plain_text(std::string_view text, std::string_view others) {
+  return std::ranges::all_of(
+      text, [&](char c) { return is_alphanumeric(c) || others.find(c) != others.npos; });
+}
+
+bool is_name_within(std::string_view text, std::size_t limit) {
+  return !text.empty() && text.size() <= limit && is_alphanumeric(text.front()) &&
+         is_plain_text(text);
+}
+
 bool is_name(std::string_view text) {
-  const auto plain = [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-  };
-  return !text.empty() && text.size() <= 63 && plain(text.front()) &&
-         std::all_of(text.begin(), text.end(),
-                     [&](char c) { return plain(c) || c == '.' || c == '_' || c == '-'; });
+  return is_name_within(text, 63);
 }
 
 bool has_control(std::string_view text) {

@@ -19,8 +19,17 @@ namespace clusterd {
 // Returns whether the text has a control character other than tab, newline and carriage return.
 [[nodiscard]] bool has_control(std::string_view text);
 
-// Returns whether the text is a valid object name: at most 63 letters, digits, '.', '_' and '-',
-// starting with a letter or a digit.
+// Returns whether the character is an ASCII letter or digit, in any locale.
+[[nodiscard]] bool is_alphanumeric(char c);
+
+// Returns whether the text has only ASCII letters, digits and the characters in `others`.
+[[nodiscard]] bool is_plain_text(std::string_view text, std::string_view others = "._-");
+
+// Returns whether the text has 1 to `limit` letters, digits, '.', '_' and '-', and starts with a
+// letter or a digit.
+[[nodiscard]] bool is_name_within(std::string_view text, std::size_t limit);
+
+// Returns whether the text is a valid object name, which has at most 63 such characters.
 [[nodiscard]] bool is_name(std::string_view text);
 
 // Sanitizes untrusted text. Invalid UTF-8, C0 and C1 control characters, bidirectional formatting

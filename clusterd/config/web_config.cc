@@ -11,6 +11,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/config/yaml_value.h"
 
 namespace clusterd {
@@ -57,10 +58,7 @@ std::optional<std::string> check_password_hash(const std::string& hash) {
                       std::any_of(kKinds.begin(), kKinds.end(),
                                   [&](auto kind) { return hash.starts_with(kind); }) &&
                       is_digit(hash[4]) && is_digit(hash[5]) && hash[6] == '$' &&
-                      std::all_of(hash.begin() + 7, hash.end(), [&](char c) {
-                        return is_digit(c) || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-                               c == '.' || c == '/';
-                      });
+                      is_plain_text(hash.substr(7), "./");
   if (!bcrypt) return "invalid bcrypt hash. Create one with `htpasswd -nBC 10 NAME`";
   const int cost = (hash[4] - '0') * 10 + hash[5] - '0';
   if (cost >= 4 && cost <= kMaxBcryptCost) return std::nullopt;

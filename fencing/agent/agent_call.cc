@@ -12,6 +12,7 @@
 #include <cstdlib>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/os/descriptor.h"
@@ -25,10 +26,7 @@ constexpr std::size_t kMaxSecret = 4096;
 constexpr std::size_t kMaxInput = 48 * 1024;
 
 bool is_plain_name(std::string_view name) {
-  return !name.empty() && std::all_of(name.begin(), name.end(), [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' ||
-           c == '-' || c == '.';
-  });
+  return !name.empty() && is_plain_text(name);
 }
 
 void add_line(WipedText& input, std::string_view key, std::string_view value) {

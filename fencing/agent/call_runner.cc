@@ -18,10 +18,8 @@ namespace {
 
 constexpr std::size_t kMaxExcerpt = 300;  // bytes of agent output in a message
 
-bool contains_off(std::string output) {
-  std::transform(output.begin(), output.end(), output.begin(), [](char c) {
-    return static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  });
+bool contains_off(std::string_view text) {
+  const std::string output = lower_ascii(text);
   const auto part_of_word = [](char c) { return std::isalpha(static_cast<unsigned char>(c)) != 0; };
   for (auto at = output.find("off"); at != output.npos; at = output.find("off", at + 1)) {
     const bool begins = at == 0 || !part_of_word(output[at - 1]);

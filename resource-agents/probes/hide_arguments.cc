@@ -3,14 +3,12 @@
 #include <algorithm>
 #include <span>
 
+#include "clusterd/base/text.h"
+
 namespace clusterd::probes {
 namespace {
 
 constexpr std::size_t kMinHidden = 4;
-
-bool is_word_character(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-}
 
 }  // namespace
 
@@ -18,7 +16,7 @@ std::string hide_arguments(std::string_view output, const std::vector<std::strin
   const auto arguments = std::span(command).subspan(command.empty() ? 0 : 1);
   std::string shown;
   while (!output.empty()) {
-    const auto word_end = std::find_if_not(output.begin(), output.end(), is_word_character);
+    const auto word_end = std::find_if_not(output.begin(), output.end(), is_alphanumeric);
     const std::string_view word(output.begin(), word_end);
     std::size_t hidden = 0;
     for (const std::string& argument : arguments) {

@@ -22,18 +22,11 @@ bool exists(const std::string& path) {
   return std::filesystem::exists(path, ignored);
 }
 
-// Returns whether the text has only characters without a special meaning in a URI.
-bool is_uri_safe(const std::string& text) {
-  return std::all_of(text.begin(), text.end(), [](char c) {
-    return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '.' ||
-           c == '_' || c == '-';
-  });
-}
-
 }  // namespace
 
 Status check_libvirt_connection(MigrationTransport transport, const std::string& address) {
-  if (!is_uri_safe(address)) {
+  // Other characters can have a special meaning in a URI.
+  if (!is_plain_text(address)) {
     return Error{fmt::format("invalid address \"{}\"", sanitize_text(address, 40))};
   }
   // libvirt has no connection timeout, so the attempt runs in a process that can be killed.

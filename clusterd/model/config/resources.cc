@@ -4,6 +4,7 @@
 #include <map>
 #include <set>
 
+#include "clusterd/base/text.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/resources.h"
@@ -13,10 +14,7 @@ namespace {
 
 // Returns whether `text` consists of letters, digits and the characters in `others`.
 bool is_identifier(std::string_view text, std::string_view others) {
-  return !text.empty() && text.front() != '.' && std::ranges::all_of(text, [&](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-           others.find(c) != others.npos;
-  });
+  return !text.empty() && text.front() != '.' && is_plain_text(text, others);
 }
 
 PathActivation provides(const OcfResource& resource, std::string_view path) {

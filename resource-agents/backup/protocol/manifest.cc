@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "clusterd/base/text.h"
+
 namespace clusterd::mover {
 
 std::uint64_t ManifestDisk::segment_length(std::uint64_t index) const {
@@ -36,13 +38,7 @@ std::uint64_t segment_count(std::uint64_t disk_size, std::uint64_t segment_size)
 }
 
 bool is_safe_name(std::string_view text) {
-  const auto is_alphanumeric = [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-  };
-  return !text.empty() && text.size() <= 128 && is_alphanumeric(text.front()) &&
-         std::all_of(text.begin(), text.end(), [&](char c) {
-           return is_alphanumeric(c) || c == '.' || c == '_' || c == '-';
-         });
+  return is_name_within(text, 128);
 }
 
 }  // namespace clusterd::mover

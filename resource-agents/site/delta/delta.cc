@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 
 namespace clusterd::site {
 namespace {
@@ -96,12 +97,7 @@ void seal_part(DeltaPart& part) {
 }
 
 bool is_point_name(std::string_view text) {
-  const auto is_plain = [](char c) {
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-  };
-  return !text.empty() && text.size() <= kMaxPointName && is_plain(text.front()) &&
-         std::ranges::all_of(
-             text, [&](char c) { return is_plain(c) || c == '.' || c == '_' || c == '-'; });
+  return is_name_within(text, kMaxPointName);
 }
 
 Status check_manifest(const DeltaManifest& manifest) {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/job_tasks.h"
 #include "clusterd/engine/data/backup/outcomes.h"
@@ -36,11 +37,7 @@ std::string new_point_id(const ClusterState& state) {
 }
 
 bool is_point_name(const std::string& name) {
-  return name.size() <= kPointNameLimit && !name.starts_with('-') &&
-         std::all_of(name.begin(), name.end(), [](char c) {
-           return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                  c == '.' || c == '_' || c == '-';
-         });
+  return name.size() <= kPointNameLimit && !name.starts_with('-') && is_plain_text(name);
 }
 
 std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& body) {
