@@ -1,17 +1,12 @@
 #include "clusterd/daemon/calendar_watch.h"
 
-#include <chrono>
 #include <utility>
 
 #include "clusterd/adapters/host/certificates.h"
+#include "clusterd/os/wall_clock.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd {
-
-ClusterTime wall_now() {
-  const auto since_epoch = std::chrono::system_clock::now().time_since_epoch();
-  return ClusterTime{std::chrono::duration_cast<Duration>(since_epoch).count()};
-}
 
 CalendarWatch::CalendarWatch(Loop& loop, const Controller& controller, const WebTls& web,
                              std::function<void(Event)> post)

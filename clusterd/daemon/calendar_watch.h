@@ -12,9 +12,6 @@
 
 namespace clusterd {
 
-// Returns the time of this host's wall clock.
-[[nodiscard]] ClusterTime wall_now();
-
 class CalendarWatch {
  public:
   // Posts the first WallClockRead at once. All arguments stay valid for as long as the loop runs,

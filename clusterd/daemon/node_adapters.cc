@@ -14,6 +14,7 @@
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/settings_file.h"
+#include "clusterd/os/wall_clock.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd {

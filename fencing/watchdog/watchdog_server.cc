@@ -23,17 +23,13 @@
 #include "clusterd/base/units.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/packet_socket.h"
+#include "clusterd/os/wall_clock.h"
 
 namespace clusterd {
 namespace {
 
 Instant instant(std::int64_t ms) {
   return Instant(Duration(ms));
-}
-
-ClusterTime wall_time() {
-  const auto now = std::chrono::system_clock::now().time_since_epoch();
-  return ClusterTime{std::chrono::duration_cast<Duration>(now).count()};
 }
 
 }  // namespace
@@ -156,7 +152,7 @@ void WatchdogServer::record_reset(bool imminent) {
   std::string text;
   if (imminent) {
     const std::string reason =
-        fmt::format("{}: fewer than half of the nodes responded for {}", format_time(wall_time()),
+        fmt::format("{}: fewer than half of the nodes responded for {}", format_time(wall_now()),
                     format_duration(Duration(request_.lease_ms)));
     std::fprintf(stderr, "The watchdog will reset this node within %lld s: %s\n",
                  static_cast<long long>(device_->timeout().count()), reason.c_str());

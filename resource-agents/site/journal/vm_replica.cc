@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/wall_clock.h"
 
 namespace clusterd::site {
 namespace {
@@ -18,11 +19,6 @@ constexpr Duration kShortestBatch{10'000};
 constexpr Duration kDiskCheckInterval{60'000};
 constexpr std::size_t kMaxJournalDeltas = 16'384;  // of one VM
 constexpr std::uint64_t kLargestFirstCopyDelta = 256U << 20;
-
-ClusterTime replica_wall_time() {
-  const auto now = std::chrono::system_clock::now().time_since_epoch();
-  return {std::chrono::duration_cast<Duration>(now).count()};
-}
 
 std::uint64_t journal_limit(const KeptPlan& plan) {
   return (std::uint64_t{plan.site.journal_size} << 20) / std::max(plan.sharing, 1U);
@@ -142,7 +138,7 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
     }
   }
   publish();
-  reply.clock = replica_wall_time();
+  reply.clock = wall_now();
   return reply;
 }
 
@@ -309,7 +305,7 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const Pu
 
 Status VmReplica::commit(const PutPart& part) {
   // A clock at the other site that runs ahead must not make the replica seem fresh.
-  const ClusterTime now = replica_wall_time();
+  const ClusterTime now = wall_now();
   const ClusterTime before = std::min(now, log_->content().newest().time.value_or(ClusterTime{}));
   const ClusterTime time = std::max(before, std::min(part.manifest.time, now + -part.age));
   upload_.reset();
@@ -328,7 +324,7 @@ void VmReplica::forget_content() {
 }
 
 std::string VmReplica::new_base_name() const {
-  return fmt::format("replica-{}-{}", replica_wall_time().ms, log_->content().last());
+  return fmt::format("replica-{}-{}", wall_now().ms, log_->content().last());
 }
 
 std::optional<std::uint64_t> VmReplica::due_delta(const ReceivedPlan& plan) const {
@@ -342,7 +338,7 @@ std::optional<std::uint64_t> VmReplica::due_delta(const ReceivedPlan& plan) cons
   while (due < content.last() && !content.at(due).time) ++due;
   const Duration history = plan.kept.declaration.history;
   // The history ends at the newest point, so it does not run out after the other site is lost.
-  const ClusterTime now = replica_wall_time();
+  const ClusterTime now = wall_now();
   const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
   if (content.deltas.front().time < horizon + -std::max(history / 4, kShortestBatch)) {
     while (due < content.last() && content.at(due + 1).time <= horizon) ++due;

@@ -9,6 +9,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/os/wall_clock.h"
 
 namespace clusterd::site {
 namespace {
@@ -107,8 +108,7 @@ Result<bool> DeltaSender::run_round(Round& round) {
   }
   const auto set_time = [&round] {
     round.begun = SteadyClock::now();
-    const auto now = std::chrono::system_clock::now().time_since_epoch();
-    round.put.manifest.time = {std::chrono::duration_cast<Duration>(now).count()};
+    round.put.manifest.time = wall_now();
   };
   set_time();
   const auto inspected = source_.inspect();

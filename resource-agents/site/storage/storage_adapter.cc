@@ -12,6 +12,7 @@
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/helper/supervise.h"
 #include "clusterd/os/memory_file.h"
+#include "clusterd/os/wall_clock.h"
 
 namespace clusterd::site {
 namespace {
@@ -31,11 +32,6 @@ Result<std::string> find_adapter(const block::JobOptions& options, const std::st
   }
   return Error{fmt::format("the storage adapter {} is not installed in {}", name,
                            joined(options.storage_adapter_dirs, " or "))};
-}
-
-ClusterTime adapter_wall_time() {
-  const auto now = std::chrono::system_clock::now().time_since_epoch();
-  return ClusterTime{} + std::chrono::duration_cast<Duration>(now);
 }
 
 }  // namespace
@@ -106,7 +102,7 @@ Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
                                           const std::string& action, bool force) const {
   const std::string what = std::filesystem::path(program_).filename().string() + " " + action;
   // A VM without disks has no data that could be missing.
-  if (images_.empty()) return AdapterReply{adapter_wall_time(), {}};
+  if (images_.empty()) return AdapterReply{wall_now(), {}};
   nlohmann::json request = request_;
   request["force"] = force;
   const std::string input = request.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
@@ -132,7 +128,7 @@ Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
     return Error{last_lines(end_of_file(errors, 4 * kMaxAdapterMessage), kMaxAdapterMessage)}.in(
         what + " failed");
   }
-  const auto reply = parse_adapter_reply(output, adapter_wall_time());
+  const auto reply = parse_adapter_reply(output, wall_now());
   return reply ? reply : reply.error().in(what);
 }
 
