@@ -77,6 +77,11 @@ std::optional<VmId> vm_by_name(const ClusterState& state, const std::string& nam
   return found == state.vms.end() ? std::nullopt : std::optional(found->first);
 }
 
+std::string vm_name(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  return vm == state.vms.end() ? id.str() : vm->second.name;
+}
+
 std::vector<VmId> vms_of_group(const ClusterState& state, const std::string& group) {
   std::vector<VmId> members;
   for (const auto& [name, vm] : state.config.vms) {

@@ -93,6 +93,8 @@ namespace clusterd {
 
 // Returns the declared VM with this name, or else a tombstone with this name.
 [[nodiscard]] std::optional<VmId> vm_by_name(const ClusterState& state, const std::string& name);
+// Returns the name of the VM, or its UUID if the VM is unknown.
+[[nodiscard]] std::string vm_name(const ClusterState& state, const VmId& id);
 // Returns the VMs that are declared with this `group`.
 [[nodiscard]] std::vector<VmId> vms_of_group(const ClusterState& state, const std::string& group);
 // Returns nullptr for a tombstone, which is the record of a deleted VM.

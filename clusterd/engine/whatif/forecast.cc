@@ -384,11 +384,6 @@ class Projection {
   std::optional<Notice> drain_rejected_;
 };
 
-std::string vm_name(const ClusterState& state, const VmId& id) {
-  const auto vm = state.vms.find(id);
-  return vm == state.vms.end() ? id.str() : vm->second.name;
-}
-
 }  // namespace
 
 Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,

@@ -10,6 +10,7 @@
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
@@ -120,9 +121,8 @@ SiteOperationReport report_site_operation(const ClusterState& state, const std::
                                           const SiteOperation& open) {
   SiteOperationReport report{open.id.str(), open.kind, open.phase, open.since};
   for (const auto& [id, error] : open.errors) {
-    const auto vm = state.vms.find(id);
-    report.errors.push_back(notice::alarm_site_operation_retrying(
-        yaml_value(open.kind), plan, vm == state.vms.end() ? id.str() : vm->second.name, error));
+    report.errors.push_back(notice::alarm_site_operation_retrying(yaml_value(open.kind), plan,
+                                                                  vm_name(state, id), error));
   }
   // No task begins for such a replica, so none reports an error.
   const PlanState& record = state.sites.plans.at(plan);

@@ -240,7 +240,7 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
     if (member.disks == DiskRole::live) {
       if (auto blocker = member_blocker(state, name, id)) return blocker;
     } else if (is_only_copy(member, peer_member(view, id))) {
-      return notice::plan_peer_lacks_replica(member_name(state, id), plan.site);
+      return notice::plan_peer_lacks_replica(vm_name(state, id), plan.site);
     }
   }
   if (!plan.home) return std::nullopt;
@@ -275,7 +275,7 @@ std::optional<Notice> operation_blocker(const ClusterState& state, const std::st
   if (auto blocker = access_blocker(state, plan)) return blocker;
   if (!operation.errors.empty()) {
     const auto& [vm, error] = *operation.errors.begin();
-    return notice::progress_site_retrying(member_name(state, vm), std::string(error));
+    return notice::progress_site_retrying(vm_name(state, vm), std::string(error));
   }
   return std::nullopt;
 }

@@ -131,7 +131,7 @@ std::vector<Finding> check_plan_changes(const ClusterState& state, const Configu
       const std::string* other = plan_of(state, id);
       if (other == nullptr || *other == name) continue;
       findings.push_back({"recovery_plans." + name + ".vms",
-                          notice::plan_vm_still_member(member_name(state, id), *other)});
+                          notice::plan_vm_still_member(vm_name(state, id), *other)});
     }
   }
   return findings;

@@ -11,11 +11,6 @@
 
 namespace clusterd {
 
-std::string member_name(const ClusterState& state, const VmId& id) {
-  const auto vm = state.vms.find(id);
-  return vm == state.vms.end() ? id.str() : vm->second.name;
-}
-
 bool is_answered(const PeerState& peer) {
   return peer.view && peer.view->answers == peer.question;
 }

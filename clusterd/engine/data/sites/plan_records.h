@@ -5,12 +5,9 @@
 #include <string>
 #include <vector>
 
-#include "clusterd/model/state.h"
+#include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
-
-// Returns the name of a member, or its UUID if it is no longer declared.
-[[nodiscard]] std::string member_name(const ClusterState& state, const VmId& id);
 
 // Returns the names of the members for which `matches(id, member)` holds.
 template <class Predicate>
@@ -18,7 +15,7 @@ template <class Predicate>
                                                      const PlanState& plan, Predicate matches) {
   std::vector<std::string> names;
   for (const auto& [id, member] : plan.vms) {
-    if (matches(id, member)) names.push_back(member_name(state, id));
+    if (matches(id, member)) names.push_back(vm_name(state, id));
   }
   return names;
 }

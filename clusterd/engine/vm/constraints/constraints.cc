@@ -24,11 +24,6 @@ namespace clusterd {
 
 namespace {
 
-std::string display_name(const ClusterState& state, const VmId& vm) {
-  const auto found = state.vms.find(vm);
-  return found == state.vms.end() ? vm.str() : found->second.name;
-}
-
 // Calls `make_notice` only if the detail is needed.
 template <class MakeNotice>
 Exclusion exclude(NodeId node, ExclusionKind kind, Detail detail, MakeNotice make_notice) {
@@ -341,7 +336,7 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
     if (!assignments.on(other, node)) continue;
     return exclude(node, ExclusionKind::anti_affinity, detail, [&] {
       return contested_need(state, vm, other)
-          .value_or(notice::excluded_anti_affinity(display_name(state, other)));
+          .value_or(notice::excluded_anti_affinity(vm_name(state, other)));
     });
   }
   for (const auto& partner : relations.apart_by) {
@@ -349,7 +344,7 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
       if (!assignments.on(partner.first, entry.first)) continue;
       if (!in_same_domain(state, partner.second, node, entry.first)) continue;
       return exclude(node, ExclusionKind::anti_affinity, detail, [&] {
-        return notice::excluded_anti_affinity_domain(display_name(state, partner.first),
+        return notice::excluded_anti_affinity_domain(vm_name(state, partner.first),
                                                      entry.second.name, partner.second);
       });
     }
@@ -362,7 +357,7 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
     if (std::find(stays.begin(), stays.end(), node) != stays.end()) return std::nullopt;
     if (stays.empty() || elsewhere) continue;
     elsewhere = exclude(node, ExclusionKind::affinity, detail, [&] {
-      return notice::excluded_affinity(display_name(state, other), node_name(state, stays.front()));
+      return notice::excluded_affinity(vm_name(state, other), node_name(state, stays.front()));
     });
   }
   return elsewhere;
