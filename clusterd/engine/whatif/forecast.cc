@@ -209,12 +209,8 @@ class Projection {
       if (stop != nullptr && carry_out(*stop)) done = true;
     }
     for (const Placement& placement : plan_.placements) {
-      if (const auto* chosen = std::get_if<Chosen>(&placement.result)) {
-        start(placement.vm, chosen->node);
-        done = true;
-      } else if (const auto* waits = std::get_if<Waits>(&placement.result)) {
-        if (waits->kind == WaitKind::room) continue;
-        start(placement.vm, waits->node);
+      if (const auto node = direct_node(placement.result)) {
+        start(placement.vm, *node);
         done = true;
       }
     }
@@ -222,12 +218,10 @@ class Projection {
     const bool started = !actions_.empty() && done && actions_.back().kind == ActionKind::start;
     for (const Relocation& relocation : plan_.relocations) {
       if (started && relocation.cause == Cause::placement_rule) continue;
-      const auto* chosen = std::get_if<Chosen>(&relocation.result);
-      const auto* waits = std::get_if<Waits>(&relocation.result);
-      if (!relocation.live || (chosen == nullptr && waits == nullptr)) continue;
-      if (waits != nullptr && waits->kind == WaitKind::room) continue;
+      const auto node = direct_node(relocation.result);
+      if (!relocation.live || !node) continue;
       if (relocation.room_for) claim_room(state_, state_.vms.at(*relocation.room_for));
-      migrate(relocation, chosen != nullptr ? chosen->node : waits->node);
+      migrate(relocation, *node);
       done = true;
     }
     return done;

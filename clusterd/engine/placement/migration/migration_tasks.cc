@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/tasks.h"
 
@@ -11,12 +12,7 @@ namespace {
 
 // Returns the migration, or the removal of the copy that it has left on its target, or nullptr.
 const VmOperation* migration_of(const ClusterState& state, const Task& task) {
-  const auto vm = state.vms.find(*task.vm);
-  if (vm == state.vms.end()) return nullptr;
-  for (const auto* operation : {&vm->second.operation, &vm->second.stale_target}) {
-    if (*operation && (*operation)->id == task.id.entry) return &**operation;
-  }
-  return nullptr;
+  return find_open_operation(state, *task.vm, task.id.entry);
 }
 
 std::optional<TaskObservation> observe_migration(const ClusterState& state, const Task& task) {

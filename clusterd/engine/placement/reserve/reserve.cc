@@ -26,12 +26,8 @@ constexpr std::size_t kManyVms = 256;
 std::map<VmId, NodeId> places_of(const std::vector<Placement>& placements) {
   std::map<VmId, NodeId> places;
   for (const Placement& placement : placements) {
-    if (const auto* chosen = std::get_if<Chosen>(&placement.result)) {
-      places[placement.vm] = chosen->node;
-    } else if (const auto* waits = std::get_if<Waits>(&placement.result)) {
-      // The reserve does not rely on migrations.
-      if (waits->kind != WaitKind::room) places[placement.vm] = waits->node;
-    }
+    // The reserve does not rely on migrations.
+    if (const auto node = direct_node(placement.result)) places[placement.vm] = *node;
   }
   return places;
 }

@@ -39,14 +39,6 @@ bool lacks_node(const std::variant<Chosen, Waits, NoCandidate>& result) {
   return none != nullptr && !none->reason;
 }
 
-// Returns the node on which the VM fits without any migration.
-std::optional<NodeId> direct_node(const RoomEntry& entry) {
-  if (const auto* chosen = std::get_if<Chosen>(entry.result)) return chosen->node;
-  const auto* waits = std::get_if<Waits>(entry.result);
-  if (waits == nullptr || waits->kind == WaitKind::room) return std::nullopt;
-  return waits->node;
-}
-
 class RoomPlanner {
  public:
   RoomPlanner(const ClusterState& state, ClusterTime now, std::vector<Placement>& placements,
@@ -195,7 +187,7 @@ class RoomPlanner {
     BinLayout& layout = model_->layout();
     const BinLayout::Index bin = layout.bin_of(open->item);
     layout.put(open->item, kNoBin);
-    if (direct_node(entry) && fallback_) give_way(entry, *fallback_);
+    if (direct_node(*entry.result) && fallback_) give_way(entry, *fallback_);
     if (entry.needs_room && !fallback_) {
       const MoveGoal goal = model_->goal(entry.request, blocked_);
       const auto target = std::ranges::find(goal.targets, open->to, &MoveGoal::Target::bin);
@@ -292,7 +284,7 @@ class RoomPlanner {
     for (RoomEntry& entry : entries_) {
       const VmState& vm = state_.vms.at(entry.request.vm);
       if (entry.request.from || !is_served(entry.request, vm)) continue;
-      if (direct_node(entry)) {
+      if (direct_node(*entry.result)) {
         if (!node_keeping_resources(state_, vm)) direct.push_back(&entry);
       } else if (entry.needs_room) {
         (lacks_node(*entry.result) ? starts.unplaced : starts.placed).push_back(&entry);
@@ -316,7 +308,7 @@ class RoomPlanner {
     }
     if (wanted.empty()) return {};
     std::stable_partition(direct.begin(), direct.end(), [&](const RoomEntry* entry) {
-      return wanted.contains(*direct_node(*entry));
+      return wanted.contains(*direct_node(*entry->result));
     });
     direct.resize(std::min(direct.size(), kMaxJointStarts - starts.placed.size()));
     starts.placed.insert(starts.placed.end(), direct.begin(), direct.end());
@@ -330,7 +322,7 @@ class RoomPlanner {
       if (includes(other.goal, entry)) return std::nullopt;
     }
     JointGoal one{model_->goal(entry.request, blocked_)};
-    const auto node = direct_node(entry);
+    const auto node = direct_node(*entry.result);
     if (!node) return one;
     std::vector<MoveGoal::Target>& targets = one.goal.targets;
     const BinLayout::Index bin = model_->bin_of(*node);
@@ -404,7 +396,7 @@ class RoomPlanner {
       for (RoomEntry& entry : entries_) {
         if (entry.request.from || !includes(goal, entry)) continue;
         Notice reason = progress(plan.moves);
-        if (const auto node = direct_node(entry)) {
+        if (const auto node = direct_node(*entry.result)) {
           reason =
               notice::room_shared(state_.vms.at(waiting).name, node_name(state_, *node), reason);
         }

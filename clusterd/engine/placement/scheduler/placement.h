@@ -71,6 +71,15 @@ struct Placement {
   friend bool operator==(const Placement&, const Placement&) = default;
 };
 
+// Returns the node on which the VM fits, now or after a wait, without any migration to make room.
+[[nodiscard]] inline std::optional<NodeId> direct_node(
+    const std::variant<Chosen, Waits, NoCandidate>& result) {
+  if (const auto* chosen = std::get_if<Chosen>(&result)) return chosen->node;
+  const auto* waits = std::get_if<Waits>(&result);
+  if (waits == nullptr || waits->kind == WaitKind::room) return std::nullopt;
+  return waits->node;
+}
+
 // Places all demands together. Of several demands for one VM, the first one counts.
 //
 // VMs that should run and may be active only on lost nodes are placed without a demand. Capacity is

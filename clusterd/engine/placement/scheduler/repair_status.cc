@@ -27,11 +27,7 @@ bool serves_repair(Cause cause) {
 
 // Returns the node to which the VM can migrate now or after a delay, or nullopt.
 std::optional<NodeId> live_target(const Relocation& relocation) {
-  if (!relocation.live) return std::nullopt;
-  if (const auto* chosen = std::get_if<Chosen>(&relocation.result)) return chosen->node;
-  const auto* waits = std::get_if<Waits>(&relocation.result);
-  if (waits == nullptr || waits->kind == WaitKind::room) return std::nullopt;
-  return waits->node;
+  return relocation.live ? direct_node(relocation.result) : std::nullopt;
 }
 
 // Each round of a projection takes one plan. The limit bounds the time that admission control takes

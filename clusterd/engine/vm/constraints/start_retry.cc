@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "clusterd/base/text.h"
+#include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -42,12 +43,6 @@ void drop_oldest_message(StartFailures& starts) {
     if (oldest == nullptr || failure.at < oldest->at) oldest = &failure;
   }
   if (messages > kMaxMessages) oldest->message.clear();
-}
-
-Duration slow_retry_delay(const Timers& timers, std::uint32_t failures) {
-  Duration delay = kFirstSlowRetry;
-  for (std::uint32_t i = 1; i < failures && delay < timers.failed_retry; ++i) delay *= 2;
-  return std::min(delay, timers.failed_retry);
 }
 
 // Like failed_start, but only a failure since the VM last ran.
@@ -144,7 +139,8 @@ bool record_start_failure(const ClusterState& state, VmState& vm, const VmOperat
   failure.retry_at =
       error_class == StartErrorClass::transient
           ? operation.since + kTransientRetry
-          : state.time + slow_retry_delay(state.config.cluster.timers, failure.count);
+          : state.time +
+                backoff(kFirstSlowRetry, state.config.cluster.timers.failed_retry, failure.count);
 
   StartFailures& starts = vm.failures.starts;
   erase_if(starts.nodes, [&](const auto& entry) { return !state.nodes.contains(entry.first); });
