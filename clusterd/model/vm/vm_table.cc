@@ -15,8 +15,6 @@ bool is_in(VmSet set, const VmState& vm) {
       return !vm.awaiting.empty();
     case VmSet::tombstone:
       return vm.tombstone;
-    case VmSet::recovering:
-      return vm.failover != 0;
     case VmSet::unconverged:
       if (vm.next_stop != ClusterTime{}) return true;
       if (vm.holders.empty()) return should_run(vm);

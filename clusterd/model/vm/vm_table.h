@@ -30,10 +30,9 @@ namespace clusterd {
 
 // The sets of VMs that the table maintains. Membership depends on nothing but the VmState.
 enum class VmSet : std::uint8_t {
-  busy,        // has an open operation or a stale target
-  awaiting,    // a node has not yet reported on it
-  tombstone,   // deleted, but a node may still run it
-  recovering,  // belongs to a failover record
+  busy,       // has an open operation or a stale target
+  awaiting,   // a node has not yet reported on it
+  tombstone,  // deleted, but a node may still run it
   // Should be started, stopped or restarted, is unhealthy, or has had a stop that failed.
   unconverged,
   // Has a requested migration, is away from its home node, or is paused by an I/O error.

@@ -230,10 +230,6 @@ void from_json(const Json& json, Backup& backup) {
   backup.seal = json.value("seal", true);
 }
 
-std::string code_name(FailureCode code) {
-  return Json(code).get<std::string>();
-}
-
 std::string encode_manifest(const Manifest& manifest) {
   return one_line(manifest);
 }

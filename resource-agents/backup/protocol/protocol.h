@@ -296,9 +296,6 @@ using helper::Progress;
 [[nodiscard]] Outcome<Point> select_point(const std::vector<Point>& points, std::string_view vm,
                                           std::string_view selector);
 
-// Returns the name of the enumerator, as it appears in JSON.
-[[nodiscard]] std::string code_name(FailureCode code);
-
 // Each encoding is one line without a line break. The decoders accept any input.
 [[nodiscard]] std::string encode_request(const Request& request);
 [[nodiscard]] Result<Request> decode_request(std::string_view text);

@@ -100,7 +100,9 @@ TEST_CASE("A point is selected by id, by name or as the newest one of the newest
   points[0].vm = kOtherVm;
   const auto selected = [&](const std::string& vm, const std::string& selector) {
     const auto point = select_point(points, vm, selector);
-    return point.index() == 0 ? std::get<0>(point).id : code_name(std::get<1>(point).code);
+    if (point.index() == 0) return std::get<0>(point).id;
+    CHECK(std::get<1>(point).code == FailureCode::point_missing);
+    return std::string("point_missing");
   };
   CHECK(selected("web", "") == "c");
   CHECK(selected("web", "patch") == "b");
