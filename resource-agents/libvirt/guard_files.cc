@@ -218,27 +218,15 @@ std::string SavedDomains::path_of(VmId vm, SavedBy author) const {
   return directory_ + "/" + vm.str() + (author == SavedBy::hook ? ".stopped.xml" : ".running.xml");
 }
 
-Status RevertPermits::issue(VmId vm) const {
+Status VmFiles::add(VmId vm) const {
   return add_file(directory_, vm.str());
 }
 
-Status RevertPermits::revoke(VmId vm) const {
+Status VmFiles::remove(VmId vm) const {
   return remove_guard_file(directory_ + "/" + vm.str());
 }
 
-Result<std::set<VmId>> RevertPermits::all() const {
-  return vms_in(directory_);
-}
-
-Status GuestShutdowns::add(VmId vm) const {
-  return add_file(directory_, vm.str());
-}
-
-Status GuestShutdowns::remove(VmId vm) const {
-  return remove_guard_file(directory_ + "/" + vm.str());
-}
-
-Result<std::set<VmId>> GuestShutdowns::all() const {
+Result<std::set<VmId>> VmFiles::all() const {
   return vms_in(directory_);
 }
 

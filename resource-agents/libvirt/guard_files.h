@@ -115,29 +115,11 @@ class SavedDomains {
   std::string directory_;
 };
 
-// `<run_dir>/reverts/UUID` lets libvirt start a new QEMU for the guest that it has just stopped for
-// `virsh snapshot-revert`. Only the hook issues such a permit, and it remains while the new QEMU
-// runs. The daemon revokes it, and queries the domain again, before it reports an absence (R23). A
-// permit therefore exists only while the cluster counts this node as a holder of the VM.
-class RevertPermits {
+// A set of VMs that is stored as one empty file for each. Changes are durable when the call
+// returns. Every call can fail with an I/O error.
+class VmFiles {
  public:
-  explicit RevertPermits(const std::string& run_dir) : directory_(run_dir + "/reverts") {}
-
-  [[nodiscard]] Status issue(VmId vm) const;
-  [[nodiscard]] Status revoke(VmId vm) const;
-  [[nodiscard]] Result<std::set<VmId>> all() const;
-
- private:
-  std::string directory_;
-};
-
-// `<run_dir>/shutdowns/UUID`: the VM's last run on this host ended because the guest powered itself
-// off. libvirt reports that only in an event, which a daemon that is down misses. No record
-// survives a reboot, so a guest that was shut down together with its host starts again. Every call
-// can fail with an I/O error.
-class GuestShutdowns {
- public:
-  explicit GuestShutdowns(const std::string& run_dir) : directory_(run_dir + "/shutdowns") {}
+  explicit VmFiles(std::string directory) : directory_(std::move(directory)) {}
 
   [[nodiscard]] Status add(VmId vm) const;
   [[nodiscard]] Status remove(VmId vm) const;
@@ -145,6 +127,21 @@ class GuestShutdowns {
 
  private:
   std::string directory_;
+};
+
+// `<run_dir>/reverts/UUID` lets libvirt start a new QEMU for the guest that it has just stopped for
+// `virsh snapshot-revert`. Only the hook issues such a permit, and it remains while the new QEMU
+// runs. The daemon revokes it, and queries the domain again, before it reports an absence (R23). A
+// permit therefore exists only while the cluster counts this node as a holder of the VM.
+struct RevertPermits : VmFiles {
+  explicit RevertPermits(const std::string& run_dir) : VmFiles(run_dir + "/reverts") {}
+};
+
+// `<run_dir>/shutdowns/UUID`: the VM's last run on this host ended because the guest powered itself
+// off. libvirt reports that only in an event, which a daemon that is down misses. No record
+// survives a reboot, so a guest that was shut down together with its host starts again.
+struct GuestShutdowns : VmFiles {
+  explicit GuestShutdowns(const std::string& run_dir) : VmFiles(run_dir + "/shutdowns") {}
 };
 
 // A fact about this host's libvirt, which holds while a file in `<run_dir>/hook` exists.

@@ -306,7 +306,7 @@ Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmI
   const auto permitted = reverts.all();
   if (!permitted) return permitted.error();
   if (!permitted.value().contains(vm)) return without_domain(session, vm);
-  const Status revoked = reverts.revoke(vm);
+  const Status revoked = reverts.remove(vm);
   return revoked ? observe_vm(session, agents, vm) : revoked.error();
 }
 

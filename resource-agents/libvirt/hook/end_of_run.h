@@ -47,7 +47,7 @@ namespace clusterd::hook {
   // libvirt 9.0 reverts in a start job, and later versions do so in a snapshot job.
   const std::string_view job = status.child("job").attribute("async").value();
   const Status permitted =
-      has_run && (job == "start" || job == "snapshot") ? reverts.issue(vm) : reverts.revoke(vm);
+      has_run && (job == "start" || job == "snapshot") ? reverts.add(vm) : reverts.remove(vm);
   if (!has_run) return permitted;
   std::ostringstream xml;
   status.child("domain").print(xml);
