@@ -12,7 +12,7 @@
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/render.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 bool is_whole_number(const std::string& value) {
@@ -166,4 +166,4 @@ void check_agent_options(const std::string& path, const FenceDevice& device,
   OptionCheck(path, device, places, errors).run(agent.child("parameters"));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

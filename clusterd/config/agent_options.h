@@ -6,7 +6,7 @@
 #include "clusterd/config/yaml_value.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // Appends an error if the agent does not control power. Otherwise appends an error for each
 // unknown, invalid, reserved or missing option, and for a `timeout` that is too short. `metadata`
@@ -16,4 +16,4 @@ namespace clusterd {
 void check_agent_options(const std::string& path, const FenceDevice& device,
                          const std::string& metadata, const Places& places, ConfigErrors& errors);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

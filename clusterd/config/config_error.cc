@@ -9,7 +9,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 std::string ConfigError::str() const {
   return fmt::format("{}:{}:{}: {}", place.file, place.line, place.column, message);
@@ -79,4 +79,4 @@ std::optional<std::string> read_text_stream(const std::string& file, std::FILE* 
   return text;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-namespace clusterd {
+namespace clusterd::config {
 
 struct Place {
   std::string file;
@@ -45,4 +45,4 @@ using ConfigErrors = std::vector<ConfigError>;
 // Returns the position of a byte offset in the text. Columns count bytes.
 [[nodiscard]] Place place_of(const std::string& file, std::string_view text, std::size_t offset);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

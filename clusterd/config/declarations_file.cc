@@ -12,7 +12,7 @@
 #include "clusterd/config/time_zone.h"
 #include "clusterd/model/limits.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 namespace fs = std::filesystem;
@@ -227,4 +227,4 @@ std::optional<Place> find_place(const Places& places, std::string path) {
   return std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

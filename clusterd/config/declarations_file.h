@@ -13,7 +13,7 @@
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // Returns the output of a fence agent's `metadata` action.
 using AgentMetadata = std::function<Result<std::string>(const std::string& agent)>;
@@ -50,4 +50,4 @@ inline constexpr const char* kDeclarationPathsHelp =
 // nullopt if no file declares either.
 [[nodiscard]] std::optional<Place> find_place(const Places& places, std::string path);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -2,7 +2,7 @@
 
 #include "clusterd/domain/domain.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 std::optional<DomainFacts> read_domain(const std::string& file, const std::string& xml,
                                        const std::string& vm, ConfigErrors& errors) {
@@ -14,4 +14,4 @@ std::optional<DomainFacts> read_domain(const std::string& file, const std::strin
   return std::move(reading.facts);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -7,7 +7,7 @@
 #include "clusterd/config/config_error.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // Returns the facts of the domain that is declared as `vm`, or nullopt after appending every error
 // with its position in `file`. The domain needs a UUID, and each interface needs a MAC address,
@@ -16,4 +16,4 @@ namespace clusterd {
                                                      const std::string& xml, const std::string& vm,
                                                      ConfigErrors& errors);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

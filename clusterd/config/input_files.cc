@@ -9,7 +9,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 constexpr std::size_t kMaxYamlFiles = 1000;
@@ -101,4 +101,4 @@ std::vector<std::string> find_yaml_files(const std::set<std::string>& paths, Con
   return YamlFileFinder(errors).find(paths);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

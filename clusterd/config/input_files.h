@@ -7,7 +7,7 @@
 
 #include "clusterd/config/config_error.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // Returns each path that is not a directory, and the *.yaml and *.yml files below each directory,
 // in a fixed order. Hidden entries are skipped, and symbolic links are followed. A file that has
@@ -16,4 +16,4 @@ namespace clusterd {
 [[nodiscard]] std::vector<std::string> find_yaml_files(const std::set<std::string>& paths,
                                                        ConfigErrors& errors);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -5,7 +5,7 @@
 #include "clusterd/config/read_sections.h"
 #include "clusterd/config/web_config.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& file) {
   constexpr std::size_t kMaxBytes = 64 * 1024;
@@ -30,4 +30,4 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
   return settings;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

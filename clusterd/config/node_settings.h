@@ -11,7 +11,7 @@
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/web_access.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 struct NodeSettings {
   std::string libvirt_uri = "qemu:///system";
@@ -57,4 +57,4 @@ struct NodeSettings {
 // Returns the settings, or all errors in the order of the file. A missing file yields the defaults.
 [[nodiscard]] std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& file);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

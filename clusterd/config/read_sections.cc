@@ -10,7 +10,7 @@
 #include "clusterd/config/node_settings.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 // The defaults that `health.preset` selects for the guest agent check and for all probes.
@@ -267,4 +267,4 @@ template bool read_section(const YamlValue&, VmPolicy&, YamlValue::Keys);
 template bool read_section(const YamlValue&, VmDeclaration&, YamlValue::Keys);
 template bool read_section(const YamlValue&, NodeSettings&, YamlValue::Keys);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -6,7 +6,7 @@
 
 #include "clusterd/config/yaml_value.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // The values of `health.preset`.
 inline constexpr std::array<std::string_view, 3> kHealthPresetNames{"fast", "normal", "relaxed"};
@@ -17,4 +17,4 @@ inline constexpr std::array<std::string_view, 3> kHealthPresetNames{"fast", "nor
 template <class Section>
 bool read_section(const YamlValue& value, Section& section, YamlValue::Keys custom = {});
 
-}  // namespace clusterd
+}  // namespace clusterd::config

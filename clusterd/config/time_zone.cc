@@ -2,7 +2,7 @@
 
 #include <cctz/time_zone.h>
 
-namespace clusterd {
+namespace clusterd::config {
 
 std::optional<UtcOffsets> read_time_zone(const std::string& name) {
   // Names of zones begin with a capital letter. That excludes paths, and "localtime", whose meaning
@@ -23,4 +23,4 @@ std::optional<UtcOffsets> read_time_zone(const std::string& name) {
   return offsets;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -14,7 +14,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/config/yaml_value.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 constexpr std::size_t kMaxWebConfigBytes = 256 * 1024;
@@ -174,4 +174,4 @@ WebAccess load_web_config(const std::string& file, ConfigErrors& errors) {
   return std::move(content.access);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

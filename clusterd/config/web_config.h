@@ -7,10 +7,10 @@
 #include "clusterd/config/config_error.h"
 #include "clusterd/model/web_access.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // Reads the file and the files that it names, relative to its directory. Appends all problems to
 // `errors`. The result is valid only if there are none.
 [[nodiscard]] WebAccess load_web_config(const std::string& file, ConfigErrors& errors);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

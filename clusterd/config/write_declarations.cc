@@ -6,7 +6,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/quantity.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 // `into` must already be a mapping, because a copy of an undefined Node does not alias it.
@@ -147,4 +147,4 @@ std::string write_vm_declaration(const Declarations& declarations) {
   return yaml_text(root);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

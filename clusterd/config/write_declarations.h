@@ -11,7 +11,7 @@
 
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // The part of the configuration that cluster.yaml receives.
 struct ExportScope {
@@ -29,4 +29,4 @@ struct ExportScope {
 // repositories. Each VM refers to the file domain.xml.
 [[nodiscard]] std::string write_vm_declaration(const Declarations& declarations);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -14,7 +14,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::config {
 namespace {
 
 constexpr std::size_t kMaxYamlDepth = 32;
@@ -225,4 +225,4 @@ std::optional<std::vector<YamlNode>> parse_yaml_documents(const std::string& fil
   return std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

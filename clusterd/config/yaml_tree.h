@@ -9,7 +9,7 @@
 
 #include "clusterd/config/config_error.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 struct YamlNode {
   enum class Kind : std::uint8_t { null, scalar, list, map };
@@ -37,4 +37,4 @@ struct AliasBudget {
                                                                         AliasBudget& budget,
                                                                         ConfigErrors& errors);
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -9,7 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/quantity.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 namespace {
 
@@ -260,4 +260,4 @@ std::optional<std::size_t> YamlValue::choice(std::span<const std::string_view> c
   return std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -20,7 +20,7 @@
 #include "clusterd/config/yaml_tree.h"
 #include "clusterd/model/config/keys.h"
 
-namespace clusterd {
+namespace clusterd::config {
 
 // The position of each path in the files that are read together.
 using Places = std::map<std::string, Place>;
@@ -95,4 +95,4 @@ class YamlValue {
   Places* places_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::config

@@ -6,7 +6,7 @@
 #include "clusterd/os/wall_clock.h"
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 CalendarWatch::CalendarWatch(Loop& loop, const Controller& controller, const WebTls& web,
                              std::function<void(Event)> post)
@@ -16,7 +16,7 @@ CalendarWatch::CalendarWatch(Loop& loop, const Controller& controller, const Web
 
 void CalendarWatch::poll() {
   static constexpr Duration kInterval{2000};
-  const WallClockRead read{wall_now(), boottime()};
+  const WallClockRead read{wall_now(), watchdog::boottime()};
   if (read.differs_from(clock_)) {
     clock_ = read;
     post_(read);
@@ -28,7 +28,7 @@ void CalendarWatch::poll() {
 void CalendarWatch::read_certificates() {
   static constexpr Duration kInterval{20'000};
   const Configuration& config = controller_.state().config;
-  CertificateSources sources;
+  host::CertificateSources sources;
   sources.migration = config.cluster.migration.transport == MigrationTransport::tls;
   for (const auto& [name, repository] : config.repositories) {
     if (!repository.ca_file.empty()) sources.authority_files.push_back(repository.ca_file);
@@ -38,11 +38,11 @@ void CalendarWatch::read_certificates() {
   if (!web_.client_ca.empty()) sources.authorities["client_ca_file of web_config"] = web_.client_ca;
   next_read_ = Instant::max();
   reader_.submit([this, sources = std::move(sources)] {
-    return [this, expiring = expiring_certificates(sources, wall_now())] {
-      next_read_ = boottime() + kInterval;
+    return [this, expiring = host::expiring_certificates(sources, wall_now())] {
+      next_read_ = watchdog::boottime() + kInterval;
       if (std::exchange(expiring_, expiring) != expiring) post_(CertificatesRead{expiring});
     };
   });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -10,7 +10,7 @@
 #include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class CalendarWatch {
  public:
@@ -33,4 +33,4 @@ class CalendarWatch {
   Worker reader_{loop_};
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

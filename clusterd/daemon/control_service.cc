@@ -9,7 +9,7 @@
 #include "clusterd/notices/render.h"
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 namespace {
 
 // Clients of the admin socket are numbered from 1, those of the public socket from here.
@@ -59,26 +59,27 @@ void ControlService::reply(ClientId client, const ControlReply& reply) {
   (client < kFirstPublicClient ? admin_ : public_).reply(client, reply);
 }
 
-ControlHandlers ControlService::handlers() {
-  ControlHandlers handlers;
-  handlers.on_request = [this](ClientId client, const ControlPeer& peer, ControlRequest request) {
-    route(client, peer, std::move(request));
-  };
-  handlers.on_gone = [this](ClientId client, const ControlPeer& peer, RequestKind kind) {
+control::ControlHandlers ControlService::handlers() {
+  control::ControlHandlers handlers;
+  handlers.on_request = [this](ClientId client, const control::ControlPeer& peer,
+                               ControlRequest request) { route(client, peer, std::move(request)); };
+  handlers.on_gone = [this](ClientId client, const control::ControlPeer& peer, RequestKind kind) {
     if (kind == RequestKind::state_query) return workers_[index_of(peer.role)]->cancel(client);
     post(ClientGone{client});
   };
-  handlers.on_rejected = [this](const ControlPeer& peer, ClientFault fault, const Notice& reason) {
+  handlers.on_rejected = [this](const control::ControlPeer& peer, control::ClientFault fault,
+                                const Notice& reason) {
     metrics_.count_rejected("local_client", name_of(fault));
     const auto line = log_limiters_[index_of(peer.role)].admit(
-        boottime(), fmt::format("Rejected a control client with uid {} ({}): {}", peer.uid,
-                                name_of(fault), render(reason)));
+        watchdog::boottime(), fmt::format("Rejected a control client with uid {} ({}): {}",
+                                          peer.uid, name_of(fault), render(reason)));
     if (line) loop_.post([this, line] { hooks_.warn(*line); });
   };
   return handlers;
 }
 
-void ControlService::route(ClientId client, const ControlPeer& peer, ControlRequest request) {
+void ControlService::route(ClientId client, const control::ControlPeer& peer,
+                           ControlRequest request) {
   if (classify(request).kind == RequestKind::state_query) {
     return workers_[index_of(peer.role)]->submit(client, peer.uid, std::move(request));
   }
@@ -91,7 +92,7 @@ void ControlService::route(ClientId client, const ControlPeer& peer, ControlRequ
   if (const auto problem = has_xml ? validate(request) : std::nullopt) {
     return reply(client, {ReplyCode::rejected, {notice::control_request_invalid(*problem)}});
   }
-  post(ClientRequest{client, std::move(request), user_of(peer.uid, peer.pid)});
+  post(ClientRequest{client, std::move(request), control::user_of(peer.uid, peer.pid)});
 }
 
 void ControlService::post(Event event) {
@@ -102,4 +103,4 @@ void ControlService::post(Event event) {
   });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

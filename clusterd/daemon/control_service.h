@@ -17,7 +17,7 @@
 #include "clusterd/runtime/log_limiter.h"
 #include "clusterd/runtime/query_worker.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class ControlService final : public Control {
  public:
@@ -41,8 +41,8 @@ class ControlService final : public Control {
  private:
   static constexpr std::size_t kRoles = static_cast<std::size_t>(Role::user) + 1;
 
-  [[nodiscard]] ControlHandlers handlers();
-  void route(ClientId client, const ControlPeer& peer, ControlRequest request);
+  [[nodiscard]] control::ControlHandlers handlers();
+  void route(ClientId client, const control::ControlPeer& peer, ControlRequest request);
   void post(Event event);
 
   Loop& loop_;
@@ -50,9 +50,9 @@ class ControlService final : public Control {
   const Hooks hooks_;
   std::atomic<std::size_t> posted_ = 0;  // events that the main loop has not consumed yet
   std::array<LogLimiter, kRoles> log_limiters_;
-  ControlServer admin_;
-  ControlServer public_;
+  control::ControlServer admin_;
+  control::ControlServer public_;
   std::array<std::unique_ptr<QueryWorker>, kRoles> workers_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -45,21 +45,21 @@
 #include "clusterd/runtime/notifier.h"
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 namespace {
 
-const char* level_name(LogLevel level) {
+const char* level_name(qb::LogLevel level) {
   static constexpr const char* kNames[] = {"error", "warning", "notice", "info", "debug"};
   return kNames[static_cast<std::size_t>(level)];
 }
 
-IdentityFiles identity_files(const NodeSettings& settings) {
+IdentityFiles identity_files(const config::NodeSettings& settings) {
   return {settings.machine_id_file, settings.boot_id_file, settings.run_dir + "/renewed-boot"};
 }
 
 class Daemon {
  public:
-  Daemon(MainLoop& loop, Log& log, const NodeSettings& settings)
+  Daemon(qb::MainLoop& loop, qb::Log& log, const config::NodeSettings& settings)
       : loop_(loop), log_(log), settings_(settings) {
     readers_->after_long_read = trim_heap;
   }
@@ -72,7 +72,7 @@ class Daemon {
 
   void consume(Event event);
   void seal_and_post(ClientRequest request);
-  void log(LogLevel level, const std::string& line);
+  void log(qb::LogLevel level, const std::string& line);
   [[nodiscard]] LogFunction warn_from_any_thread();
   [[nodiscard]] LogFunction on_listener_change();
   [[nodiscard]] LocalView with_daemon_facts(LocalView local) const;
@@ -83,7 +83,7 @@ class Daemon {
   void watch_pacemaker();
   void notify_alive();
   void stop(int code, const std::string& reason);
-  [[nodiscard]] HttpServerOptions http_options(const std::string& listen, const char* source);
+  [[nodiscard]] http::HttpServerOptions http_options(const std::string& listen, const char* source);
   void make_metrics();
   void make_ports();
   void make_recorder();
@@ -92,16 +92,16 @@ class Daemon {
   [[nodiscard]] Status make_driver(const NodeIdentity& self);
   void make_web(const std::string& name);
 
-  MainLoop& loop_;
-  Log& log_;
-  const NodeSettings& settings_;
+  qb::MainLoop& loop_;
+  qb::Log& log_;
+  const config::NodeSettings& settings_;
   Notifier notifier_;
   LogLimiter http_log_;
   int exit_code_ = 0;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
   std::vector<Notice> link_alarms_;
   struct WatchedHost {
-    const bool can_sleep = may_sleep();  // as reported to the other nodes
+    const bool can_sleep = host::may_sleep();  // as reported to the other nodes
     bool runs_pacemaker = false;
   };
   WatchedHost host_;
@@ -114,7 +114,7 @@ class Daemon {
 
   // These are destroyed in reverse order, so each one's threads may use the earlier ones.
   LateGroup group_;
-  std::unique_ptr<MetricsExporter> metrics_;
+  std::unique_ptr<metrics::MetricsExporter> metrics_;
   std::unique_ptr<MetricsFrontend> metrics_server_;
   std::unique_ptr<HostQueries> host_queries_;  // outlives the hypervisor's threads
   std::unique_ptr<NodeAdapters> adapters_;
@@ -122,7 +122,7 @@ class Daemon {
   std::unique_ptr<ControlService> control_;
   std::unique_ptr<MetricsCollector> collector_;
   std::unique_ptr<ProgramQueue> notify_;      // null if no `notify` program is configured
-  std::unique_ptr<FileRecording> recording_;  // null if recording is disabled
+  std::unique_ptr<store::FileRecording> recording_;  // null if recording is disabled
   std::unique_ptr<Recorder> recorder_;
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
@@ -138,7 +138,7 @@ void Daemon::consume(Event event) {
       return host_queries_->start(request->client, request->request);
     }
     // The command would time out, and might take effect much later.
-    if (kind == RequestKind::change && corosync_->ring().is_stalled(boottime())) {
+    if (kind == RequestKind::change && corosync_->ring().is_stalled(watchdog::boottime())) {
       return control_->reply(request->client,
                              {ReplyCode::unavailable, {notice::ring_not_delivering()}});
     }
@@ -171,27 +171,27 @@ void Daemon::seal_and_post(ClientRequest request) {
                               driver_->controller().state().name, post);
 }
 
-void Daemon::log(LogLevel level, const std::string& line) {
+void Daemon::log(qb::LogLevel level, const std::string& line) {
   log_.log(level, line);
   if (metrics_) metrics_->count_log_message(level_name(level));
 }
 
 Daemon::LogFunction Daemon::warn_from_any_thread() {
   return [this](const std::string& line) {
-    loop_.post([this, line] { log(LogLevel::warning, line); });
+    loop_.post([this, line] { log(qb::LogLevel::warning, line); });
   };
 }
 
 Daemon::LogFunction Daemon::on_listener_change() {
   return [this](const std::string& line) {
-    log(LogLevel::warning, line);
+    log(qb::LogLevel::warning, line);
     wake();  // the next run of the driver publishes the alarm
   };
 }
 
 LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
-  corosync_->ring().report(local, boottime());
+  corosync_->ring().report(local, watchdog::boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     local.alarms.push_back(notice::alarm_libvirt_unresponsive());
@@ -210,7 +210,7 @@ std::unique_ptr<StateCache> Daemon::make_cache(Duration timeout) const {
   const auto source = [this] {
     const Controller& controller = driver_->controller();
     return StateCache::Source{controller.state(), with_daemon_facts(controller.local_view()),
-                              controller.cluster_time(boottime())};
+                              controller.cluster_time(watchdog::boottime())};
   };
   return std::make_unique<StateCache>(loop_, source, timeout,
                                       history_ ? history_->archive() : nullptr, readers_);
@@ -226,27 +226,28 @@ void Daemon::wake() {
 void Daemon::run_driver() {
   next_run_.posted = false;
   const Stopwatch work;
-  driver_->run_pending(boottime());
-  metrics_->observe(Timed::event_loop, "", work.seconds());
+  driver_->run_pending(watchdog::boottime());
+  metrics_->observe(metrics::Timed::event_loop, "", work.seconds());
   if (constexpr double kLongTurn = 0.1; work.seconds() > kLongTurn) {
     background_.submit([] {
       trim_heap();
       return [] {};
     });
   }
-  const LibvirtHypervisor& hypervisor = adapters_->hypervisor();
+  const libvirt::LibvirtHypervisor& hypervisor = adapters_->hypervisor();
   metrics_->publish(
       std::map<std::string, std::size_t>{{"events", adapters_->events().waiting()},
                                          {"group_messages", driver_->unsent()},
                                          {"libvirt_calls", hypervisor.waiting()},
                                          {"stuck_libvirt_calls", hypervisor.stuck_threads()},
                                          {"clients", control_->clients()}});
-  metrics_->publish(LoopSnapshot{driver_->controller().state().position.index.value,
-                                 std::chrono::duration<double>(loop_.longest_turn()).count()});
+  metrics_->publish(
+      metrics::LoopSnapshot{driver_->controller().state().position.index.value,
+                            std::chrono::duration<double>(loop_.longest_turn()).count()});
   metrics_server_->set_recording(recording_ && recording_->state() != Recording::State::stopped);
   if (driver_->exited()) return;
   if (next_run_.timer != Loop::kNoTimer) loop_.cancel_timer(next_run_.timer);
-  const Duration left = driver_->next_deadline() - boottime();
+  const Duration left = driver_->next_deadline() - watchdog::boottime();
   next_run_.timer = loop_.add_timer(std::max(left, Duration(1)), [this] {
     next_run_.timer = Loop::kNoTimer;
     run_driver();
@@ -257,7 +258,7 @@ void Daemon::run_driver() {
 // nodes must therefore know whether this host can be suspended before they trust "off" (R17, R18).
 void Daemon::watch_sleep() {
   static constexpr Duration kInterval{60'000};
-  if (may_sleep() != host_.can_sleep) {
+  if (host::may_sleep() != host_.can_sleep) {
     return stop(1, "Suspend was enabled or disabled on this host. Restarting to report the change");
   }
   loop_.add_timer(kInterval, [this] { watch_sleep(); });
@@ -267,11 +268,11 @@ void Daemon::watch_sleep() {
 void Daemon::watch_pacemaker() {
   static constexpr Duration kInterval{10'000};
   background_.submit([this] {
-    return [this, running = is_pacemaker_running()] {
+    return [this, running = host::is_pacemaker_running()] {
       loop_.add_timer(kInterval, [this] { watch_pacemaker(); });
       if (running == host_.runs_pacemaker) return;
       host_.runs_pacemaker = running;
-      if (running) log(LogLevel::error, render(notice::alarm_pacemaker_running()));
+      if (running) log(qb::LogLevel::error, render(notice::alarm_pacemaker_running()));
       wake();  // the next run of the driver publishes the change
     };
   });
@@ -288,28 +289,28 @@ void Daemon::notify_alive() {
 
 void Daemon::stop(int code, const std::string& reason) {
   exit_code_ = code;
-  log(code == 0 ? LogLevel::notice : LogLevel::error, reason);
+  log(code == 0 ? qb::LogLevel::notice : qb::LogLevel::error, reason);
   loop_.stop();
 }
 
 // Returns the options that both HTTP servers share. `source` labels rejections in the metrics.
-HttpServerOptions Daemon::http_options(const std::string& listen, const char* source) {
-  HttpServerOptions options;
+http::HttpServerOptions Daemon::http_options(const std::string& listen, const char* source) {
+  http::HttpServerOptions options;
   options.listen = listen;
   options.access = settings_.web_access;
   options.on_rejected = [this, source](const char* kind) {
     metrics_->count_rejected(source, kind);
   };
   options.log = [this](const std::string& text) {
-    const auto line = http_log_.admit(boottime(), text);
-    if (line) loop_.post([this, line] { log(LogLevel::warning, *line); });
+    const auto line = http_log_.admit(watchdog::boottime(), text);
+    if (line) loop_.post([this, line] { log(qb::LogLevel::warning, *line); });
   };
   return options;
 }
 
 void Daemon::make_metrics() {
-  metrics_ = std::make_unique<MetricsExporter>(CLUSTERD_VERSION);
-  HttpServerOptions options = http_options(settings_.metrics_listen, "metrics");
+  metrics_ = std::make_unique<metrics::MetricsExporter>(CLUSTERD_VERSION);
+  http::HttpServerOptions options = http_options(settings_.metrics_listen, "metrics");
   options.cache_lifetime = Duration(0);  // metrics change without a call of changed()
   options.any_name = true;               // Prometheus uses the host name of its own configuration
   metrics_server_ =
@@ -321,13 +322,13 @@ void Daemon::make_metrics() {
 void Daemon::make_ports() {
   NodeAdapters::Hooks hooks;
   hooks.consume = [this](Event event) { consume(std::move(event)); };
-  hooks.log = [this](LogLevel level, const std::string& line) { log(level, line); };
+  hooks.log = [this](qb::LogLevel level, const std::string& line) { log(level, line); };
   hooks.on_listener_change = on_listener_change();
   adapters_ = std::make_unique<NodeAdapters>(loop_, *metrics_, settings_, host_.can_sleep, hooks);
   make_recorder();
   history_ = std::make_unique<HistoryWriter>(
       loop_, settings_.state_dir + "/history.sqlite",
-      [this](const std::string& line) { log(LogLevel::warning, line); });
+      [this](const std::string& line) { log(qb::LogLevel::warning, line); });
   if (!settings_.notify.empty()) {
     notify_ = std::make_unique<ProgramQueue>(
         loop_, ProgramQueueOptions{.program = settings_.notify, .log = warn_from_any_thread()});
@@ -337,9 +338,10 @@ void Daemon::make_ports() {
 
 void Daemon::make_recorder() {
   if (settings_.recording_size == 0) return;
-  recording_ = std::make_unique<FileRecording>(
+  recording_ = std::make_unique<store::FileRecording>(
       settings_.state_dir + "/recording",
-      FileRecordingOptions{.limit = settings_.recording_size, .log = warn_from_any_thread()});
+      store::FileRecordingOptions{.limit = settings_.recording_size,
+                                  .log = warn_from_any_thread()});
   recording_->flush_on_crash();
   recorder_ = std::make_unique<Recorder>(*recording_, CLUSTERD_VERSION);
 }
@@ -350,7 +352,7 @@ void Daemon::make_control() {
   ControlService::Hooks hooks;
   hooks.make_cache = [this] { return make_cache(kLoopTimeout); };
   hooks.consume = [this](Event event) { consume(std::move(event)); };
-  hooks.warn = [this](const std::string& line) { log(LogLevel::warning, line); };
+  hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
   control_ =
       std::make_unique<ControlService>(loop_, *metrics_, settings_.run_dir, std::move(hooks));
 }
@@ -360,7 +362,7 @@ DriverCallbacks Daemon::callbacks() {
   // Keeps systemd from restarting the daemon during one long step: saving a received snapshot
   // on a slow disk can take a large part of WatchdogSec.
   callbacks.alive = [] { ::sd_notify(0, "WATCHDOG=1"); };
-  callbacks.log = [this](const std::string& line) { log(LogLevel::info, line); };
+  callbacks.log = [this](const std::string& line) { log(qb::LogLevel::info, line); };
   callbacks.renew_boot = [this] { return renew_boot(identity_files(settings_)); };
   callbacks.exit = [this](int code, const std::string& reason) { stop(code, reason); };
   callbacks.rejected = [this](NodeId sender, std::string_view reason) {
@@ -395,7 +397,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   auto loaded = adapters_->load_state();
   if (!loaded) return loaded.error();
   if (loaded.value().problem) {
-    log(LogLevel::error, "The stored state cannot be used: " + render(loaded.value().problem));
+    log(qb::LogLevel::error, "The stored state cannot be used: " + render(loaded.value().problem));
   }
   NodeAdapters& node = *adapters_;
   DriverPorts ports{
@@ -408,11 +410,11 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   ports.site_link = &node.site_link();
   ports.replication = &node.replication();
   if (Status started = node.backups().start(); !started) return started;
-  driver_ =
-      std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(), boottime());
+  driver_ = std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(),
+                                     watchdog::boottime());
   host_queries_ =
       std::make_unique<HostQueries>(loop_, node.hypervisor(), driver_->controller(), *control_);
-  CorosyncGroup::Options options;
+  corosync::CorosyncGroup::Options options;
   options.on_statistics = [this](RingSnapshot ring) {
     detection_ = Duration(std::lround(ring.ring_change * 1000));
     adapters_->watchdog().set_ring(detection_);
@@ -427,7 +429,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
 
 void Daemon::make_web(const std::string& name) {
   if (settings_.web_listen == "none") return;
-  HttpServerOptions options = http_options(settings_.web_listen, "web");
+  http::HttpServerOptions options = http_options(settings_.web_listen, "web");
   options.names.insert(lower_ascii(name));
   for (const std::string& other : settings_.web_names) options.names.insert(lower_ascii(other));
   web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
@@ -460,23 +462,23 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
 
 }  // namespace
 
-Result<int> run_daemon(const NodeSettings& settings) {
+Result<int> run_daemon(const config::NodeSettings& settings) {
   configure_heap();
-  if (const Status safe = secure_directory(settings.run_dir, 0755); !safe) return safe.error();
-  if (const Status safe = secure_directory(settings.state_dir, 0700); !safe) return safe.error();
+  if (auto safe = host::secure_directory(settings.run_dir, 0755); !safe) return safe.error();
+  if (auto safe = host::secure_directory(settings.state_dir, 0700); !safe) return safe.error();
   const auto lock = lock_host(settings.run_dir);
   if (!lock) return lock.error();
-  const auto nodelist = read_nodelist();
+  const auto nodelist = corosync::read_nodelist();
   if (!nodelist) return nodelist.error().in("Corosync must be running before clusterd starts");
-  if (const Status valid = check_corosync(); !valid) return valid.error();
+  if (const Status valid = corosync::check_corosync(); !valid) return valid.error();
   const auto self = read_identity(nodelist.value().self, identity_files(settings));
   if (!self) return self.error();
-  auto loop = MainLoop::create();
+  auto loop = qb::MainLoop::create();
   if (!loop) return loop.error();
-  Log log(LogOptions{});
+  qb::Log log(qb::LogOptions{});
   Daemon daemon(*loop.value(), log, settings);
   const NodeId here = nodelist.value().self;
   return daemon.run(self.value(), nodelist.value().nodes.at(here).name);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

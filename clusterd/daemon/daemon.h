@@ -4,10 +4,10 @@
 #include "clusterd/base/result.h"
 #include "clusterd/config/node_settings.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 // Runs until a signal or the controller stops the daemon, and returns the exit status. Fails if the
 // daemon cannot start.
-[[nodiscard]] Result<int> run_daemon(const NodeSettings& settings);
+[[nodiscard]] Result<int> run_daemon(const config::NodeSettings& settings);
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -11,7 +11,7 @@
 #include "clusterd/runtime/ring_monitor.h"
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 // Owns the group and passes its events to the driver. After each event it calls `wake`, because the
 // driver only queues them. It also exchanges the probes of a RingMonitor, and calls `wake` when the
@@ -19,11 +19,11 @@ namespace clusterd {
 class CorosyncLink final : private GroupListener {
  public:
   CorosyncLink(Loop& loop, NodeId self, Driver& driver, std::function<void()> wake,
-               const CorosyncGroup::Options& options)
+               const corosync::CorosyncGroup::Options& options)
       : loop_(loop),
         driver_(driver),
         wake_(std::move(wake)),
-        ring_(self, boottime()),
+        ring_(self, watchdog::boottime()),
         group_(loop, *this, options) {
     probe();
   }
@@ -31,7 +31,7 @@ class CorosyncLink final : private GroupListener {
   CorosyncLink(const CorosyncLink&) = delete;
   CorosyncLink& operator=(const CorosyncLink&) = delete;
 
-  [[nodiscard]] CorosyncGroup& group() { return group_; }
+  [[nodiscard]] corosync::CorosyncGroup& group() { return group_; }
   [[nodiscard]] const RingMonitor& ring() const { return ring_; }
 
  private:
@@ -41,19 +41,21 @@ class CorosyncLink final : private GroupListener {
   }
   void probe() {
     // A probe that Corosync does not accept never comes back, which the monitor reports.
-    static_cast<void>(group_.multicast(ring_.probe(driver_.controller().state(), boottime())));
+    static_cast<void>(
+        group_.multicast(ring_.probe(driver_.controller().state(), watchdog::boottime())));
     probe_in(RingMonitor::kInterval);
     wake_on_new_findings();
   }
   void wake_on_new_findings() {
-    const Instant now = boottime();
+    const Instant now = watchdog::boottime();
     const Findings findings{ring_.is_stalled(now), ring_.unconfirmed(now)};
     if (std::exchange(findings_, findings) != findings) wake_();
   }
 
   void on_view(const ViewChanged& view) override {
     ring_.on_view(view);
-    if (ring_.is_stalled(boottime())) probe_in(Duration(1));  // commands are rejected until then
+    // Commands are rejected until the probe returns.
+    if (ring_.is_stalled(watchdog::boottime())) probe_in(Duration(1));
     driver_.on_view(view);
     wake_();
   }
@@ -66,7 +68,7 @@ class CorosyncLink final : private GroupListener {
     wake_();
   }
   void on_message(GroupMember sender, std::string_view bytes) override {
-    if (ring_.on_message(sender.node, bytes, boottime())) return wake_on_new_findings();
+    if (ring_.on_message(sender.node, bytes, watchdog::boottime())) return wake_on_new_findings();
     driver_.on_message(sender, bytes);
     wake_();
   }
@@ -87,7 +89,7 @@ class CorosyncLink final : private GroupListener {
   RingMonitor ring_;
   Findings findings_;
   Loop::TimerId probe_timer_ = Loop::kNoTimer;
-  CorosyncGroup group_;
+  corosync::CorosyncGroup group_;
 };
 
 // Stands in for the group, which can only be created after the driver. Sending fails until set().
@@ -105,4 +107,4 @@ class LateGroup final : public Group {
   Group* group_ = nullptr;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

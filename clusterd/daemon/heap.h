@@ -4,7 +4,7 @@
 
 #include <malloc.h>
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 // Call it before any other thread has started.
 inline void configure_heap() {
@@ -21,4 +21,4 @@ inline void trim_heap() {
   ::malloc_trim(0);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -4,12 +4,12 @@
 
 #include "clusterd/adapters/history/history_file.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 HistoryWriter::HistoryWriter(Loop& loop, const std::string& file,
                              std::function<void(const std::string&)> warn)
     : warn_(std::move(warn)), disk_(loop) {
-  auto opened = HistoryFile::open(file);
+  auto opened = history::HistoryFile::open(file);
   if (!opened) {
     warn_("Older history events will not be archived: " + opened.error().message);
     return;
@@ -29,4 +29,4 @@ void HistoryWriter::update(const ClusterState& state) {
   });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

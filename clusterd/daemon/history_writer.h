@@ -11,7 +11,7 @@
 #include "clusterd/ports/archive.h"
 #include "clusterd/runtime/history_archiver.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class HistoryWriter {
  public:
@@ -30,4 +30,4 @@ class HistoryWriter {
   Worker disk_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

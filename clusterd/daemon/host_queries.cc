@@ -6,7 +6,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/daemon.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 void HostQueries::start(ClientId client, const ControlRequest& request) {
   if (const auto problem = validate(request)) {
@@ -58,4 +58,4 @@ void HostQueries::finish(ClientId client, const ControlReply& reply) {
   control_.reply(client, reply);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

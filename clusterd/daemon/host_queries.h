@@ -8,7 +8,7 @@
 #include "clusterd/ports/loop.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class HostQueries {
  public:
@@ -16,7 +16,7 @@ class HostQueries {
   static constexpr std::size_t kMaxInProgress = 4;
 
   // All arguments stay valid for as long as the loop runs.
-  HostQueries(Loop& loop, LibvirtHypervisor& hypervisor, const Controller& controller,
+  HostQueries(Loop& loop, libvirt::LibvirtHypervisor& hypervisor, const Controller& controller,
               Control& control)
       : loop_(loop), hypervisor_(hypervisor), controller_(controller), control_(control) {}
 
@@ -31,10 +31,10 @@ class HostQueries {
   void finish(ClientId client, const ControlReply& reply);
 
   Loop& loop_;
-  LibvirtHypervisor& hypervisor_;
+  libvirt::LibvirtHypervisor& hypervisor_;
   const Controller& controller_;
   Control& control_;
   std::size_t in_progress_ = 0;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

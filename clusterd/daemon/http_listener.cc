@@ -5,9 +5,9 @@
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
-HttpListener::HttpListener(Loop& loop, Website& site, HttpServerOptions options,
+HttpListener::HttpListener(Loop& loop, Website& site, http::HttpServerOptions options,
                            std::string setting,
                            std::function<void(const std::string& line)> on_change)
     : loop_(loop),
@@ -27,7 +27,7 @@ void HttpListener::changed() {
 }
 
 void HttpListener::attempt() {
-  auto server = HttpServer::open(site_, options_);
+  auto server = http::HttpServer::open(site_, options_);
   if (server) {
     server_ = std::move(server).value();
     if (std::exchange(problem_, std::nullopt)) {
@@ -40,4 +40,4 @@ void HttpListener::attempt() {
   if (std::exchange(problem_, problem) != problem) on_change_(render(problem));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

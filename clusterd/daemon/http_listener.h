@@ -13,7 +13,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/ports/loop.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class HttpListener {
  public:
@@ -22,7 +22,7 @@ class HttpListener {
   // Makes the first attempt at once. `setting` is the key in clusterd.yaml that holds the address.
   // `on_change` receives a log line when the problem appears, changes or ends, and may be called
   // from this constructor. `loop` and `site` outlive the listener.
-  HttpListener(Loop& loop, Website& site, HttpServerOptions options, std::string setting,
+  HttpListener(Loop& loop, Website& site, http::HttpServerOptions options, std::string setting,
                std::function<void(const std::string& line)> on_change);
   ~HttpListener();
   HttpListener(const HttpListener&) = delete;
@@ -38,12 +38,12 @@ class HttpListener {
 
   Loop& loop_;
   Website& site_;
-  const HttpServerOptions options_;
+  const http::HttpServerOptions options_;
   const std::string setting_;
   const std::function<void(const std::string& line)> on_change_;
-  std::unique_ptr<HttpServer> server_;
+  std::unique_ptr<http::HttpServer> server_;
   std::optional<Notice> problem_;
   Loop::TimerId retry_ = Loop::kNoTimer;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

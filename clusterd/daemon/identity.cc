@@ -14,7 +14,7 @@
 
 #include "clusterd/os/safe_file.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 namespace {
 
 Result<Uuid> read_uuid(const std::string& file) {
@@ -84,4 +84,4 @@ Result<Descriptor> lock_host(const std::string& run_dir) {
       file);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -8,7 +8,7 @@
 #include "clusterd/engine/controller.h"
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 struct IdentityFiles {
   std::string machine_id;
@@ -31,4 +31,4 @@ struct IdentityFiles {
 // or the process exits. Fails if another daemon holds it.
 [[nodiscard]] Result<Descriptor> lock_host(const std::string& run_dir);
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

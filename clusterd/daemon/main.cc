@@ -22,8 +22,8 @@ constexpr const char* kUsage =
 
 // The libvirt hook, which blocks unauthorized VM starts, has its directories fixed at build time.
 // If the daemon used other ones, the hook would block nothing, and a VM could run twice.
-clusterd::Status check_directories(const clusterd::NodeSettings& node) {
-  const clusterd::NodeSettings built;
+clusterd::Status check_directories(const clusterd::config::NodeSettings& node) {
+  const clusterd::config::NodeSettings built;
   if (node.state_dir == built.state_dir && node.run_dir == built.run_dir) {
     return clusterd::ok_status();
   }
@@ -54,18 +54,18 @@ int main(int argc, char** argv) {
       return 2;
     }
   }
-  const auto loaded = clusterd::load_node_settings(file);
-  if (const auto* errors = std::get_if<clusterd::ConfigErrors>(&loaded)) {
+  const auto loaded = clusterd::config::load_node_settings(file);
+  if (const auto* errors = std::get_if<clusterd::config::ConfigErrors>(&loaded)) {
     for (const auto& error : *errors) std::fprintf(stderr, "%s\n", error.str().c_str());
     return 1;
   }
-  const auto& node = std::get<clusterd::NodeSettings>(loaded);
+  const auto& node = std::get<clusterd::config::NodeSettings>(loaded);
   if (const auto valid = check_directories(node); !valid) {
     std::fprintf(stderr, "%s: %s\n", file.c_str(), valid.error().message.c_str());
     return 1;
   }
   if (check_only) return 0;
-  const auto ended = clusterd::run_daemon(node);
+  const auto ended = clusterd::node_daemon::run_daemon(node);
   if (!ended) std::fprintf(stderr, "clusterd: %s\n", ended.error().message.c_str());
   // Workers whose calls have not returned are still running. A return from main() would destroy
   // the static objects that they use, in this program and in its libraries.

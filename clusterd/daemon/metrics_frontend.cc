@@ -7,10 +7,10 @@
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/runtime/metrics_collector.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
-MetricsFrontend::MetricsFrontend(Loop& loop, MetricsExporter& metrics,
-                                 std::unique_ptr<StateCache> cache, HttpServerOptions options,
+MetricsFrontend::MetricsFrontend(Loop& loop, metrics::MetricsExporter& metrics,
+                                 std::unique_ptr<StateCache> cache, http::HttpServerOptions options,
                                  std::function<void(const std::string&)> on_change)
     : metrics_(metrics),
       cache_(std::move(cache)),
@@ -18,7 +18,7 @@ MetricsFrontend::MetricsFrontend(Loop& loop, MetricsExporter& metrics,
 
 HttpResponse MetricsFrontend::get(const HttpRequest& request) {
   std::optional<HttpResponse> response;
-  if (request.path == MetricsExporter::kPath) {
+  if (request.path == metrics::MetricsExporter::kPath) {
     cache_->read([&](const auto& copy, ReserveWatch& watch) {
       publish_gauges(copy, watch);
       response = metrics_.get(request);  // within the read, after which memory is released
@@ -30,11 +30,11 @@ HttpResponse MetricsFrontend::get(const HttpRequest& request) {
 void MetricsFrontend::publish_gauges(const StateCache::Source& copy, ReserveWatch& watch) {
   const Stopwatch stopwatch;
   const auto& reserve = watch.current(copy.state, copy.now);
-  metrics_.observe(Timed::reserve_check, "", stopwatch.seconds());
+  metrics_.observe(metrics::Timed::reserve_check, "", stopwatch.seconds());
   MetricsSnapshot snapshot = snapshot_of(copy.state, copy.local, copy.now, reserve);
   snapshot.recording = recording_;
   metrics_.publish(std::move(snapshot));
   metrics_.publish_replicas(report_replicas(copy.state, copy.local, copy.now));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

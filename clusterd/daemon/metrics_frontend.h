@@ -11,13 +11,14 @@
 #include "clusterd/daemon/http_listener.h"
 #include "clusterd/runtime/state_cache.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class MetricsFrontend final : private Website {
  public:
   // `metrics` outlives this object. HttpListener describes `on_change`.
-  MetricsFrontend(Loop& loop, MetricsExporter& metrics, std::unique_ptr<StateCache> cache,
-                  HttpServerOptions options, std::function<void(const std::string&)> on_change);
+  MetricsFrontend(Loop& loop, metrics::MetricsExporter& metrics, std::unique_ptr<StateCache> cache,
+                  http::HttpServerOptions options,
+                  std::function<void(const std::string&)> on_change);
   // The loop has stopped, so the server's thread must stop waiting for it before it can be joined.
   ~MetricsFrontend() override { cache_->close(); }
 
@@ -30,10 +31,10 @@ class MetricsFrontend final : private Website {
   [[nodiscard]] std::string events_after(std::uint64_t&) override { return {}; }
   void publish_gauges(const StateCache::Source& copy, ReserveWatch& watch);
 
-  MetricsExporter& metrics_;
+  metrics::MetricsExporter& metrics_;
   const std::unique_ptr<StateCache> cache_;
   std::atomic<bool> recording_ = false;
   HttpListener listener_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -17,22 +17,23 @@
 #include "clusterd/os/wall_clock.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 namespace {
 
-GuestProberOptions prober_options(MetricsExporter& metrics) {
-  GuestProberOptions options;
+probes::GuestProberOptions prober_options(metrics::MetricsExporter& metrics) {
+  probes::GuestProberOptions options;
   options.seed = std::random_device{}();
   options.read_links = read_link_addresses;
   options.counted = [&metrics](const char* outcome) { metrics.count_guest_check(outcome); };
   options.timed = [&metrics](const char* check, double seconds) {
-    metrics.observe(Timed::guest_check, check, seconds);
+    metrics.observe(metrics::Timed::guest_check, check, seconds);
   };
   return options;
 }
 
-DiskWatcherOptions disk_options(const NodeSettings& settings, MetricsExporter& metrics) {
-  DiskWatcherOptions options;
+disks::DiskWatcherOptions disk_options(const config::NodeSettings& settings,
+                                       metrics::MetricsExporter& metrics) {
+  disks::DiskWatcherOptions options;
   options.uri = settings.libvirt_uri;
   options.detect_hung_io = settings.detect_hung_io;
   options.exports_local_files = read_keys("/etc/libvirt/qemu.conf").contains("shared_filesystems");
@@ -40,10 +41,10 @@ DiskWatcherOptions disk_options(const NodeSettings& settings, MetricsExporter& m
   return options;
 }
 
-HeartbeatClientOptions heartbeat_options(MetricsExporter& metrics) {
-  HeartbeatClientOptions options;
+storage::HeartbeatClientOptions heartbeat_options(metrics::MetricsExporter& metrics) {
+  storage::HeartbeatClientOptions options;
   options.on_poll = [&metrics](const std::string& storage, double seconds) {
-    metrics.observe(Timed::heartbeat, storage, seconds);
+    metrics.observe(metrics::Timed::heartbeat, storage, seconds);
   };
   return options;
 }
@@ -51,15 +52,15 @@ HeartbeatClientOptions heartbeat_options(MetricsExporter& metrics) {
 libvirt::FirmwareOptions firmware_options() {
   libvirt::FirmwareOptions options;
   // Without Corosync the daemon does not start, and open_watchdog() reports why.
-  const auto corosync = read_corosync_settings();
+  const auto corosync = corosync::read_corosync_settings();
   if (corosync && !corosync.value().key_file.empty()) options.key_file = corosync.value().key_file;
   return options;
 }
 
 }  // namespace
 
-NodeAdapters::NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSettings& settings,
-                           bool may_sleep, Hooks hooks)
+NodeAdapters::NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics,
+                           const config::NodeSettings& settings, bool may_sleep, Hooks hooks)
     : loop_(loop),
       metrics_(metrics),
       settings_(settings),
@@ -72,21 +73,22 @@ NodeAdapters::NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSetti
       prober_(prober_options(metrics), hypervisor_, events_),
       heartbeat_(loop, events_, heartbeat_options(metrics)) {}
 
-std::unique_ptr<FileStore> NodeAdapters::make_store() {
-  FileStoreOptions options;
+std::unique_ptr<store::FileStore> NodeAdapters::make_store() {
+  store::FileStoreOptions options;
   options.sync_data = [this](int fd) {
     const Stopwatch sync;
     const int result = ::fdatasync(fd);
-    metrics_.observe(Timed::store_sync, "", sync.seconds());
+    metrics_.observe(metrics::Timed::store_sync, "", sync.seconds());
     return result;
   };
   // No entry is durable, and therefore no VM can start, before its hook file is durable (R23).
   options.before_write = [this] { return hypervisor_.write_protection(); };
-  return std::make_unique<FileStore>(settings_.state_dir + "/state", events_, std::move(options));
+  return std::make_unique<store::FileStore>(settings_.state_dir + "/state", events_,
+                                            std::move(options));
 }
 
-LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
-  LibvirtOptions options;
+libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
+  libvirt::LibvirtOptions options;
   options.uri = settings_.libvirt_uri;
   options.virt_type = settings_.virt_type;
   options.may_sleep = may_sleep;
@@ -97,13 +99,13 @@ LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.firmware = firmware_options();
   options.hook = libvirt::kHookPath;
   options.log = [this](const std::string& line) {
-    loop_.post([this, line] { hooks_.log(LogLevel::info, line); });
+    loop_.post([this, line] { hooks_.log(qb::LogLevel::info, line); });
   };
   options.domain_started = [this](VmId vm) { disks_.on_domain_started(vm); };
   options.io_error = [this](VmId vm, const std::string& alias) { disks_.on_io_error(vm, alias); };
   options.called = [this](const char* function) { metrics_.count_libvirt_call(function); };
   options.returned = [this](const char* function, double seconds, bool failed) {
-    metrics_.observe(Timed::libvirt_call, function, seconds);
+    metrics_.observe(metrics::Timed::libvirt_call, function, seconds);
     if (failed) metrics_.count_libvirt_error(function);
   };
   return options;
@@ -119,7 +121,7 @@ block::JobOptions NodeAdapters::job_options() {
   options.virt_type = settings_.virt_type;
   options.firmware = firmware_options();
   options.log = [this](const std::string& line) {
-    loop_.post([this, line] { hooks_.log(LogLevel::warning, line); });
+    loop_.post([this, line] { hooks_.log(qb::LogLevel::warning, line); });
   };
   return options;
 }
@@ -137,14 +139,14 @@ site::LinkOptions NodeAdapters::link_options() {
 }
 
 Status NodeAdapters::open_watchdog(const BootId& boot) {
-  const auto corosync = read_corosync_settings();
+  const auto corosync = corosync::read_corosync_settings();
   if (!corosync) return corosync.error();
-  WatchdogClientOptions options;
+  watchdog::WatchdogClientOptions options;
   options.device = settings_.watchdog_device;
   options.boot = boot.str();
-  if (is_virtual_machine()) options.unsafe = kVirtualWatchdog;
+  if (host::is_virtual_machine()) options.unsafe = host::kVirtualWatchdog;
   options.ring = corosync.value().ring_change;
-  watchdog_ = std::make_unique<WatchdogClient>(loop_, events_, std::move(options));
+  watchdog_ = std::make_unique<watchdog::WatchdogClient>(loop_, events_, std::move(options));
   return ok_status();
 }
 
@@ -153,11 +155,11 @@ Result<Loaded> NodeAdapters::load_state() {
   if (!stored) return stored.error();
   // The guard covers only the replay. A daemon that is killed while it waits for a slow disk must
   // not count as a crash.
-  const ReplayGuard guard(settings_.run_dir + "/replaying");
+  const store::ReplayGuard guard(settings_.run_dir + "/replaying");
   const auto crashes = guard.begin();
   if (!crashes) return crashes.error();
-  if (crashes.value() >= ReplayGuard::kMaxCrashes) {
-    hooks_.log(LogLevel::error,
+  if (crashes.value() >= store::ReplayGuard::kMaxCrashes) {
+    hooks_.log(qb::LogLevel::error,
                "clusterd crashed twice while replaying its stored state, and is starting without "
                "it. Please report this bug with the *.diverged files in the state directory");
     if (const Status moved = store_->move_aside(""); !moved) return moved.error();
@@ -170,4 +172,4 @@ Result<Loaded> NodeAdapters::load_state() {
   return loaded;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

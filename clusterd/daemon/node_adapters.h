@@ -26,21 +26,21 @@
 #include "resource-agents/site/link/link_adapter.h"
 #include "resource-agents/site/replication_adapter.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class NodeAdapters {
  public:
   // All are called on the main loop.
   struct Hooks {
     std::function<void(Event)> consume;
-    std::function<void(LogLevel, const std::string&)> log;
+    std::function<void(qb::LogLevel, const std::string&)> log;
     std::function<void(const std::string& line)> on_listener_change;
   };
 
   // `loop`, `metrics` and `settings` outlive the adapters, and the loop does not run after their
   // destruction. `may_sleep` (this host can be suspended) is reported to the other nodes.
-  NodeAdapters(Loop& loop, MetricsExporter& metrics, const NodeSettings& settings, bool may_sleep,
-               Hooks hooks);
+  NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics, const config::NodeSettings& settings,
+               bool may_sleep, Hooks hooks);
 
   // Creates watchdog(). Fails if Corosync's settings cannot be read.
   [[nodiscard]] Status open_watchdog(const BootId& boot);
@@ -51,10 +51,10 @@ class NodeAdapters {
 
   [[nodiscard]] EventQueue& events() { return events_; }
   [[nodiscard]] Store& store() { return *store_; }
-  [[nodiscard]] LibvirtHypervisor& hypervisor() { return hypervisor_; }
+  [[nodiscard]] libvirt::LibvirtHypervisor& hypervisor() { return hypervisor_; }
   [[nodiscard]] Fencer& fencer() { return fencer_; }
   [[nodiscard]] Prober& prober() { return prober_; }
-  [[nodiscard]] WatchdogClient& watchdog() { return *watchdog_; }
+  [[nodiscard]] watchdog::WatchdogClient& watchdog() { return *watchdog_; }
   [[nodiscard]] Heartbeat& heartbeat() { return heartbeat_; }
   [[nodiscard]] ResourceChecker& checker() { return checker_; }
   [[nodiscard]] Disks& disks() { return disks_; }
@@ -65,35 +65,36 @@ class NodeAdapters {
   [[nodiscard]] site::LinkAdapter& site_link() { return site_link_; }
 
  private:
-  [[nodiscard]] std::unique_ptr<FileStore> make_store();
-  [[nodiscard]] LibvirtOptions libvirt_options(bool may_sleep);
+  [[nodiscard]] std::unique_ptr<store::FileStore> make_store();
+  [[nodiscard]] libvirt::LibvirtOptions libvirt_options(bool may_sleep);
   [[nodiscard]] block::JobOptions job_options();
   [[nodiscard]] site::LinkOptions link_options();
 
   Loop& loop_;
-  MetricsExporter& metrics_;
-  const NodeSettings& settings_;
+  metrics::MetricsExporter& metrics_;
+  const config::NodeSettings& settings_;
   const Hooks hooks_;
   // Each of these may use the earlier ones until it is destroyed.
   EventQueue events_;
-  DiskWatcher disks_;
-  LibvirtHypervisor hypervisor_;
-  std::unique_ptr<FileStore> store_;
-  AgentFencer fencer_;
-  GuestProber prober_;
-  std::unique_ptr<WatchdogClient> watchdog_;
-  HeartbeatClient heartbeat_;
-  OcfAgents resources_{default_ocf_options(settings_.run_dir), events_};
-  CheckerProcess checker_{loop_, events_, settings_.libvirt_uri,
-                          [this](const std::string& line) { hooks_.log(LogLevel::warning, line); }};
+  disks::DiskWatcher disks_;
+  libvirt::LibvirtHypervisor hypervisor_;
+  std::unique_ptr<store::FileStore> store_;
+  agent::AgentFencer fencer_;
+  probes::GuestProber prober_;
+  std::unique_ptr<watchdog::WatchdogClient> watchdog_;
+  storage::HeartbeatClient heartbeat_;
+  ocf::OcfAgents resources_{ocf::default_ocf_options(settings_.run_dir), events_};
+  readiness::CheckerProcess checker_{
+      loop_, events_, settings_.libvirt_uri,
+      [this](const std::string& line) { hooks_.log(qb::LogLevel::warning, line); }};
   const std::shared_ptr<block::JobRunner> jobs_ =
       std::make_shared<block::JobRunner>(job_options(), hypervisor_);
   backup::BackupAdapter backups_{jobs_, events_};
   site::ReplicationAdapter replication_{jobs_, backup::seed_disks, events_};
   site::LinkAdapter site_link_{loop_, link_options(), events_};
-  LibvirtLoadSampler load_sampler_{settings_.libvirt_uri,
-                                   [this](const char* call) { metrics_.count_libvirt_call(call); },
-                                   events_};
+  load_sampler::LibvirtLoadSampler load_sampler_{
+      settings_.libvirt_uri, [this](const char* call) { metrics_.count_libvirt_call(call); },
+      events_};
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -10,13 +10,13 @@
 #include "clusterd/runtime/state_cache.h"
 #include "clusterd/web/site.h"
 
-namespace clusterd {
+namespace clusterd::node_daemon {
 
 class WebFrontend {
  public:
   // `node` is this node's name. HttpListener describes `on_change`.
   WebFrontend(Loop& loop, std::unique_ptr<StateCache> cache, const std::string& node,
-              HttpServerOptions options, std::function<void(const std::string&)> on_change)
+              http::HttpServerOptions options, std::function<void(const std::string&)> on_change)
       : cache_(std::move(cache)),
         site_(node, [this] { return cache_->responder(); }),
         listener_(loop, site_, std::move(options), "web_listen", std::move(on_change)) {}
@@ -31,4 +31,4 @@ class WebFrontend {
   HttpListener listener_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::node_daemon

@@ -18,7 +18,7 @@
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/file.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 namespace {
 
 constexpr std::size_t kMaxSecret = 4096;
@@ -165,4 +165,4 @@ Result<AgentCall> prepare_call(const FenceDevice& device, std::string_view actio
   return call;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

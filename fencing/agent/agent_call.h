@@ -14,7 +14,7 @@
 #include "clusterd/os/trusted_path.h"
 #include "fencing/agent/wiped_text.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 struct AgentCall {
   std::string program;             // absolute path
@@ -49,4 +49,4 @@ struct AgentCall {
 // file that is owned by root and inaccessible to group and others.
 [[nodiscard]] Result<WipedText> read_secret(const std::string& path);
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -16,7 +16,7 @@
 #include "fencing/agent/fence_test.h"
 #include "fencing/agent/power_run.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 class AgentFencer::Worker {
  public:
@@ -142,4 +142,4 @@ void AgentFencer::test(const RunFenceTest& request) {
   worker_->submit(request);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -8,7 +8,7 @@
 #include "clusterd/ports/fencer.h"
 #include "clusterd/ports/sink.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 struct AgentFencerOptions {
   // The PATH of the agents, in which they are also searched. See agent_search_path().
@@ -38,4 +38,4 @@ class AgentFencer final : public Fencer {
   std::unique_ptr<Worker> worker_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

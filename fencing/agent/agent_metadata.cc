@@ -8,7 +8,7 @@
 #include "clusterd/os/tool.h"
 #include "fencing/agent/agent_call.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 Result<std::string> agent_metadata(const std::string& agent) {
   const auto program = find_agent(agent, agent_search_path(""));
@@ -21,4 +21,4 @@ Result<std::string> agent_metadata(const std::string& agent) {
   return Error{fmt::format("agent {0} returned no metadata; check `{0} -o metadata`", agent)};
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

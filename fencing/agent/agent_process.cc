@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::agent {
 
 Result<AgentProcess> AgentProcess::spawn(const AgentCall& call, const std::string& search_path) {
   // Most agents are Python programs, whose deprecation warnings are of no use to an operator.
@@ -23,4 +23,4 @@ AgentProcess::Ended AgentProcess::reap() {
   return process_.reap();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -9,7 +9,7 @@
 #include "fencing/agent/agent_call.h"
 #include "fencing/agent/redact.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 class AgentProcess {
  public:
@@ -35,4 +35,4 @@ class AgentProcess {
   OutputTail tail_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -13,7 +13,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/model/config/fence_endpoint.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 namespace {
 
 constexpr std::size_t kMaxExcerpt = 300;  // bytes of agent output in a message
@@ -246,4 +246,4 @@ void CallRunner::report() {
   }
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

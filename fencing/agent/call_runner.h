@@ -18,7 +18,7 @@
 #include "clusterd/model/cluster/fencing.h"
 #include "fencing/agent/agent_process.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 // Calls start in descending order of urgency.
 enum class Urgency {
@@ -123,4 +123,4 @@ class CallRunner {
   std::list<AgentProcess> dying_;  // killed, not yet reaped
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -7,7 +7,7 @@
 
 #include "fencing/agent/plug_list.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 namespace {
 
 std::string device_json(const NamedDevice& device, const CallResult& result, std::string problem) {
@@ -134,4 +134,4 @@ void FenceTest::finish_when_complete() {
   ended(std::move(event));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -15,7 +15,7 @@
 
 #include "fencing/agent/round.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 class FenceTest {
  public:
@@ -53,4 +53,4 @@ class FenceTest {
 // Returns `text` as a quoted JSON string. Non-ASCII bytes become '?'.
 [[nodiscard]] std::string json_string(std::string_view text);
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -9,7 +9,7 @@
 #include "fencing/agent/redact.h"
 #include "fencing/agent/round.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 namespace {
 
 constexpr std::size_t kMaxPlugsShown = 10;
@@ -53,4 +53,4 @@ std::optional<std::string> missing_plug(const NamedDevice& device, const CallRes
                      more == 0 ? "" : fmt::format(" and {} more", more));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

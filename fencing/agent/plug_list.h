@@ -7,7 +7,7 @@
 
 #include "fencing/agent/call_runner.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 // Returns the plug in the device's options, or an empty string unless there is exactly one.
 [[nodiscard]] std::string plug_of(const FenceDevice& device);
@@ -20,4 +20,4 @@ namespace clusterd {
 [[nodiscard]] std::optional<std::string> missing_plug(const NamedDevice& device,
                                                       const CallResult& list);
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

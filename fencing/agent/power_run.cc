@@ -7,7 +7,7 @@
 
 #include "clusterd/base/assert.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 namespace {
 
 // In bytes. Below limits::kDetail, at which the runtime would truncate the text.
@@ -175,4 +175,4 @@ void PowerRun::finish(Outcome outcome) {
   ended(std::move(event));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -15,7 +15,7 @@
 
 #include "fencing/agent/round.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 class PowerRun {
  public:
@@ -54,4 +54,4 @@ class PowerRun {
   std::unique_ptr<Round> round_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-namespace clusterd {
+namespace clusterd::agent {
 
 void OutputTail::append(std::string_view bytes) {
   bytes_.reserve(2 * kKept);  // avoids reallocation, which would leave secrets in freed memory
@@ -47,4 +47,4 @@ std::string OutputTail::shown(const std::vector<WipedText>& secrets) const {
   return shown;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -8,7 +8,7 @@
 
 #include "fencing/agent/wiped_text.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 // Retains the end of a stream, plus enough earlier bytes to recognize a secret that straddles the
 // truncation point.
@@ -32,4 +32,4 @@ class OutputTail {
   std::vector<char> bytes_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -5,7 +5,7 @@
 
 #include "clusterd/base/assert.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 bool succeeded(const std::string& action, const CallResult& result) {
   if (action == "status") return power_of(result) != Power::unknown;
@@ -60,4 +60,4 @@ void Round::on_result(std::size_t index, const CallResult& result) {
   done(std::move(results_));  // may destroy this object
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -9,7 +9,7 @@
 
 #include "fencing/agent/call_runner.h"
 
-namespace clusterd {
+namespace clusterd::agent {
 
 struct RoundRequest {
   std::vector<NamedDevice> level;
@@ -55,4 +55,4 @@ class Round {
   std::vector<CallResult> results_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

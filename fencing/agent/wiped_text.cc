@@ -4,7 +4,7 @@
 
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::agent {
 
 WipedText& WipedText::operator=(WipedText&& other) noexcept {
   if (this == &other) return *this;
@@ -30,4 +30,4 @@ void WipedText::wipe() noexcept {
   bytes_.clear();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

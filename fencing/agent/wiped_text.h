@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-namespace clusterd {
+namespace clusterd::agent {
 
 class WipedText {
  public:
@@ -28,4 +28,4 @@ class WipedText {
   std::vector<char> bytes_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::agent

@@ -5,7 +5,7 @@
 
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 HeartbeatClient::HeartbeatClient(Loop& loop, Sink<HeartbeatEvent>& events,
                                  HeartbeatClientOptions options)
@@ -21,7 +21,7 @@ HeartbeatClient::~HeartbeatClient() {
 }
 
 void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
-  const Instant now = boottime();
+  const Instant now = watchdog::boottime();
   HeartbeatRequest packet{kHeartbeatVersion, request.cluster, request.self, 0, {}};
   std::erase_if(storages_, [&](const auto& known) {
     const auto wanted = request.storages.find(known.first);
@@ -73,7 +73,7 @@ void HeartbeatClient::receive(std::string_view packet) {
   if (options_.on_poll) {
     options_.on_poll(result->storage, static_cast<double>(result->duration) / 1e6);
   }
-  storage->second.tracker.record_poll(result->heartbeats, result->begun, boottime());
+  storage->second.tracker.record_poll(result->heartbeats, result->begun, watchdog::boottime());
   post_if_changed(storage->first, storage->second);
 }
 
@@ -86,7 +86,7 @@ void HeartbeatClient::advance_clock() {
 }
 
 void HeartbeatClient::post_if_changed(const std::string& name, Storage& storage) {
-  std::optional<StorageObserved> observed = storage.tracker.observation(boottime());
+  std::optional<StorageObserved> observed = storage.tracker.observation(watchdog::boottime());
   if (!observed) return;
   observed->storage = name;
   if (storage.posted == observed) return;
@@ -94,4 +94,4 @@ void HeartbeatClient::post_if_changed(const std::string& name, Storage& storage)
   events_.post(std::move(*observed));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

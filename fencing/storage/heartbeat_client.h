@@ -11,7 +11,7 @@
 #include "clusterd/ports/sink.h"
 #include "fencing/storage/heartbeat_protocol.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 struct HeartbeatClientOptions {
   std::string socket = kHeartbeatSocket;
@@ -51,4 +51,4 @@ class HeartbeatClient final : public Heartbeat {
   Loop::TimerId timer_ = Loop::kNoTimer;  // runs while any storage is configured
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -11,7 +11,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 inline constexpr std::uint32_t kHeartbeatVersion = 1;
 inline constexpr const char* kHeartbeatSocket = "/run/clusterd/heartbeat";
@@ -56,4 +56,4 @@ template <class T>
   return value;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -19,7 +19,7 @@
 #include "fencing/storage/slot_device.h"
 #include "fencing/watchdog/boottime.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 namespace {
 
 constexpr Duration kShortestPause{100};  // between polls, even if a poll exceeds the interval
@@ -31,13 +31,13 @@ std::int64_t wall_clock() {
 }
 
 Slot heartbeat(const HeartbeatRequest& request) {
-  const auto now = static_cast<std::uint64_t>(boottime().time_since_epoch().count());
+  const auto now = static_cast<std::uint64_t>(watchdog::boottime().time_since_epoch().count());
   return Slot{request.cluster, request.self, now, wall_clock()};
 }
 
 HeartbeatResult poll_storage(SlotDevice& device, const HeartbeatRequest& request) {
   HeartbeatResult result;
-  result.begun = boottime();
+  result.begun = watchdog::boottime();
   const auto begun = std::chrono::steady_clock::now();
   auto seen = device.poll(heartbeat(request), request.highest);
   const auto duration = std::chrono::steady_clock::now() - begun;
@@ -158,10 +158,11 @@ void HeartbeatWriter::run_poller(const std::shared_ptr<Poller>& poller,
     result.storage = poller->name;
     result.path = poller->path;
     connection->send_result(result);
-    const Instant next = std::max(result.begun + kHeartbeatInterval, boottime() + kShortestPause);
+    const Instant next =
+        std::max(result.begun + kHeartbeatInterval, watchdog::boottime() + kShortestPause);
     lock.lock();
-    poller->changed.wait_for(lock, next - boottime(), [&] { return poller->stopped; });
+    poller->changed.wait_for(lock, next - watchdog::boottime(), [&] { return poller->stopped; });
   }
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -14,7 +14,7 @@
 #include "clusterd/os/descriptor.h"
 #include "fencing/storage/heartbeat_protocol.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 class HeartbeatWriter {
  public:
@@ -44,4 +44,4 @@ class HeartbeatWriter {
   std::map<std::string, std::shared_ptr<Poller>> pollers_;  // by storage
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

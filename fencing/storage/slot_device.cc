@@ -10,7 +10,7 @@
 #include <cstdlib>
 #include <cstring>
 
-namespace clusterd {
+namespace clusterd::storage {
 
 void SlotDevice::Free::operator()(char* memory) const {
   std::free(memory);
@@ -100,4 +100,4 @@ std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> SlotDevice::poll(const S
   return heartbeats;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -12,7 +12,7 @@
 #include "clusterd/os/descriptor.h"
 #include "fencing/storage/slots.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 struct PollError {
   PollFailure how = PollFailure::io_error;
@@ -47,4 +47,4 @@ class SlotDevice {
   Buffer buffer_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -5,7 +5,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/base/serialize.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 namespace {
 
 // Identifies the block in a hex dump. The number is the format version.
@@ -37,4 +37,4 @@ bool is_blank(std::string_view block) {
   return std::all_of(block.begin(), block.end(), [](char byte) { return byte == 0; });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

@@ -13,7 +13,7 @@
 
 #include "clusterd/model/ids.h"
 
-namespace clusterd {
+namespace clusterd::storage {
 
 inline constexpr std::size_t kSlotSize = 4096;
 inline constexpr std::uint32_t kHighestSlot = 255;  // the highest supported node id
@@ -39,4 +39,4 @@ struct Slot {
 // Returns whether the block contains only zeros.
 [[nodiscard]] bool is_blank(std::string_view block);
 
-}  // namespace clusterd
+}  // namespace clusterd::storage

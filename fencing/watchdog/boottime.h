@@ -6,7 +6,7 @@
 
 #include "clusterd/base/time.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 [[nodiscard]] inline Instant boottime() {
   timespec now{};
@@ -14,4 +14,4 @@ namespace clusterd {
   return Instant(Duration(now.tv_sec * 1000 + now.tv_nsec / 1000000));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

@@ -7,7 +7,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 namespace {
 
 // Returns the reason from a file with the contents "BOOT REASON". An entry of the current boot is
@@ -109,4 +109,4 @@ void WatchdogClient::close() {
   send(*request_);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

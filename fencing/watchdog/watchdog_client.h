@@ -9,7 +9,7 @@
 #include "clusterd/ports/watchdog.h"
 #include "fencing/watchdog/watchdog_protocol.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 struct WatchdogClientOptions {
   std::string device;  // such as /dev/watchdog; empty if this node has none
@@ -50,4 +50,4 @@ class WatchdogClient final : public Watchdog {
   std::string unreachable_;  // the connection error that was posted last
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

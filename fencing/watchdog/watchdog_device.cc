@@ -12,7 +12,7 @@
 
 #include "clusterd/os/file.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 Result<std::unique_ptr<WatchdogDevice>> WatchdogDevice::open(const std::string& path,
                                                              std::chrono::seconds timeout) {
@@ -76,4 +76,4 @@ bool WatchdogDevice::stop() {
   return write(fd_.get(), "V", 1) == 1;  // the kernel's "magic close" character
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

@@ -10,7 +10,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 class WatchdogDevice {
  public:
@@ -42,4 +42,4 @@ class WatchdogDevice {
   std::string unsafe_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

@@ -15,7 +15,7 @@
 #include <string>
 #include <type_traits>
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 inline constexpr const char* kWatchdogSocket = "/run/clusterd/watchdog";
 inline constexpr const char* kResetReason = "/var/lib/clusterd/last-reset";
@@ -67,4 +67,4 @@ inline constexpr std::size_t kMinReplySize =
 static_assert(std::is_trivially_copyable_v<WatchdogRequest>);
 static_assert(std::is_trivially_copyable_v<WatchdogReply>);
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

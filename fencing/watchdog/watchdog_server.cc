@@ -25,7 +25,7 @@
 #include "clusterd/os/packet_socket.h"
 #include "clusterd/os/wall_clock.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 namespace {
 
 Instant instant(std::int64_t ms) {
@@ -192,4 +192,4 @@ void WatchdogServer::broadcast_status() {
   for (const auto& [fd, client] : clients_) send_status(fd, client.last_request);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

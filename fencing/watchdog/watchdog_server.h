@@ -16,7 +16,7 @@
 #include "fencing/watchdog/watchdog_device.h"
 #include "fencing/watchdog/watchdog_protocol.h"
 
-namespace clusterd {
+namespace clusterd::watchdog {
 
 struct WatchdogServerOptions {
   std::string socket = kWatchdogSocket;
@@ -69,4 +69,4 @@ class WatchdogServer {
   std::shared_ptr<ReasonWriter> reason_writer_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::watchdog

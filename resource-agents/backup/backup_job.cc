@@ -108,7 +108,7 @@ class BackupRun {
     request_.point.order = job_.time.ms;
     request_.point.cluster = job_.cluster.str();
     request_.files[mover::kDomainFile] = declared.value();
-    request_.files[mover::kDeclarationFile] = write_vm_declaration(job_.vm.declarations);
+    request_.files[mover::kDeclarationFile] = config::write_vm_declaration(job_.vm.declarations);
     request_.seal = job_.active;
     return ok_status();
   }

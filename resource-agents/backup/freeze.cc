@@ -14,19 +14,19 @@ constexpr Duration kAgentStatusTimeout{3000};
 constexpr std::chrono::minutes kBootTime{3};
 constexpr Duration kThawTimeout{3000};
 
-AgentReply<std::string> ask_agent(libvirt::Session& session, VmId vm, const char* command,
-                                  Duration timeout) {
+libvirt::AgentReply<std::string> ask_agent(libvirt::Session& session, VmId vm, const char* command,
+                                           Duration timeout) {
   return libvirt::run_agent_command(session, vm, nlohmann::json{{"execute", command}}.dump(),
                                     timeout);
 }
 
-Status status_of(const AgentReply<std::string>& reply) {
-  const auto* failure = std::get_if<AgentFailure>(&reply);
+Status status_of(const libvirt::AgentReply<std::string>& reply) {
+  const auto* failure = std::get_if<libvirt::AgentFailure>(&reply);
   return failure != nullptr ? Status(Error{failure->detail}) : ok_status();
 }
 
 // Precondition: the reply is not a failure.
-bool agent_returned(const AgentReply<std::string>& reply, const nlohmann::json& expected) {
+bool agent_returned(const libvirt::AgentReply<std::string>& reply, const nlohmann::json& expected) {
   const auto parsed = nlohmann::json::parse(std::get<std::string>(reply), nullptr, false);
   const auto value = parsed.find("return");
   return value != parsed.end() && *value == expected;
@@ -54,8 +54,8 @@ bool has_agent_channel(const std::string& xml) {
 Status thaw_guest(libvirt::Session& session, VmId vm) {
   if (Status up = session.ensure(libvirt::Clock::now() + kThawTimeout); !up) return up;
   const auto reply = ask_agent(session, vm, "guest-fsfreeze-thaw", kThawTimeout);
-  const auto* failure = std::get_if<AgentFailure>(&reply);
-  if (failure == nullptr || failure->kind == AgentFailure::Kind::rejected) {
+  const auto* failure = std::get_if<libvirt::AgentFailure>(&reply);
+  if (failure == nullptr || failure->kind == libvirt::AgentFailure::Kind::rejected) {
     return require_thawed(session, vm);
   }
   const std::string xml = live_xml_of(libvirt::find_domain(session, vm));

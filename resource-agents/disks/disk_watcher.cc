@@ -17,10 +17,9 @@
 #include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
-namespace clusterd {
+namespace clusterd::disks {
 namespace {
 
-using disks::LiveDisk;
 using libvirt::Clock;
 using libvirt::Session;
 using libvirt::Ticket;
@@ -49,22 +48,22 @@ Clock::time_point next_multiple(Duration interval) {
   return now - now.time_since_epoch() % interval + interval;
 }
 
-disks::FileLock file_lock_of(const std::string& path) {
+FileLock file_lock_of(const std::string& path) {
   std::ifstream file("/proc/self/mountstats");
   const std::string mounts(std::istreambuf_iterator<char>(file), {});
   // Following the links can block, so it is avoided for a path that is visibly on NFS.
-  const disks::FileLock direct = disks::nfs_lock_of(mounts, path);
+  const FileLock direct = nfs_lock_of(mounts, path);
   if (direct.lock != DiskLock::none) return direct;
   std::error_code error;
   const auto resolved = std::filesystem::canonical(path, error);
-  return error ? direct : disks::nfs_lock_of(mounts, resolved.native());
+  return error ? direct : nfs_lock_of(mounts, resolved.native());
 }
 
 }  // namespace
 
 struct WatchedDisk {
   LiveDisk live;
-  disks::IoTracker io;
+  IoTracker io;
   DiskStatus status;  // without its member `io`
   Clock::time_point inspect_at = Clock::time_point::max();
   unsigned failed_inspections = 0;
@@ -245,7 +244,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
 
   // Keeps what is known about the disks that QEMU has not opened again.
   void set_disks(WatchedVm& watched, unsigned domain_id, const std::vector<LiveDisk>& live,
-                 const std::map<std::string, disks::FileLock>& file_locks) {
+                 const std::map<std::string, FileLock>& file_locks) {
     if (watched.domain_id != domain_id) watched.disks.clear();
     watched.domain_id = domain_id;
     auto before = std::exchange(watched.disks, {});
@@ -253,7 +252,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       WatchedDisk& disk = watched.disks[one.target] = before[one.target];
       if (disk.live == one) continue;
       const DiskStatus& known = watched.known[one.target];
-      disk = {one, disks::IoTracker(known.io)};
+      disk = {one, IoTracker(known.io)};
       if (const auto file = file_locks.find(one.target); file != file_locks.end()) {
         disk.status = {DiskIo::ok, file->second.lock, file->second.lease};
         disk.status.local = file->second.local && !options_.exports_local_files;
@@ -279,10 +278,10 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     });
   }
 
-  void store_inspection(WatchedDisk& disk, const Result<disks::RbdInspection>& found) {
+  void store_inspection(WatchedDisk& disk, const Result<RbdInspection>& found) {
     // A failure keeps the last result, because the client stays the same while QEMU runs.
     if (found) {
-      disk.status = disks::identify_client(*disk.live.rbd, found.value(), disk.status);
+      disk.status = identify_client(*disk.live.rbd, found.value(), disk.status);
     } else if (disk.status.lock == DiskLock::unidentified) {
       disk.status.problem = found.error().message;
     }
@@ -308,7 +307,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     if (!session.ensure(Clock::now() + kSuspectInterval)) return;
     const libvirt::Domain domain = libvirt::find_domain(session, vm);
     if (!domain) return;
-    const auto hung = disks::is_monitor_hung(session, domain.get(), kMonitorTimeout);
+    const auto hung = is_monitor_hung(session, domain.get(), kMonitorTimeout);
     const std::lock_guard lock(mutex_);
     WatchedVm* watched = find(vm, run);
     if (watched == nullptr || !hung || *hung == watched->qemu_hung) return;
@@ -328,8 +327,8 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     if (watched == nullptr) return std::nullopt;
     if (watched->xml == digest) return watched->disks;  // the XML includes the domain id
     lock.unlock();
-    const std::vector<LiveDisk> live = disks::read_live_disks(xml.get());
-    std::map<std::string, disks::FileLock> file_locks;
+    const std::vector<LiveDisk> live = read_live_disks(xml.get());
+    std::map<std::string, FileLock> file_locks;
     for (const LiveDisk& disk : live) {
       if (!disk.file.empty()) file_locks[disk.target] = file_lock_of(disk.file);
     }
@@ -353,19 +352,19 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     const auto current = domain ? refresh(session, domain.get(), vm, run) : std::nullopt;
     if (!current) return kSuspectInterval;
     // Only a command shows whether QEMU hangs, so a VM without a writable disk receives one too.
-    if (current->empty()) (void)disks::read_writes(session, domain.get(), "");
+    if (current->empty()) (void)read_writes(session, domain.get(), "");
     Duration interval = kSampleInterval;
-    std::map<std::string, std::vector<disks::VirtioQueue>> queues;  // a controller has many disks
+    std::map<std::string, std::vector<VirtioQueue>> queues;  // a controller has many disks
     std::string queue_problem;
     for (const auto& [target, disk] : *current) {
-      const auto writes = disks::read_writes(session, domain.get(), target);
+      const auto writes = read_writes(session, domain.get(), target);
       if (!writes) continue;
       const std::string& device = disk.live.virtio;
       const bool quiet =
           options_.detect_hung_io && !device.empty() && disk.io.needs_queues(*writes);
       if (quiet && !queues.contains(device)) {
-        const auto read = disks::read_queues(session, domain.get(), device);
-        queues[device] = read ? read.value() : std::vector<disks::VirtioQueue>();
+        const auto read = read_queues(session, domain.get(), device);
+        queues[device] = read ? read.value() : std::vector<VirtioQueue>();
         if (!read) queue_problem = read.error().message;
       }
       const std::lock_guard lock(mutex_);
@@ -373,9 +372,9 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       // After a timeout, a later sample may have found that the disk was detached.
       if (watched == nullptr || !watched->disks.contains(target)) break;
       if (quiet) watched->disks.at(target).queue_problem = queue_problem;
-      disks::IoTracker& io = watched->disks.at(target).io;
+      IoTracker& io = watched->disks.at(target).io;
       const Instant now(std::chrono::duration_cast<Duration>(Clock::now().time_since_epoch()));
-      io.record_sample(now, *writes, quiet ? queues[device] : std::vector<disks::VirtioQueue>());
+      io.record_sample(now, *writes, quiet ? queues[device] : std::vector<VirtioQueue>());
       if (io.is_suspect()) interval = kSuspectInterval;
       post_changes(vm, *watched);
     }
@@ -390,7 +389,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     for (const auto& [vm, watched] : vms_) {
       for (const auto& [target, disk] : watched.disks) {
         if (disk.inspect_at > now || due.size() == kMaxWatchedDisks) continue;
-        if (due.empty() || disks::has_same_credentials(*due.front().live.rbd, *disk.live.rbd)) {
+        if (due.empty() || has_same_credentials(*due.front().live.rbd, *disk.live.rbd)) {
           due.push_back({vm, *watched.domain_id, disk.live});
         }
       }
@@ -410,9 +409,8 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       // If QEMU has closed the image, the only client is another program.
       const auto domain = connected ? libvirt::find_domain(session, due[i].vm) : nullptr;
       const libvirt::Text xml(domain ? virDomainGetXMLDesc(domain.get(), 0) : nullptr);
-      const bool still_open =
-          xml && virDomainGetID(domain.get()) == due[i].domain_id &&
-          std::ranges::count(disks::read_live_disks(xml.get()), due[i].live) > 0;
+      const bool still_open = xml && virDomainGetID(domain.get()) == due[i].domain_id &&
+                              std::ranges::count(read_live_disks(xml.get()), due[i].live) > 0;
       if (!still_open) results[i] = Error{"libvirt does not report the disk"};
       const std::lock_guard lock(mutex_);
       WatchedDisk* disk = find(due[i]);
@@ -425,7 +423,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
 
   const DiskWatcherOptions options_;
   libvirt::CallCounter calls_;
-  const disks::RbdTool tool_;
+  const RbdTool tool_;
   std::mutex mutex_;
   Sink<DisksEvent>* sink_;  // null after close()
   std::map<VmId, WatchedVm> vms_;
@@ -460,4 +458,4 @@ void DiskWatcher::on_domain_started(VmId vm) {
   core_->on_domain_started(vm);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::disks

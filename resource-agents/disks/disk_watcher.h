@@ -11,7 +11,7 @@
 #include "clusterd/ports/disks.h"
 #include "clusterd/ports/sink.h"
 
-namespace clusterd {
+namespace clusterd::disks {
 
 // Returns the path of clusterd-rbd, which is installed beside the program of this process.
 [[nodiscard]] inline std::string installed_rbd_program() {
@@ -53,4 +53,4 @@ class DiskWatcher final : public Disks {
   std::shared_ptr<Core> core_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::disks

@@ -15,7 +15,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 
 struct AgentFailure {
   enum class Kind : std::uint8_t {
@@ -64,4 +64,4 @@ class GuestAgent {
   virtual void output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) = 0;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

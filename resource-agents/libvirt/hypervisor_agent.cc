@@ -4,7 +4,7 @@
 #include "resource-agents/libvirt/agent_calls.h"
 #include "resource-agents/libvirt/hypervisor_core.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 namespace {
 
 constexpr int kPingTries = 4;
@@ -17,7 +17,7 @@ constexpr Duration kOutputTimeout{500};
 }  // namespace
 
 // An agent that connected before this daemon started causes no event, so it must be pinged.
-void LibvirtHypervisor::Core::ping_if_new(const libvirt::DomainDetails& queried) {
+void LibvirtHypervisor::Core::ping_if_new(const DomainDetails& queried) {
   if (queried.agent_connected && !queried.observation.agent) submit_ping(queried.observation.vm);
 }
 
@@ -27,7 +27,7 @@ void LibvirtHypervisor::Core::submit_ping(VmId vm) {
 
 void LibvirtHypervisor::Core::ping(VmId vm, int attempt) {
   const Duration timeout = options.agent_timeout;
-  const auto call = [=](Session& session) { return libvirt::ping_agent(session, vm, timeout); };
+  const auto call = [=](Session& session) { return ping_agent(session, vm, timeout); };
   call_agent<int>(vm, timeout, call, [self = shared_from_this(), vm, attempt](const auto& reply) {
     if (const int* domain_id = std::get_if<int>(&reply)) {
       self->agents.record_reply(vm, *domain_id);
@@ -74,7 +74,7 @@ void LibvirtHypervisor::ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive>
   core_->call_agent<AgentAlive>(
       vm, timeout,
       [vm, timeout](Session& session) -> AgentReply<AgentAlive> {
-        auto reply = libvirt::ping_agent(session, vm, timeout);
+        auto reply = ping_agent(session, vm, timeout);
         if (auto* failed = std::get_if<AgentFailure>(&reply)) return std::move(*failed);
         return AgentAlive{};
       },
@@ -86,7 +86,7 @@ void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
   core_->call_agent<std::string>(
       vm, timeout,
       [vm, timeout, json = std::move(json)](Session& session) {
-        return libvirt::run_agent_command(session, vm, json, timeout);
+        return run_agent_command(session, vm, json, timeout);
       },
       std::move(on_reply));
 }
@@ -94,8 +94,7 @@ void LibvirtHypervisor::command(VmId vm, std::string json, Duration timeout,
 void LibvirtHypervisor::addresses(VmId vm, Duration timeout,
                                   ReplyHandler<std::vector<std::string>> on_reply) {
   core_->call_agent<std::vector<std::string>>(
-      vm, timeout,
-      [vm, timeout](Session& session) { return libvirt::read_addresses(session, vm, timeout); },
+      vm, timeout, [vm, timeout](Session& session) { return read_addresses(session, vm, timeout); },
       std::move(on_reply));
 }
 
@@ -104,7 +103,7 @@ void LibvirtHypervisor::addresses(VmId vm, Duration timeout,
 void LibvirtHypervisor::output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) {
   core_->submit_agent_work<GuestIoCounters>(
       WorkKind::query, std::nullopt, kOutputTimeout,
-      [vm](Session& session) { return libvirt::read_output(session, vm); }, std::move(on_reply));
+      [vm](Session& session) { return read_output(session, vm); }, std::move(on_reply));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

@@ -4,7 +4,7 @@
 // needs a new connection, however, so only an attempt to open one shows that a start would work.
 #include "resource-agents/libvirt/hypervisor_core.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 namespace {
 
 constexpr Duration kConnectionCheckTimeout{10000};
@@ -36,7 +36,7 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
   pool.call_at(due, [core, fail] {
     const auto deadline = Clock::now() + kConnectionCheckTimeout;
     const auto run = [core, fail, deadline](Session&, Ticket& ticket) {
-      libvirt::CallCounter uncounted;  // the metrics count only the work for VMs
+      CallCounter uncounted;  // the metrics count only the work for VMs
       const Status opened = Session(core->options.uri, uncounted).ensure(deadline);
       if (!ticket.claim()) return;
       if (!opened) return fail(opened.error().message);
@@ -50,4 +50,4 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
   });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

@@ -20,12 +20,7 @@
 #include "resource-agents/libvirt/slow_agents.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
-namespace clusterd {
-
-using libvirt::Clock;
-using libvirt::Session;
-using libvirt::Ticket;
-using libvirt::WorkKind;
+namespace clusterd::libvirt {
 
 inline constexpr Duration kConnectionCheckInterval{5000};
 inline constexpr const char* kLibvirtTimeout = "libvirt did not respond in time";
@@ -67,21 +62,21 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   // `timeout_detail`. `set_name` names the diagnostics that were saved before it, if any.
   template <class Request>
   void perform(WorkKind kind, const Request& request, Clock::time_point until,
-               VmOperationEnded (*execute)(Session&, const libvirt::OperationContext&,
-                                           const Request&, Clock::time_point),
+               VmOperationEnded (*execute)(Session&, const OperationContext&, const Request&,
+                                           Clock::time_point),
                const char* timeout_detail, const std::string& set_name = "") {
     const auto core = shared_from_this();
     pool.submit({kind, request.vm, until,
                  [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
-                   const libvirt::OperationContext context{core->grants, core->stops, core->agents,
-                                                           ticket, core->firmware};
+                   const OperationContext context{core->grants, core->stops, core->agents, ticket,
+                                                  core->firmware};
                    VmOperationEnded ended = execute(session, context, request, until);
                    ended.diagnostics = set_name;
                    if constexpr (std::is_same_v<Request, DispatchStart>) {
                      // After an unknown outcome, the VM may run too.
                      if (ended.outcome != Outcome::failed_without_effect) core->announce(request);
                    }
-                   core->finish(libvirt::with_hook_records(session, std::move(ended)), ticket);
+                   core->finish(with_hook_records(session, std::move(ended)), ticket);
                  },
                  [core, op = request.op, vm = request.vm, timeout_detail, set_name] {
                    core->expire_operation(op, vm, timeout_detail, set_name);
@@ -95,7 +90,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   void stop_with_memory(const DispatchStop& request, const std::string& set_name);
   void resume(Session& session, VmId vm, Clock::time_point deadline);
   template <class Reply>
-  void read_files(std::function<Reply(libvirt::DiagnosticsStore&)> read, Reply on_timeout,
+  void read_files(std::function<Reply(DiagnosticsStore&)> read, Reply on_timeout,
                   std::function<void(Reply)> on_reply);
   // The job to end before a query. `outgoing_migration` also resumes the guest on this node.
   enum class JobToEnd { nothing, migration, outgoing_migration };
@@ -107,7 +102,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   FirmwareCaptured run_capture(Session& session, CaptureFirmware request,
                                Clock::time_point deadline);
   void save_displaced_firmware(const AdmitMigration& request);
-  void ping_if_new(const libvirt::DomainDetails& queried);
+  void ping_if_new(const DomainDetails& queried);
   void submit_ping(VmId vm);
   void ping(VmId vm, int attempt);
   template <class T>
@@ -131,23 +126,23 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   std::mutex connection_mutex;  // for the next two members, and for the order of their events
   bool receives_events = false;
   std::optional<std::string> refusal;  // why libvirt accepts no new connection
-  libvirt::Outbox outbox;
-  libvirt::CallCounter calls;
-  libvirt::Grants grants;
-  libvirt::Protection protection;
-  libvirt::HookCheck hook;
-  libvirt::DiagnosticsStore diagnostics;
+  Outbox outbox;
+  CallCounter calls;
+  Grants grants;
+  Protection protection;
+  HookCheck hook;
+  DiagnosticsStore diagnostics;
   std::atomic<bool> dumping{false};  // a memory dump is in progress
-  libvirt::StopWaiter stops;
-  libvirt::AgentCache agents;
-  libvirt::SlowAgents slow_agents;
+  StopWaiter stops;
+  AgentCache agents;
+  SlowAgents slow_agents;
   std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
-  libvirt::FirmwareStore firmware;
-  libvirt::FirmwareWatch firmware_watch;
-  libvirt::WorkerPool pool;
-  std::unique_ptr<libvirt::StatusFileWatcher> status_files;
-  std::unique_ptr<libvirt::EventLoop> loop;
-  std::unique_ptr<libvirt::EventConnection> event_connection;
+  FirmwareStore firmware;
+  FirmwareWatch firmware_watch;
+  WorkerPool pool;
+  std::unique_ptr<StatusFileWatcher> status_files;
+  std::unique_ptr<EventLoop> loop;
+  std::unique_ptr<EventConnection> event_connection;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

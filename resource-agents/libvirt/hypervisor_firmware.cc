@@ -3,7 +3,7 @@
 
 #include "resource-agents/libvirt/hypervisor_core.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 namespace {
 
 // The report that a VM has stopped waits for a capture, so this time can delay a restart.
@@ -13,13 +13,13 @@ constexpr Duration kCaptureTimeout{3000};
 // empty text if the domain has just been removed.
 Result<std::string> live_firmware_xml(Session& session, VmId vm, Clock::time_point deadline) {
   if (const Status connected = session.ensure(deadline); !connected) return connected.error();
-  if (const libvirt::Domain domain = libvirt::find_domain(session, vm)) {
-    const libvirt::Text xml(
+  if (const Domain domain = find_domain(session, vm)) {
+    const Text xml(
         session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain.get(), 0); }));
     if (xml) return std::string(xml.get());
   }
-  if (libvirt::last_error_code() == VIR_ERR_NO_DOMAIN) return std::string();
-  return libvirt::last_error("cannot read the XML of the domain");
+  if (last_error_code() == VIR_ERR_NO_DOMAIN) return std::string();
+  return last_error("cannot read the XML of the domain");
 }
 
 }  // namespace
@@ -88,4 +88,4 @@ void LibvirtHypervisor::forget_firmware(const ForgetFirmware& request) {
                      [failed] { failed(kLibvirtTimeout); }});
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

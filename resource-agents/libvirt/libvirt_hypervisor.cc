@@ -18,7 +18,7 @@
 #include "resource-agents/libvirt/observe.h"
 #include "resource-agents/libvirt/operations.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 namespace {
 
 // Added to a migration's timeout. The engine cancels the migration at the timeout, and the
@@ -34,12 +34,11 @@ std::string cannot_cancel(VmId vm, const std::string& cause) {
 }  // namespace
 
 void LibvirtHypervisor::Core::connect() {
-  status_files =
-      std::make_unique<libvirt::StatusFileWatcher>(libvirt::kStatusDirectory, [this](VmId vm) {
-        if (protection.contains(vm)) outbox.post(DomainChanged{vm, StopCause::none});
-      });
-  loop = std::make_unique<libvirt::EventLoop>();
-  libvirt::EventHandlers handlers;
+  status_files = std::make_unique<StatusFileWatcher>(kStatusDirectory, [this](VmId vm) {
+    if (protection.contains(vm)) outbox.post(DomainChanged{vm, StopCause::none});
+  });
+  loop = std::make_unique<EventLoop>();
+  EventHandlers handlers;
   handlers.up = [this] {
     hook.on_reconnect();
     stops.all_may_have_changed();
@@ -55,8 +54,8 @@ void LibvirtHypervisor::Core::connect() {
   handlers.io_error = [this](VmId vm, const std::string& alias) {
     if (options.io_error) options.io_error(vm, alias);
   };
-  event_connection = std::make_unique<libvirt::EventConnection>(
-      options.uri, calls, shared_from_this(), std::move(handlers));
+  event_connection = std::make_unique<EventConnection>(options.uri, calls, shared_from_this(),
+                                                       std::move(handlers));
   check_connections(Clock::now() + kConnectionCheckInterval);
 }
 
@@ -84,7 +83,7 @@ void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   const bool by_signal = stopped && signalled.erase(vm) != 0;
   if (stopped || event == VIR_DOMAIN_EVENT_STARTED) agents.forget(vm);
   const bool definition = event == VIR_DOMAIN_EVENT_DEFINED || event == VIR_DOMAIN_EVENT_UNDEFINED;
-  outbox.post(DomainChanged{vm, libvirt::stop_cause(event, detail, by_signal), definition});
+  outbox.post(DomainChanged{vm, stop_cause(event, detail, by_signal), definition});
   if (stopped) stops.stopped(vm);
 }
 
@@ -102,7 +101,7 @@ void LibvirtHypervisor::Core::announce(const DispatchStart& started) {
   };
   pool.submit({WorkKind::faulty_guest, started.vm, deadline,
                [vm = started.vm, deadline, fail](Session& session, Ticket& ticket) {
-                 const Status announced = libvirt::announce_guest(session, vm, deadline);
+                 const Status announced = announce_guest(session, vm, deadline);
                  if (ticket.claim() && !announced) fail(announced.error().message);
                },
                [fail] { fail(kLibvirtTimeout); }});
@@ -130,7 +129,7 @@ void LibvirtHypervisor::Core::expire_operation(OpId op, VmId vm, const std::stri
 
 void LibvirtHypervisor::Core::stop(const DispatchStop& request, const std::string& set_name) {
   perform(request.shutdown_timeout == Duration(0) ? WorkKind::forced_stop : WorkKind::stop, request,
-          Clock::now() + request.shutdown_timeout + request.destroy_timeout, libvirt::perform_stop,
+          Clock::now() + request.shutdown_timeout + request.destroy_timeout, perform_stop,
           "the VM did not stop in time", set_name);
 }
 
@@ -139,14 +138,14 @@ void LibvirtHypervisor::Core::stop_with_diagnostics(const DispatchStop& request)
   const auto begun = Clock::now();
   const auto core = shared_from_this();
   // Set as soon as the directory exists, so that an incomplete set is reported too.
-  const auto name = std::make_shared<libvirt::SharedText>();
+  const auto name = std::make_shared<SharedText>();
   pool.submit({WorkKind::faulty_guest, request.vm, begun + kDiagnosticsTimeout,
                [core, request, begun, name](Session& session, Ticket& ticket) {
                  const auto set_name = core->diagnostics.begin(request.vm);
                  if (set_name) {
                    name->set(set_name.value());
-                   libvirt::collect_diagnostics(session, core->diagnostics, set_name.value(),
-                                                request.vm, *request.diagnostics, begun);
+                   collect_diagnostics(session, core->diagnostics, set_name.value(), request.vm,
+                                       *request.diagnostics, begun);
                  } else {
                    core->log(fmt::format("Cannot save the diagnostics of {}: {}",
                                          request.diagnostics->name, set_name.error().message));
@@ -171,14 +170,13 @@ void LibvirtHypervisor::Core::stop_with_memory(const DispatchStop& request,
   const auto core = shared_from_this();
   const auto then_stop = [core, request, set_name] { core->stop(request, set_name); };
   if (dumping.exchange(true)) {
-    libvirt::record_missing_dump(diagnostics, set_name, request.vm,
-                                 "another memory dump was in progress");
+    record_missing_dump(diagnostics, set_name, request.vm, "another memory dump was in progress");
     return then_stop();
   }
   pool.submit({WorkKind::dump, request.vm, until,
                [core, request, until, set_name, then_stop](Session& session, Ticket& ticket) {
-                 const Status dumped = libvirt::dump_memory(session, core->diagnostics, set_name,
-                                                            request.vm, until, ticket);
+                 const Status dumped =
+                     dump_memory(session, core->diagnostics, set_name, request.vm, until, ticket);
                  if (!dumped) {
                    core->log(fmt::format("Cannot save the memory dump of {}: {}",
                                          request.diagnostics->name, dumped.error().message));
@@ -192,12 +190,12 @@ void LibvirtHypervisor::Core::stop_with_memory(const DispatchStop& request,
 // A guest that is paused for any other reason, such as an incoming migration, must stay paused.
 void LibvirtHypervisor::Core::resume(Session& session, VmId vm, Clock::time_point deadline) {
   Status done = session.ensure(deadline);
-  if (done) done = libvirt::resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_IOERROR);
+  if (done) done = resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_IOERROR);
   if (!done) log(done.error().message);
 }
 
 template <class Reply>
-void LibvirtHypervisor::Core::read_files(std::function<Reply(libvirt::DiagnosticsStore&)> read,
+void LibvirtHypervisor::Core::read_files(std::function<Reply(DiagnosticsStore&)> read,
                                          Reply on_timeout, std::function<void(Reply)> on_reply) {
   const auto core = shared_from_this();
   pool.submit({WorkKind::query, std::nullopt, Clock::now() + options.query_timeout,
@@ -229,15 +227,15 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
   Status ready = protection.write();
   if (ready) ready = session.ensure(deadline);
   if (ready && end != JobToEnd::nothing) {
-    ready = libvirt::end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
+    ready = end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
   }
   if (ready && end == JobToEnd::outgoing_migration) {
-    ready = libvirt::resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_MIGRATION);
+    ready = resume_if_paused(session, vm, VIR_DOMAIN_PAUSED_MIGRATION);
   }
   // After a revocation, the reply decides an operation's outcome. A QEMU process that libvirt does
   // not manage must then fail the query (query_vm), so that the outcome stays unknown.
-  const auto query = end == JobToEnd::nothing ? libvirt::observe_vm : libvirt::query_vm;
-  auto result = ready ? query(session, agents, vm) : Result<libvirt::DomainDetails>(ready.error());
+  const auto query = end == JobToEnd::nothing ? observe_vm : query_vm;
+  auto result = ready ? query(session, agents, vm) : Result<DomainDetails>(ready.error());
   if (!ticket.claim()) {
     // The engine has already received a timeout. Make it query again.
     if (result) outbox.post(DomainChanged{vm, StopCause::none});
@@ -250,8 +248,8 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
   }
   DomainObservation found = result.value().observation;
   if (describe && !result.value().xml.empty()) {
-    found.undeclared = libvirt::read_undeclared_domain(result.value().xml);
-    if (libvirt::is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
+    found.undeclared = read_undeclared_domain(result.value().xml);
+    if (is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
   }
   outbox.post(DomainQueried{vm, query_id, std::move(found)});
   ping_if_new(result.value());
@@ -259,14 +257,13 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
 
 void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
                                           const ListDomains& request, Clock::time_point deadline) {
-  libvirt::Listing listing;
+  Listing listing;
   Status ready = protection.write();
   if (ready) ready = session.ensure(deadline);
   if (ready) {
     // This comes first, so that a lost connection fails the listing and raises no false alarm.
     const Status hooked = hook.run(session);
-    listing =
-        libvirt::list_domains(session, agents, {request, protection.all(), options.virt_type});
+    listing = list_domains(session, agents, {request, protection.all(), options.virt_type});
     if (!listing.note.empty()) log(listing.note);
     if (!hooked) add_to_list(listing.reply.facts.problem, hooked.error().message, "; ");
   } else {
@@ -301,7 +298,7 @@ LibvirtHypervisor::~LibvirtHypervisor() {
 
 void LibvirtHypervisor::start(const DispatchStart& request) {
   const auto deadline = Clock::now() + request.timeout;
-  core_->perform(WorkKind::start, request, deadline, libvirt::perform_start, kLibvirtTimeout);
+  core_->perform(WorkKind::start, request, deadline, perform_start, kLibvirtTimeout);
 }
 
 void LibvirtHypervisor::stop(const DispatchStop& request) {
@@ -345,7 +342,7 @@ Status LibvirtHypervisor::admit(const AdmitMigration& request) {
 // The engine enforces the migration timeout with cancel(). This deadline is only a last resort.
 void LibvirtHypervisor::migrate(const DispatchMigration& request) {
   const auto deadline = Clock::now() + request.settings.timeout + kMigrationGrace;
-  core_->perform(WorkKind::start, request, deadline, libvirt::perform_migration,
+  core_->perform(WorkKind::start, request, deadline, perform_migration,
                  "libvirt did not finish or abort the migration in time");
   core_->pool.submit(follow_migration(request, deadline, core_->stops, core_->outbox, core_));
 }
@@ -356,7 +353,7 @@ void LibvirtHypervisor::cancel(const CancelMigration& request) {
   core->pool.submit({WorkKind::query, std::nullopt, deadline,
                      [core, vm = request.vm, deadline](Session& session, Ticket& ticket) {
                        Status ended = session.ensure(deadline);
-                       if (ended) ended = libvirt::end_migration(session, vm, true, deadline);
+                       if (ended) ended = end_migration(session, vm, true, deadline);
                        if (!ended) core->log(cannot_cancel(vm, ended.error().message));
                        (void)ticket.claim();  // the migration operation posts the result
                      },
@@ -365,8 +362,7 @@ void LibvirtHypervisor::cancel(const CancelMigration& request) {
 
 void LibvirtHypervisor::finish_migration(const FinishMigration& request) {
   const auto deadline = Clock::now() + request.timeout;
-  core_->perform(WorkKind::start, request, deadline, libvirt::perform_migration_finish,
-                 kLibvirtTimeout);
+  core_->perform(WorkKind::start, request, deadline, perform_migration_finish, kLibvirtTimeout);
 }
 
 void LibvirtHypervisor::revoke_and_query(const RevokeAndQuery& request) {
@@ -410,7 +406,7 @@ void LibvirtHypervisor::describe(const std::string& name,
   core_->pool.submit({WorkKind::query, std::nullopt, deadline,
                       [name, on_reply, deadline](Session& session, Ticket& ticket) {
                         const Status connected = session.ensure(deadline);
-                        auto xml = connected ? libvirt::definition_of(session, name)
+                        auto xml = connected ? definition_of(session, name)
                                              : Result<std::string>(connected.error());
                         if (ticket.claim()) on_reply(std::move(xml));
                       },
@@ -420,16 +416,14 @@ void LibvirtHypervisor::describe(const std::string& name,
 void LibvirtHypervisor::list_diagnostics(
     VmId vm, std::function<void(std::vector<SavedDiagnostics>)> on_reply) {
   core_->read_files<std::vector<SavedDiagnostics>>(
-      [vm](libvirt::DiagnosticsStore& files) { return files.list(vm); }, {}, std::move(on_reply));
+      [vm](DiagnosticsStore& files) { return files.list(vm); }, {}, std::move(on_reply));
 }
 
 void LibvirtHypervisor::read_diagnostics(VmId vm, const std::string& set_name,
                                          const std::string& file,
                                          std::function<void(Result<std::string>)> on_reply) {
   core_->read_files<Result<std::string>>(
-      [vm, set_name, file](libvirt::DiagnosticsStore& files) {
-        return files.read(vm, set_name, file);
-      },
+      [vm, set_name, file](DiagnosticsStore& files) { return files.read(vm, set_name, file); },
       Error{"reading the diagnostics from disk timed out"}, std::move(on_reply));
 }
 
@@ -470,4 +464,4 @@ std::size_t LibvirtHypervisor::waiting() const {
   return core_->pool.waiting();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

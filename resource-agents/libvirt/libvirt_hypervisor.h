@@ -24,7 +24,7 @@
 #include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guest_agent.h"
 
-namespace clusterd {
+namespace clusterd::libvirt {
 
 struct LibvirtOptions {
   std::string uri = "qemu:///system";
@@ -45,7 +45,7 @@ struct LibvirtOptions {
   std::function<void(VmId vm)> domain_started;
   std::function<void(VmId vm, const std::string& alias)> io_error;  // see EventHandlers
   std::uint64_t diagnostics_size = 256ULL << 20;                    // bytes; 0 disables diagnostics
-  libvirt::FirmwareOptions firmware;
+  FirmwareOptions firmware;
   Duration query_timeout{5000};
   Duration list_timeout{20000};
   Duration agent_timeout{3000};  // of the ping that detects a newly connected guest agent
@@ -110,4 +110,4 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   std::shared_ptr<Core> core_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::libvirt

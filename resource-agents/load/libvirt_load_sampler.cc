@@ -9,7 +9,7 @@
 
 #include "resource-agents/libvirt/worker_pool.h"
 
-namespace clusterd {
+namespace clusterd::load_sampler {
 namespace {
 
 using libvirt::Clock;
@@ -149,4 +149,4 @@ void LibvirtLoadSampler::set_interval(const SetLoadInterval& request) {
   core_->set_interval(request.interval);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::load_sampler

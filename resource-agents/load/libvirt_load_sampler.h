@@ -11,7 +11,7 @@
 #include "clusterd/ports/load_sampler.h"
 #include "clusterd/ports/sink.h"
 
-namespace clusterd {
+namespace clusterd::load_sampler {
 
 // Returns the total of the line "some" in the text of a file in /proc/pressure, or nullopt if the
 // text has no such value.
@@ -34,4 +34,4 @@ class LibvirtLoadSampler final : public LoadSampler {
   std::shared_ptr<Core> core_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::load_sampler

@@ -6,7 +6,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 namespace {
 
 struct OcfResult {
@@ -52,4 +52,4 @@ std::optional<ResourceAgentEnded> ActionFiles::read_result(const std::string& id
   return result ? std::optional(result->ended) : std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

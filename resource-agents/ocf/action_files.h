@@ -12,7 +12,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/resource.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 
 struct OcfRequest {
   std::string id;    // random
@@ -45,4 +45,4 @@ class ActionFiles {
   std::string stem_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

@@ -13,7 +13,7 @@
 #include "clusterd/os/start_thread.h"
 #include "resource-agents/ocf/action_files.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 namespace {
 
 constexpr Duration kRunnerMargin{10000};
@@ -112,4 +112,4 @@ void OcfAgents::run(const RunResourceAgent& action) {
   }
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

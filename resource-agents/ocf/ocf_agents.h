@@ -9,7 +9,7 @@
 #include "clusterd/ports/resource_agents.h"
 #include "clusterd/ports/sink.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 
 struct OcfAgentsOptions {
   std::string directory;  // for the action files, on tmpfs; it is created if needed
@@ -39,4 +39,4 @@ class OcfAgents final : public ResourceAgents {
   std::shared_ptr<Shared> shared_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

@@ -9,7 +9,7 @@
 #include "fencing/agent/agent_call.h"
 #include "fencing/agent/redact.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 namespace {
 
 constexpr std::string_view kExitReason = "ocf-exit-reason:";
@@ -43,7 +43,7 @@ std::string explanation(std::string output) {
 
 // Secrets are passed in the environment, because the API has no other way.
 Result<std::vector<std::string>> environment_of(const OcfRequest& request, const OcfAgent& agent,
-                                                std::vector<WipedText>& secrets) {
+                                                std::vector<agent::WipedText>& secrets) {
   const RunResourceAgent& action = request.action;
   // Agents recognize a probe by its interval of zero.
   const Duration interval =
@@ -65,7 +65,7 @@ Result<std::vector<std::string>> environment_of(const OcfRequest& request, const
   }
   for (const auto& [name, path] : action.declaration.secrets) {
     if (const auto untrusted = check_path(path, ::geteuid())) return Error{untrusted->message()};
-    auto secret = read_secret(path);
+    auto secret = agent::read_secret(path);
     if (!secret) return secret.error().in(name);
     secrets.push_back(std::move(secret).value());
     environment.push_back(fmt::format("OCF_RESKEY_{}={}", name, secrets.back().view()));
@@ -87,7 +87,7 @@ OcfOutcome call_ocf_agent(const OcfRequest& request) {
     return ended_as(AgentResult::unusable,
                     "the agent " + action.declaration.agent + " is not installed");
   }
-  std::vector<WipedText> secrets;
+  std::vector<agent::WipedText> secrets;
   auto environment = environment_of(request, *agent, secrets);
   if (!environment) return ended_as(AgentResult::unusable, environment.error().message);
   auto spawned = ChildProcess::spawn({.command = {agent->path(request.root), verb},
@@ -97,7 +97,7 @@ OcfOutcome call_ocf_agent(const OcfRequest& request) {
     return ended_as(problem->untrusted ? AgentResult::unusable : AgentResult::failed,
                     problem->problem);
   }
-  OutputTail output;
+  agent::OutputTail output;
   const auto ended = std::get<ChildProcess>(spawned).wait(
       action.timeout(), [&](std::string_view bytes) { output.append(bytes); });
   const std::string reason = explanation(output.shown(secrets));
@@ -115,4 +115,4 @@ OcfOutcome call_ocf_agent(const OcfRequest& request) {
                   ended->by_signal);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

@@ -3,7 +3,7 @@
 
 #include "resource-agents/ocf/action_files.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 
 struct OcfOutcome {
   ResourceAgentEnded ended;
@@ -14,4 +14,4 @@ struct OcfOutcome {
 // exits by itself may leave daemons behind. The detail of the result contains no secret.
 [[nodiscard]] OcfOutcome call_ocf_agent(const OcfRequest& request);
 
-}  // namespace clusterd
+}  // namespace clusterd::ocf

@@ -4,23 +4,24 @@
 
 #include "resource-agents/probes/probe_scheduler.h"
 
-namespace clusterd {
+namespace clusterd::probes {
 
 struct GuestProber::Shared {
-  Shared(const GuestProberOptions& options, GuestAgent& agent, Sink<ProberEvent>& sink)
+  Shared(const GuestProberOptions& options, libvirt::GuestAgent& agent, Sink<ProberEvent>& sink)
       : gate(sink),
         reactor(options.late_after),
         resolver(options.read_links, options.resolve_interval),
         checks(options, reactor, agent, gate, resolver) {}
 
-  probes::ResultGate gate;
-  probes::Reactor reactor;
-  probes::HostResolver resolver;
-  probes::ProbeScheduler checks;
+  ResultGate gate;
+  Reactor reactor;
+  HostResolver resolver;
+  ProbeScheduler checks;
   std::thread thread;
 };
 
-GuestProber::GuestProber(GuestProberOptions options, GuestAgent& agent, Sink<ProberEvent>& sink)
+GuestProber::GuestProber(GuestProberOptions options, libvirt::GuestAgent& agent,
+                         Sink<ProberEvent>& sink)
     : shared_(std::make_unique<Shared>(options, agent, sink)) {
   shared_->thread = std::thread([shared = shared_.get()] { shared->reactor.run(); });
 }
@@ -55,4 +56,4 @@ void GuestProber::exclude(const ExcludeFromProbes& hosts) {
   shared_->resolver.set(hosts);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::probes

@@ -19,7 +19,7 @@
 #include "clusterd/ports/sink.h"
 #include "resource-agents/libvirt/guest_agent.h"
 
-namespace clusterd {
+namespace clusterd::probes {
 
 struct GuestProberOptions {
   std::uint64_t seed = 1;  // randomizes each check's first run; should differ between nodes
@@ -47,7 +47,7 @@ struct GuestProberOptions {
 class GuestProber final : public Prober {
  public:
   // `agent` and `sink` must outlive the prober. Replies from `agent` that arrive later are ignored.
-  GuestProber(GuestProberOptions options, GuestAgent& agent, Sink<ProberEvent>& sink);
+  GuestProber(GuestProberOptions options, libvirt::GuestAgent& agent, Sink<ProberEvent>& sink);
   // Kills the running scripts, which takes a few seconds at most. Commands in guests keep running.
   ~GuestProber() override;
   GuestProber(const GuestProber&) = delete;
@@ -64,4 +64,4 @@ class GuestProber final : public Prober {
   std::unique_ptr<Shared> shared_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::probes

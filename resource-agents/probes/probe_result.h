@@ -10,6 +10,10 @@
 
 namespace clusterd::probes {
 
+using libvirt::AgentFailure;
+using libvirt::AgentReply;
+using libvirt::GuestAgent;
+
 inline constexpr std::size_t kMaxDetailBytes = 200;
 
 struct ProbeResult {

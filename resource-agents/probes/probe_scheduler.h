@@ -22,6 +22,9 @@
 
 namespace clusterd::probes {
 
+using libvirt::AgentAlive;
+using libvirt::GuestIoCounters;
+
 class ProbeScheduler {
  public:
   ProbeScheduler(const GuestProberOptions& options, Reactor& reactor, GuestAgent& agent,

@@ -12,6 +12,9 @@
 
 namespace clusterd::probes {
 
+using libvirt::AgentFailure;
+using libvirt::AgentReply;
+
 // Returns a guest-exec request that captures the output. Precondition: `command` is not empty.
 [[nodiscard]] std::string exec_command(const std::vector<std::string>& command);
 // Returns a guest-exec-status request.

@@ -80,7 +80,7 @@ Descriptor watch_links() {
 }
 
 RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri) {
-  const DiskWatcherOptions defaults;
+  const disks::DiskWatcherOptions defaults;
   const disks::RbdTool tool(defaults.rbd_program, defaults.secrets);
   return [tool, libvirt_uri](const std::vector<Need>& images) {
     libvirt::CallCounter calls;

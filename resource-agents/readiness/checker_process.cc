@@ -14,7 +14,7 @@
 #include "clusterd/os/packet_socket.h"
 #include "resource-agents/readiness/check_service.h"
 
-namespace clusterd {
+namespace clusterd::readiness {
 namespace {
 
 constexpr Duration kRestartDelay{5000};
@@ -57,8 +57,8 @@ void CheckerProcess::start() {
   Descriptor ours(ends[0]);
   const Descriptor theirs(ends[1]);
   SpawnRequest request;
-  request.command = {kOwnProgram, readiness::kServiceOption, libvirt_uri_};
-  if (is_system_service()) request.command.emplace_back(readiness::kHostMounts);
+  request.command = {kOwnProgram, kServiceOption, libvirt_uri_};
+  if (is_system_service()) request.command.emplace_back(kHostMounts);
   request.input_fd = theirs.get();
   auto spawned = ChildProcess::spawn(request);
   if (const auto* refused = std::get_if<NotSpawned>(&spawned)) return fail(refused->problem);
@@ -133,4 +133,4 @@ void CheckerProcess::read_log() {
   child_->read_output([this](std::string_view text) { log_("Checks: " + sanitize_line(text)); });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::readiness

@@ -16,7 +16,7 @@
 #include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/sink.h"
 
-namespace clusterd {
+namespace clusterd::readiness {
 
 class CheckerProcess final : public ResourceChecker {
  public:
@@ -52,4 +52,4 @@ class CheckerProcess final : public ResourceChecker {
   Loop::TimerId timer_ = Loop::kNoTimer;  // for the next send() if the child runs, else start()
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::readiness

@@ -58,7 +58,8 @@ double median_ms(F&& work) {
 
 // Returns nullopt, after printing the errors, if the files are invalid.
 std::optional<ClusterState> read_cluster(const std::string& declarations, std::istream& saved) {
-  const LoadedDeclarations loaded = load_declarations(declarations, {}, Purpose::plan);
+  const config::LoadedDeclarations loaded =
+      config::load_declarations(declarations, {}, Purpose::plan);
   for (const auto& error : loaded.errors) std::cerr << error.message << '\n';
   const std::string text{std::istreambuf_iterator<char>(saved), {}};
   const auto status = read_status(text);

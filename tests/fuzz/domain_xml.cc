@@ -11,6 +11,7 @@
 #include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

@@ -6,6 +6,7 @@
 #include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 void fuzz_one(std::string_view input) {
   FenceDevice device;

@@ -13,6 +13,7 @@
 #include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
+using namespace clusterd::agent;
 
 namespace {
 

@@ -8,6 +8,7 @@
 #include "tests/fuzz/support/fuzz.h"
 
 using namespace clusterd;
+using namespace clusterd::http;
 
 void fuzz_one(std::string_view input) {
   static_cast<void>(is_own_host(input, {"n1"}));

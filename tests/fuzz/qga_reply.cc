@@ -14,7 +14,7 @@ using namespace clusterd;
 using namespace clusterd::probes;
 
 void fuzz_one(std::string_view input) {
-  const AgentReply<std::string> reply{std::string(input)};
+  const libvirt::AgentReply<std::string> reply{std::string(input)};
   const auto pid = read_pid(reply);
   const auto status = read_status(reply);
   const bool taken =

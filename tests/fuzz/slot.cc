@@ -8,6 +8,7 @@
 #include "tests/fuzz/support/fuzz.h"
 
 using namespace clusterd;
+using namespace clusterd::storage;
 
 namespace {
 

@@ -10,6 +10,7 @@
 #include "tests/fuzz/support/text_checks.h"
 
 using namespace clusterd;
+using namespace clusterd::store;
 
 namespace {
 

@@ -57,7 +57,7 @@ std::string shown(const QuorumFacts& facts) {
 
 class Probe final : public GroupListener {
  public:
-  explicit Probe(MainLoop& loop) : loop_(loop), group_(loop, *this) {}
+  explicit Probe(qb::MainLoop& loop) : loop_(loop), group_(loop, *this) {}
 
   void on_view(const ViewChanged& view) override {
     std::string members;
@@ -108,7 +108,7 @@ class Probe final : public GroupListener {
       return pump();
     }
     if (line == "nodelist") {
-      const auto list = read_nodelist();
+      const auto list = corosync::read_nodelist();
       if (!list) return print("nodelist", "\"problem\":" + json_string(list.error().message));
       std::string text = "\"self\":" + std::to_string(list.value().self.value);
       for (const auto& [id, node] : list.value().nodes) {
@@ -135,21 +135,21 @@ class Probe final : public GroupListener {
     }
   }
 
-  MainLoop& loop_;
+  qb::MainLoop& loop_;
   std::string input_;
   int burst_ = 0;
   int next_ = 0;
   std::size_t size_ = 0;
-  CorosyncGroup group_;
+  corosync::CorosyncGroup group_;
 };
 
 int run() {
-  auto loop = MainLoop::create();
+  auto loop = qb::MainLoop::create();
   if (!loop) {
     std::fprintf(stderr, "%s\n", loop.error().message.c_str());
     return 1;
   }
-  MainLoop& main_loop = *loop.value();
+  qb::MainLoop& main_loop = *loop.value();
   Probe probe(main_loop);
   fcntl(STDIN_FILENO, F_SETFL, fcntl(STDIN_FILENO, F_GETFL) | O_NONBLOCK);
   const Status input = main_loop.add_fd(STDIN_FILENO, [&](FdEvent e) { probe.read_stdin(e); });

@@ -186,7 +186,7 @@ class Bmc {
 struct Fixture {
   Bmc bmc;
   ResultSink sink;
-  AgentFencer fencer{sink};
+  agent::AgentFencer fencer{sink};
   std::uint64_t next = 1;
 
   PowerOperationEnded run(PowerOpKind kind, Duration timeout = Duration(20000)) {

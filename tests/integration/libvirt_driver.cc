@@ -216,7 +216,7 @@ class Walkthrough {
 
   Options options_;
   EventQueue events_;
-  std::unique_ptr<LibvirtHypervisor> hypervisor_;
+  std::unique_ptr<libvirt::LibvirtHypervisor> hypervisor_;
   std::uint64_t index_ = 0;
   std::uint64_t query_id_ = 0;
   int failures_ = 0;
@@ -225,12 +225,12 @@ class Walkthrough {
 void Walkthrough::reconnect() {
   hypervisor_.reset();
   events_.clear();
-  LibvirtOptions options;
+  libvirt::LibvirtOptions options;
   options.virt_type = "qemu";
   options.log = [](const std::string& line) { std::printf("     log: %s\n", line.c_str()); };
   options.query_timeout = 2s;
   const auto begun = Clock::now();
-  hypervisor_ = std::make_unique<LibvirtHypervisor>(options, events_);
+  hypervisor_ = std::make_unique<libvirt::LibvirtHypervisor>(options, events_);
   const auto up =
       events_.next<HypervisorConnection>(15s, [](const auto& event) { return event.up; });
   check(up.has_value(), "the connection comes up");

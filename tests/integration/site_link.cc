@@ -56,7 +56,7 @@ class PostingLoop final : public Loop {
 };
 
 std::string free_address() {
-  return "127.0.0.1:" + std::to_string(listen_at("127.0.0.1:0").value().port);
+  return "127.0.0.1:" + std::to_string(http::listen_at("127.0.0.1:0").value().port);
 }
 
 std::string read_file(const fs::path& path) {
@@ -212,7 +212,7 @@ TEST_CASE_METHOD(TwoSites, "The receiver has no privilege, file or network, and 
 }
 
 TEST_CASE_METHOD(TwoSites, "An occupied port is reported until it is free") {
-  auto occupied = listen_at(south.address);
+  auto occupied = http::listen_at(south.address);
   south.pair("north", {free_address()}, pairing.second);
   REQUIRE(loop.run_until([&] { return south.link->problem().has_value(); }));
   CHECK(*south.link->problem() == notice::site_listen_failed);

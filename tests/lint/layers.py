@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks the dependencies between layers, and the length of lines and functions.
+"""Checks the dependencies between layers, the namespaces, and the length of lines and functions.
 
   layers.py [ROOT]      prints each violation as `file:line: rule: message`; exits with 1 if any
   layers.py --selftest  checks that one example of each kind of violation is detected
@@ -191,6 +191,18 @@ LAYERS = {
     "tests/sim": Layer(CORE + ["tests/support"], ["CLI/"], system=True),
 }
 
+# The namespaces that are not named after their component's folder. The longest match decides.
+NAMESPACES = dict.fromkeys(CORE + ["clusterd/os"], "clusterd") | {
+    "clusterd/daemon": "clusterd::node_daemon",  # daemon() is a C function
+    "clusterd/os/helper": "clusterd::helper",
+    "resource-agents/backup/files": "clusterd::files",
+    "resource-agents/backup/mover": "clusterd::mover",
+    "resource-agents/backup/protocol": "clusterd::mover",
+    "resource-agents/disks/rbd": "clusterd::rbd",
+    "resource-agents/libvirt/hook": "clusterd::hook",
+    "resource-agents/load": "clusterd::load_sampler",  # the runtime has a function load()
+}
+
 # Each folder below these needs an entry in LAYERS. Tests other than the simulator are exempt.
 ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
@@ -274,6 +286,19 @@ def check_foreign_include(path, target):
         yield "forbidden-header", f"{folder} may not include <{target}>"
 
 
+def check_namespace(path, code):
+    """Checks the last namespace that a file opens. Earlier ones may extend another folder's."""
+    opened = list(re.finditer(r"^namespace (clusterd\b[\w:]*) \{", code, re.MULTILINE))
+    if not opened or path.startswith("tests/"):
+        return
+    holders = [folder for folder in NAMESPACES if path.startswith(folder + "/")]
+    component = path.replace("clusterd/adapters/", "clusterd/").split("/")[1]
+    expected = NAMESPACES[max(holders, key=len)] if holders else "clusterd::" + component
+    if not (opened[-1][1] + "::").startswith(expected + "::"):
+        line = code.count("\n", 0, opened[-1].start()) + 1
+        yield line, "namespace", f"the namespace of this folder is {expected}"
+
+
 def check_cpp(path, text):
     """Yields (line, rule, message) for one C++ file."""
     if path.split("/")[0] in ROOTS and not is_test(path) and layer_of(path) is None:
@@ -289,6 +314,7 @@ def check_cpp(path, text):
             for rule, message in check(path, match[2]):
                 yield number, rule, message
     code = code_only(text)
+    yield from check_namespace(path, code)
     folder = layer_of(path)
     if folder and not LAYERS[folder].clocks:
         for number, line in enumerate(code.split("\n"), 1):

@@ -32,6 +32,8 @@ VIOLATIONS = [
     ("area-order", "clusterd/engine/vm/a.cc", '#include "clusterd/engine/controller.h"\n'),
     ("text-in-engine", "clusterd/engine/vm/a.cc", '#include "clusterd/notices/render.h"\n'),
     ("adapter-sees-state", "fencing/agent/a.cc", '#include "clusterd/model/state.h"\n'),
+    ("namespace", "clusterd/adapters/qb/a.cc", "namespace clusterd {\n}\n"),
+    ("namespace", "fencing/agent/a.cc", "namespace clusterd::agents {\n}\n"),
     ("no-layer", "clusterd/engine/surprise/a.cc", "int x;\n"),
     ("no-layer", "clusterd/surprise/a.cc", "int x;\n"),
     ("include-from-root", "clusterd/model/a.cc", '#include "ids.h"\n'),
@@ -90,6 +92,7 @@ CLEAN = [
                                 '#include "resource-agents/libvirt/link.h"\n'),
     ("resource-agents/libvirt/hook/a.cc", '#include "resource-agents/libvirt/hook/decision.h"\n'),
     ("tests/unit/a.cc", '#include "clusterd/adapters/qb/loop.h"\n#include <catch2/catch.hpp>\n'),
+    ("fencing/watchdog/server/a.cc", "namespace clusterd::watchdog::detail {\n}\n"),
     ("build/dev/a.cc", "// " + "x" * 200 + "\n"),
     ("README.md", "x" * 200 + "\n"),
 ]

@@ -208,11 +208,11 @@ class ReplicaBench {
 
  private:
   // A standby VM has no guest.
-  struct AbsentAgent final : GuestAgent {
-    void ping(VmId, Duration, ReplyHandler<AgentAlive>) override {}
+  struct AbsentAgent final : libvirt::GuestAgent {
+    void ping(VmId, Duration, ReplyHandler<libvirt::AgentAlive>) override {}
     void command(VmId, std::string, Duration, ReplyHandler<std::string>) override {}
     void addresses(VmId, Duration, ReplyHandler<std::vector<std::string>>) override {}
-    void output(VmId, ReplyHandler<GuestIoCounters>) override {}
+    void output(VmId, ReplyHandler<libvirt::GuestIoCounters>) override {}
   };
 
   void take(ReplicationEvent event) {

@@ -162,7 +162,7 @@ ClusterState large() {
 
 // `alone`: the serving node, n2, has lost the other nodes and its quorum, so `state` is outdated.
 int serve(ClusterState state, LocalView local, bool alone, const std::string& port) {
-  auto loop = MainLoop::create();
+  auto loop = qb::MainLoop::create();
   if (!loop) return 1;
   local.in_view = local.hypervisor_up = true;
   local.quorate = local.active = !alone;
@@ -170,11 +170,11 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   local.detection = Duration(2200);
   StateCache cache(*loop.value(), [&] { return StateCache::Source{state, local, state.time}; });
   web::Site site("n2", [&] { return cache.responder(); });
-  HttpServerOptions options;
+  http::HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;
   options.names = {"n1", "n2"};
   options.log = [](const std::string& line) { std::fprintf(stderr, "%s\n", line.c_str()); };
-  const auto server = HttpServer::open(site, std::move(options));
+  const auto server = http::HttpServer::open(site, std::move(options));
   if (!server) {
     std::fprintf(stderr, "%s\n", server.error().message.c_str());
     return 1;

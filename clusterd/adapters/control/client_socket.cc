@@ -8,7 +8,7 @@
 
 #include "clusterd/os/start_thread.h"
 
-namespace clusterd {
+namespace clusterd::control {
 namespace {
 
 // The kernel ignores SO_LINGER for the files that it closes when a thread exits, and join() does
@@ -67,4 +67,4 @@ void ClientSocket::close() noexcept {
   }
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::control

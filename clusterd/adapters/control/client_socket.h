@@ -13,7 +13,7 @@
 
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::control {
 
 class ClientSocket {
  public:
@@ -37,4 +37,4 @@ class ClientSocket {
   Descriptor socket_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::control

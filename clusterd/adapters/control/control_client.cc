@@ -15,7 +15,7 @@
 
 #include "clusterd/notices/render.h"
 
-namespace clusterd {
+namespace clusterd::control {
 namespace {
 
 using Clock = std::chrono::steady_clock;
@@ -61,11 +61,11 @@ Status ControlClient::open(const std::string& run_dir, Duration timeout) {
   if (::setsockopt(socket_.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0) {
     return unreachable(run_dir, errno);
   }
-  std::string path = run_dir + control::kAdminSocket;
+  std::string path = run_dir + kAdminSocket;
   if (::faccessat(AT_FDCWD, path.c_str(), W_OK, AT_EACCESS) != 0) {
-    path = run_dir + control::kPublicSocket;
+    path = run_dir + kPublicSocket;
   }
-  const auto address = control::socket_address(path);
+  const auto address = socket_address(path);
   if (!address) return address.error();
   ucred peer{};
   socklen_t size = sizeof peer;
@@ -90,12 +90,12 @@ Status ControlClient::open(const std::string& run_dir, Duration timeout) {
 
 Status ControlClient::send(const ControlRequest& request, Duration timeout) {
   const auto deadline = Clock::now() + timeout;
-  const std::string message = control::encode(request);
-  if (message.size() > control::kHeaderSize + control::kMaxBody) {
+  const std::string message = encode(request);
+  if (message.size() > kHeaderSize + kMaxBody) {
     return Error{
         fmt::format("the request has {} bytes, and the limit is {}: split it into smaller "
                     "requests",
-                    message.size(), control::kMaxBody)};
+                    message.size(), kMaxBody)};
   }
   for (std::string_view rest = message; !rest.empty();) {
     if (!wait_for(socket_.get(), POLLOUT, deadline)) {
@@ -123,13 +123,13 @@ Result<std::optional<ControlReply>> ControlClient::receive(Duration timeout) {
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) continue;
     if (got <= 0) return Error{"clusterd closed the connection"};
     const auto progress = input_.append({buffer.data(), static_cast<std::size_t>(got)});
-    if (std::holds_alternative<control::MessageReader::Incomplete>(progress)) continue;
-    const auto* message = std::get_if<control::MessageReader::Complete>(&progress);
-    auto reply = message != nullptr ? control::decode_reply(message->body) : std::nullopt;
+    if (std::holds_alternative<MessageReader::Incomplete>(progress)) continue;
+    const auto* message = std::get_if<MessageReader::Complete>(&progress);
+    auto reply = message != nullptr ? decode_reply(message->body) : std::nullopt;
     if (reply) return reply;
     return Error{"cannot decode the reply of clusterd: use the clusterctl of the same release"};
   }
   return std::optional<ControlReply>();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::control

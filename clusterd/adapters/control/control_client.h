@@ -10,7 +10,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::control {
 
 class ControlClient {
  public:
@@ -32,7 +32,7 @@ class ControlClient {
   [[nodiscard]] Status open(const std::string& run_dir, Duration timeout);
 
   const Descriptor socket_;
-  control::MessageReader input_{control::kMaxBody};
+  MessageReader input_{kMaxBody};
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::control

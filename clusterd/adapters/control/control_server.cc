@@ -18,7 +18,7 @@
 #include "clusterd/notices/daemon.h"
 #include "clusterd/os/start_thread.h"
 
-namespace clusterd {
+namespace clusterd::control {
 namespace {
 
 constexpr std::size_t kMiB = 1024 * 1024;
@@ -32,9 +32,9 @@ constexpr Duration kAcceptRetry{100};
 RoleLimits limits_of(Role role) {
   switch (role) {
     case Role::root:
-      return {256, 256, control::kMaxBody, 256 * kMiB, 256 * kMiB};
+      return {256, 256, kMaxBody, 256 * kMiB, 256 * kMiB};
     case Role::administrator:
-      return {64, 128, control::kMaxBody, 128 * kMiB, 256 * kMiB};
+      return {64, 128, kMaxBody, 128 * kMiB, 256 * kMiB};
     case Role::user:
       break;
   }
@@ -71,7 +71,7 @@ struct ControlServer::Connection {
   Phase phase = Phase::receiving;
   RequestKind kind = RequestKind::state_query;  // valid from Connection::Phase::handling on
   bool closing = false;
-  control::MessageReader input;
+  MessageReader input;
   std::deque<std::string> output;
   std::size_t sent = 0;      // bytes of output.front()
   std::size_t buffered = 0;  // bytes of the request and of the output
@@ -88,7 +88,7 @@ ControlServer::~ControlServer() {
 }
 
 Status ControlServer::start() {
-  const auto address = control::socket_address(options_.path);
+  const auto address = socket_address(options_.path);
   if (!address) return address.error();
   const char* path = options_.path.c_str();
   const gid_t group = options_.admin_only ? group_id(options_.group).value_or(0) : 0;
@@ -118,11 +118,11 @@ void ControlServer::stop() {
 
 void ControlServer::reply(ClientId client, const ControlReply& reply) {
   if (stopping_) return;
-  Outgoing outgoing{client, control::encode(reply), !reply.more};
-  if (outgoing.message.size() > control::kHeaderSize + control::kMaxBody) {
+  Outgoing outgoing{client, encode(reply), !reply.more};
+  if (outgoing.message.size() > kHeaderSize + kMaxBody) {
     const ControlReply too_large{ReplyCode::rejected,
-                                 {notice::control_reply_too_large(Bytes{control::kMaxBody})}};
-    outgoing = {client, control::encode(too_large), true};
+                                 {notice::control_reply_too_large(Bytes{kMaxBody})}};
+    outgoing = {client, encode(too_large), true};
   }
   replies_.post(std::move(outgoing));
 }
@@ -193,7 +193,7 @@ void ControlServer::accept_one() {
     return reject(connection, ClientFault::too_many_clients,
                   notice::control_too_many_connections(peer.uid));
   }
-  enqueue(connection, control::encode(ControlReply{.more = true}));
+  enqueue(connection, encode(ControlReply{.more = true}));
   connection.deadline = Clock::now() + options_.request_timeout;
 }
 
@@ -240,16 +240,16 @@ void ControlServer::read_from(Connection& connection) {
     return reject(connection, ClientFault::too_many_clients, notice::control_buffers_full());
   }
   connection.buffered += size;
-  const auto on_error = [&](control::FramingError error) {
-    if (error != control::FramingError::too_large) {
+  const auto on_error = [&](FramingError error) {
+    if (error != FramingError::too_large) {
       return reject(connection, ClientFault::malformed, notice::control_protocol_mismatch());
     }
     const Bytes limit{limits_of(connection.peer.role).request_bytes};
     reject(connection, ClientFault::malformed,
            notice::control_request_too_large(limit, connection.peer.uid, options_.group));
   };
-  std::visit(overloaded{[](const control::MessageReader::Incomplete&) {},
-                        [&](const control::MessageReader::Complete& message) {
+  std::visit(overloaded{[](const MessageReader::Incomplete&) {},
+                        [&](const MessageReader::Complete& message) {
                           dispatch(connection, message.body);
                         },
                         on_error},
@@ -257,7 +257,7 @@ void ControlServer::read_from(Connection& connection) {
 }
 
 void ControlServer::dispatch(Connection& connection, std::string_view body) {
-  auto request = control::decode_request(body);
+  auto request = decode_request(body);
   if (!request) {
     return reject(connection, ClientFault::malformed, notice::control_request_undecodable());
   }
@@ -316,8 +316,8 @@ void ControlServer::reject(Connection& connection, ClientFault fault, const Noti
   handlers_.on_rejected(connection.peer, fault, reason);
   connection.phase = Connection::Phase::flushing;
   const bool temporary = fault == ClientFault::too_many_clients;
-  enqueue(connection, control::encode(ControlReply{
-                          temporary ? ReplyCode::unavailable : ReplyCode::rejected, {reason}}));
+  enqueue(connection,
+          encode(ControlReply{temporary ? ReplyCode::unavailable : ReplyCode::rejected, {reason}}));
 }
 
 void ControlServer::drop(Connection& connection, const Notice& reason) {
@@ -336,4 +336,4 @@ void ControlServer::close_finished() {
   client_count_ = connections_.size();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::control

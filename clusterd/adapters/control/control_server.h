@@ -23,7 +23,7 @@
 #include "clusterd/os/mailbox.h"
 #include "clusterd/ports/control.h"
 
-namespace clusterd {
+namespace clusterd::control {
 
 struct ControlPeer {
   uid_t uid = 0;
@@ -119,4 +119,4 @@ class ControlServer final : public Control {
   std::thread thread_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::control

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-namespace clusterd {
+namespace clusterd::control {
 
 namespace {
 
@@ -89,4 +89,4 @@ std::optional<gid_t> group_id(const std::string& group) {
   return found ? std::optional(found->id) : std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::control

@@ -9,7 +9,7 @@
 
 #include "clusterd/model/api/permission.h"
 
-namespace clusterd {
+namespace clusterd::control {
 
 // Returns the role of a client with this effective uid and gid. An administrator has the gid of
 // `group`, or is listed as its member. Only /etc/group and /etc/passwd are read, because a network
@@ -23,4 +23,4 @@ namespace clusterd {
 // Returns "root (alice)" if the kernel's login uid shows that alice logged in and became root.
 [[nodiscard]] std::string user_of(uid_t uid, pid_t process);
 
-}  // namespace clusterd
+}  // namespace clusterd::control

@@ -10,7 +10,7 @@
 #include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/corosync/trusted_connect.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 namespace {
 
@@ -141,4 +141,4 @@ Result<Nodelist> read_nodelist() {
   return list;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -11,7 +11,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 struct ConfiguredNode {
   std::string name;  // the node's `name`, or its ring0_addr if it has none
@@ -49,4 +49,4 @@ struct Nodelist {
 // Returns an error such as "libcpg: cannot join: Corosync is not ready yet (code 6)".
 [[nodiscard]] Error corosync_error(const std::string& what, cs_error_t code);
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -7,7 +7,7 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/trusted_connect.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 namespace {
 
 constexpr int kLinks = 8;  // KNET_MAX_LINK
@@ -234,4 +234,4 @@ Result<VoteFacts> Connection::read_votes() const {
   return read;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -16,7 +16,7 @@
 #include "clusterd/model/cluster/membership.h"
 #include "clusterd/ports/ring_snapshot.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 // These are called within a dispatch call, with the context that was passed to open().
 struct CorosyncCallbacks {
@@ -89,4 +89,4 @@ class Connection {
   cpg_name group_{};
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -9,7 +9,7 @@
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 namespace {
 
@@ -397,4 +397,4 @@ void CorosyncGroup::leave() {
   });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

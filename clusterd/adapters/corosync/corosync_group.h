@@ -17,7 +17,7 @@
 #include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 class CorosyncGroup final : public Group {
  public:
@@ -104,4 +104,4 @@ class CorosyncGroup final : public Group {
   QdeviceMonitor qdevice_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

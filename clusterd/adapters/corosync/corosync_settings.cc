@@ -13,7 +13,7 @@
 #include "clusterd/notices/host.h"
 #include "clusterd/notices/render.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 namespace {
 
 class Cmap {
@@ -214,4 +214,4 @@ Status check_corosync() {
   return ok_status();
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -12,7 +12,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 // Returns how long corosync-qnetd considers an unreachable node alive, given the `timeout` in the
 // `device` section.
@@ -68,4 +68,4 @@ struct SettingFinding {
 // Fails if Corosync is not running, or with a list of all its rejected settings.
 [[nodiscard]] Status check_corosync();
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

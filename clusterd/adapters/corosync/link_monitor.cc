@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 LinkMonitor::LinkMonitor(Loop& loop, GroupListener& listener, Duration interval,
                          std::function<void(RingSnapshot)> on_statistics)
@@ -61,4 +61,4 @@ void LinkMonitor::on_polled(FlatSet<NodeId> silent, std::optional<RingSnapshot> 
   listener_.on_silent(silent_);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

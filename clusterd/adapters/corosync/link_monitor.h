@@ -16,7 +16,7 @@
 #include "clusterd/ports/group.h"
 #include "clusterd/ports/loop.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 class LinkMonitor {
  public:
@@ -51,4 +51,4 @@ class LinkMonitor {
   Worker worker_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -7,7 +7,7 @@
 #include "clusterd/adapters/corosync/qdevice_status.h"
 #include "clusterd/os/worker.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 class QdeviceMonitor {
  public:
@@ -32,4 +32,4 @@ class QdeviceMonitor {
   Worker worker_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

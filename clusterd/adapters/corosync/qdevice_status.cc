@@ -9,7 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 namespace {
 
 constexpr std::size_t kMaxReply = 64 * 1024;
@@ -48,4 +48,4 @@ std::optional<bool> qdevice_connected(const std::string& socket) {
          "Connected";
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

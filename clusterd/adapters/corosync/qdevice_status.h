@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 // The default of local_socket_file in corosync-qdevice(8). Only root can write to its directory.
 inline constexpr const char* kQdeviceSocket = "/run/corosync-qdevice/corosync-qdevice.sock";
@@ -15,4 +15,4 @@ inline constexpr const char* kQdeviceSocket = "/run/corosync-qdevice/corosync-qd
 // to a second on each socket call, so the daemon calls it on a worker.
 [[nodiscard]] std::optional<bool> qdevice_connected(const std::string& socket = kQdeviceSocket);
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

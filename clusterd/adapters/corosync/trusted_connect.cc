@@ -8,7 +8,7 @@
 
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 namespace {
 
 // If this file exists, libqb uses no abstract names, and the socket directory decides who can bind.
@@ -42,4 +42,4 @@ cs_error_t connect_if_trusted(const std::string& service,
   return checked == CS_OK ? initialize() : checked;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

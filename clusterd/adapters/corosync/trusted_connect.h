@@ -9,7 +9,7 @@
 #include <functional>
 #include <string>
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 // Calls `initialize` and returns its result if root listens on the socket of `service` ("cpg",
 // "cmap", ...). Otherwise returns CS_ERR_SECURITY if another user listens there, CS_ERR_LIBRARY if
@@ -17,4 +17,4 @@ namespace clusterd {
 [[nodiscard]] cs_error_t connect_if_trusted(const std::string& service,
                                             const std::function<cs_error_t()>& initialize);
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

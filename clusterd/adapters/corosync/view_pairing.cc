@@ -7,7 +7,7 @@
 
 #include "clusterd/base/overloaded.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 namespace {
 
@@ -185,4 +185,4 @@ std::string ViewPairing::position() const {
   return text;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

@@ -19,7 +19,7 @@
 
 #include "clusterd/ports/group.h"
 
-namespace clusterd {
+namespace clusterd::corosync {
 
 struct RingId {
   std::uint32_t node = 0;
@@ -112,4 +112,4 @@ class ViewPairing {
   QuorumFacts reported_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::corosync

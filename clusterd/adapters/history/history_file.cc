@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <limits>
 
-namespace clusterd {
+namespace clusterd::history {
 namespace {
 
 // With WAL, a commit needs no sync and readers do not wait for a writer. `at` never decreases
@@ -187,4 +187,4 @@ Result<std::vector<HistoryLine>> HistoryFile::find(const GetHistory& wanted, std
   return lines;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::history

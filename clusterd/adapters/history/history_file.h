@@ -12,7 +12,7 @@
 
 struct sqlite3;
 
-namespace clusterd {
+namespace clusterd::history {
 
 class HistoryFile final : public Archive {
  public:
@@ -46,4 +46,4 @@ class HistoryFile final : public Archive {
   const std::uint64_t last_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::history

@@ -13,7 +13,7 @@
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
-namespace clusterd {
+namespace clusterd::host {
 namespace {
 
 struct Validity {
@@ -120,4 +120,4 @@ ExpiringCertificates expiring_certificates(const CertificateSources& sources, Cl
   return scan.expiring;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -8,7 +8,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/cluster/calendar.h"
 
-namespace clusterd {
+namespace clusterd::host {
 
 struct CertificateSources {
   bool migration = false;                     // libvirt and QEMU use TLS
@@ -28,4 +28,4 @@ struct CertificateSources {
 [[nodiscard]] ExpiringCertificates expiring_certificates(const CertificateSources& sources,
                                                          ClusterTime now);
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -5,7 +5,7 @@
 #include "clusterd/notices/host.h"
 #include "clusterd/os/settings_file.h"
 
-namespace clusterd {
+namespace clusterd::host {
 namespace {
 
 constexpr std::size_t kMaxNamedVms = 5;
@@ -114,4 +114,4 @@ std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks, const Confi
   return findings;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

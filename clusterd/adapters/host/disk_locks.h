@@ -8,7 +8,7 @@
 #include "clusterd/base/notice.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::host {
 
 // This host's lock settings. Sources: sanlock(8), and the comments in /etc/libvirt/qemu.conf,
 // qemu-lockd.conf and qemu-sanlock.conf.
@@ -32,4 +32,4 @@ struct LockFinding {
 [[nodiscard]] std::vector<LockFinding> evaluate_disk_locks(const DiskLocks& locks,
                                                            const Configuration& config);
 
-}  // namespace clusterd
+}  // namespace clusterd::host

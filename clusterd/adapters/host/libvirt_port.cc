@@ -10,7 +10,7 @@
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
-namespace clusterd {
+namespace clusterd::host {
 namespace {
 
 // The filter admits 256 connections, and clusterd's worker threads open fewer than that.
@@ -78,4 +78,4 @@ std::optional<std::string> shared_client_limit(const std::string& settings) {
   return std::nullopt;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -8,7 +8,7 @@
 
 #include "clusterd/base/result.h"
 
-namespace clusterd {
+namespace clusterd::host {
 
 inline constexpr const char* kLibvirtClientsFile = "/etc/clusterd/libvirt-clients";
 
@@ -28,4 +28,4 @@ inline constexpr const char* kLibvirtClientsFile = "/etc/clusterd/libvirt-client
 [[nodiscard]] std::optional<std::string> shared_client_limit(
     const std::string& settings = "/etc/libvirt/libvirtd.conf");
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -14,7 +14,7 @@
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
-namespace clusterd {
+namespace clusterd::host {
 namespace {
 
 bool exists(const std::string& path) {
@@ -84,4 +84,4 @@ MigrationPaths check_migration_paths(const Configuration& config,
   return paths;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

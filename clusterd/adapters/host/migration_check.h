@@ -11,7 +11,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd {
+namespace clusterd::host {
 
 // Connects to libvirt at `address` as a migration would. Fails if the address is invalid or the
 // connection is not established within five seconds.
@@ -35,4 +35,4 @@ struct MigrationPaths {
 [[nodiscard]] MigrationPaths check_migration_paths(const Configuration& config,
                                                    const std::set<std::string>& targets);
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -4,7 +4,7 @@
 #include <fstream>
 #include <system_error>
 
-namespace clusterd {
+namespace clusterd::host {
 namespace {
 
 // Format: /proc/pid/status in proc(5). Any user can give a process Pacemaker's name.
@@ -34,4 +34,4 @@ bool is_pacemaker_running(const std::string& root) {
   return false;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

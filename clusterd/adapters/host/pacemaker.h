@@ -3,11 +3,11 @@
 
 #include <string>
 
-namespace clusterd {
+namespace clusterd::host {
 
 // Returns whether root runs Pacemaker outside a container. Processes that /proc hides from the
 // caller are not found. Reads a file for each process, so it must not run on the main loop. `root`
 // is prepended to all paths.
 [[nodiscard]] bool is_pacemaker_running(const std::string& root = "");
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -6,7 +6,7 @@
 #include <cerrno>
 #include <system_error>
 
-namespace clusterd {
+namespace clusterd::host {
 
 Status secure_directory(const std::string& path, mode_t mode) {
   const char* name = path.c_str();
@@ -20,4 +20,4 @@ Status secure_directory(const std::string& path, mode_t mode) {
                std::generic_category().message(errno) + ". Check its file system"};
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -6,7 +6,7 @@
 
 #include "clusterd/adapters/host/systemd_units.h"
 
-namespace clusterd {
+namespace clusterd::host {
 
 bool may_sleep(const std::string& root) {
   std::ifstream kernel(root + "/sys/power/state");
@@ -18,4 +18,4 @@ bool may_sleep(const std::string& root) {
                       [&](const char* unit) { return is_unit_masked(unit, root); });
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

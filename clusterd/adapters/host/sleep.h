@@ -3,7 +3,7 @@
 
 #include <string>
 
-namespace clusterd {
+namespace clusterd::host {
 
 // Returns false if the kernel supports no sleep state (/sys/power/state is empty), or if all of
 // systemd's sleep targets are masked. Sources: the kernel's
@@ -11,4 +11,4 @@ namespace clusterd {
 // prepended to all paths.
 [[nodiscard]] bool may_sleep(const std::string& root = "");
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -4,7 +4,7 @@
 #include <filesystem>
 #include <system_error>
 
-namespace clusterd {
+namespace clusterd::host {
 
 // `systemctl mask` makes a link to /dev/null.
 bool is_unit_masked(const std::string& unit, const std::string& root) {
@@ -22,4 +22,4 @@ bool unit_starts_at_boot(const std::string& unit, const std::string& root) {
   return std::filesystem::is_symlink(link, absent) && !is_unit_masked(unit, root);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

@@ -4,7 +4,7 @@
 
 #include <string>
 
-namespace clusterd {
+namespace clusterd::host {
 
 // Returns whether `systemctl mask` has been applied to the unit.
 [[nodiscard]] bool is_unit_masked(const std::string& unit, const std::string& root = "");
@@ -12,4 +12,4 @@ namespace clusterd {
 // Returns whether the unit is enabled for multi-user.target and is not masked.
 [[nodiscard]] bool unit_starts_at_boot(const std::string& unit, const std::string& root = "");
 
-}  // namespace clusterd
+}  // namespace clusterd::host

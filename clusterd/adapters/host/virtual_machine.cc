@@ -5,7 +5,7 @@
 #include <string>
 #include <system_error>
 
-namespace clusterd {
+namespace clusterd::host {
 
 bool is_virtual_machine() {
   std::error_code problem;
@@ -17,4 +17,4 @@ bool is_virtual_machine() {
   return false;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::host

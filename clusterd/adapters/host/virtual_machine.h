@@ -1,7 +1,7 @@
 // Detects whether this host is itself a virtual machine.
 #pragma once
 
-namespace clusterd {
+namespace clusterd::host {
 
 // Returns true if the CPU has the `hypervisor` flag (Intel SDM, CPUID leaf 1) or the device tree
 // has a node of that name. Returns false if neither can be read.
@@ -11,4 +11,4 @@ namespace clusterd {
 inline constexpr const char* kVirtualWatchdog =
     "this host is a virtual machine, and pausing it also pauses its watchdog";
 
-}  // namespace clusterd
+}  // namespace clusterd::host

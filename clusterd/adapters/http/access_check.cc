@@ -11,7 +11,7 @@
 #include <memory>
 #include <stdexcept>
 
-namespace clusterd {
+namespace clusterd::http {
 namespace {
 
 constexpr int kPauseFactor = 4;  // the pause, as a multiple of the time that the failed check took
@@ -115,4 +115,4 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
   return Access::wrong_password;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::http

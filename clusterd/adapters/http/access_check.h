@@ -11,7 +11,7 @@
 
 struct MHD_Connection;
 
-namespace clusterd {
+namespace clusterd::http {
 
 enum class Access {
   granted,
@@ -53,4 +53,4 @@ class AccessCheck {
   Clock::time_point next_of_others_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::http

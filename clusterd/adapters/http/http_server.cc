@@ -17,7 +17,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/os/start_thread.h"
 
-namespace clusterd {
+namespace clusterd::http {
 namespace {
 
 constexpr std::size_t kMaxHead = 16 * 1024;     // of a request; also libmicrohttpd's buffer
@@ -461,4 +461,4 @@ bool HttpServer::queue(MHD_Connection* to, int status, MHD_Response* response) {
   return queued;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::http

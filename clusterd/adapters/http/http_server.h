@@ -28,7 +28,7 @@ struct MHD_Connection;
 struct MHD_Daemon;
 struct MHD_Response;
 
-namespace clusterd {
+namespace clusterd::http {
 
 struct HttpServerOptions {
   std::string listen = "127.0.0.1:9466";  // IP address and port; see listen_at()
@@ -125,4 +125,4 @@ class HttpServer final {
   std::thread thread_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::http

@@ -8,7 +8,7 @@
 #include <cstring>
 #include <memory>
 
-namespace clusterd {
+namespace clusterd::http {
 namespace {
 
 constexpr int kBacklog = 128;
@@ -52,4 +52,4 @@ Result<Listening> listen_at(const std::string& where) {
   return listening;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::http

@@ -6,7 +6,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
 
-namespace clusterd {
+namespace clusterd::http {
 
 struct Listening {
   Descriptor socket;
@@ -18,4 +18,4 @@ struct Listening {
 // if the address is invalid or cannot be bound.
 [[nodiscard]] Result<Listening> listen_at(const std::string& where);
 
-}  // namespace clusterd
+}  // namespace clusterd::http

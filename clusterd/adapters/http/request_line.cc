@@ -8,7 +8,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::http {
 namespace {
 
 bool is_port(std::string_view text) {
@@ -69,4 +69,4 @@ bool accepts_gzip(std::string_view header) {
   return false;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::http

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-namespace clusterd {
+namespace clusterd::http {
 
 // Decodes "a%20b" to "a b". Returns nullopt for an invalid escape, or if the result is not UTF-8 or
 // contains a control character.
@@ -21,4 +21,4 @@ namespace clusterd {
 // not.
 [[nodiscard]] bool accepts_gzip(std::string_view header);
 
-}  // namespace clusterd
+}  // namespace clusterd::http

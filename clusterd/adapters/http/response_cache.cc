@@ -6,7 +6,7 @@
 
 #include "clusterd/base/digest.h"
 
-namespace clusterd {
+namespace clusterd::http {
 namespace {
 
 constexpr std::size_t kMinCompressedSize = 1024;  // bytes; a smaller body fits into one packet
@@ -76,4 +76,4 @@ void ResponseCache::insert(const HttpRequest& request, std::uint64_t change,
   bytes_ += size;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::http

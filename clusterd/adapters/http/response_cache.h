@@ -14,7 +14,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/ports/website.h"
 
-namespace clusterd {
+namespace clusterd::http {
 
 // A response that is ready to be sent, possibly to several clients.
 class PreparedResponse {
@@ -63,4 +63,4 @@ class ResponseCache {
   std::size_t bytes_ = 0;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::http

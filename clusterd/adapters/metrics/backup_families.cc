@@ -5,7 +5,7 @@
 
 #include "clusterd/adapters/metrics/families.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 namespace {
 
 using prometheus::MetricFamily;
@@ -119,4 +119,4 @@ void add_backup_families(std::vector<MetricFamily>& page, const BackupReport& re
   add_backup_jobs(page, report);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

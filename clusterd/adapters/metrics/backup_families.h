@@ -7,9 +7,9 @@
 
 #include "clusterd/model/api/backup_report.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 // Appends the families to `page`. Some of them may be empty.
 void add_backup_families(std::vector<prometheus::MetricFamily>& page, const BackupReport& report);
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -1,6 +1,6 @@
 #include "clusterd/adapters/metrics/families.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 namespace {
 
 constexpr std::size_t kMaxLabel = 256;
@@ -65,4 +65,4 @@ prometheus::MetricFamily single_gauge(const char* name, const char* help, double
   return result;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 using LabelList = std::initializer_list<std::pair<const char*, std::string_view>>;
 
@@ -24,4 +24,4 @@ void add_gauge(prometheus::MetricFamily& family, LabelList labels, double value)
 // Prometheus rejects the whole scrape if one label is not UTF-8.
 [[nodiscard]] std::string label_value(std::string_view text);
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

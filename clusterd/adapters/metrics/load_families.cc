@@ -4,7 +4,7 @@
 
 #include "clusterd/adapters/metrics/families.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 void add_load_families(std::vector<prometheus::MetricFamily>& page, const LoadReport& load) {
   constexpr auto kType = prometheus::MetricType::Gauge;
@@ -24,4 +24,4 @@ void add_load_families(std::vector<prometheus::MetricFamily>& page, const LoadRe
   for (auto* each : {&use, &pressure, &overloaded}) page.push_back(std::move(*each));
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -7,8 +7,8 @@
 
 #include "clusterd/model/api/load_report.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 void add_load_families(std::vector<prometheus::MetricFamily>& page, const LoadReport& load);
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

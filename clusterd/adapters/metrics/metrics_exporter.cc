@@ -7,7 +7,7 @@
 #include "clusterd/adapters/metrics/page.h"
 #include "clusterd/model/api/names.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 namespace {
 
 const char* label_of(Outcome outcome) {
@@ -84,4 +84,4 @@ void MetricsExporter::observe(Timed what, const std::string& label, double secon
   page_->observe(what, label, seconds);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

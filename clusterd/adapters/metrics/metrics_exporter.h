@@ -14,7 +14,7 @@
 #include "clusterd/ports/metrics.h"
 #include "clusterd/ports/website.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 // The activities whose durations are recorded in histograms.
 enum class Timed {
@@ -73,4 +73,4 @@ class MetricsExporter final : public Metrics, public Website {
   const std::unique_ptr<MetricsPage> page_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -11,7 +11,7 @@
 #include "clusterd/adapters/metrics/site_families.h"
 #include "clusterd/model/api/names.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 namespace {
 
 using prometheus::MetricFamily;
@@ -435,4 +435,4 @@ Page MetricsPage::families() const {
   return page;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -15,7 +15,7 @@
 #include "clusterd/adapters/metrics/metrics_exporter.h"
 #include "clusterd/ports/metrics.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 // The counters. counter_definition() in page.cc lists the labels of each.
 enum class Count {
@@ -92,4 +92,4 @@ class MetricsPage {
   std::map<Timed, Histograms<kWorkBuckets.size()>> times_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

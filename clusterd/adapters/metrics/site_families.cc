@@ -4,7 +4,7 @@
 
 #include "clusterd/adapters/metrics/families.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 namespace {
 
 using prometheus::MetricFamily;
@@ -103,4 +103,4 @@ void add_site_families(std::vector<MetricFamily>& page, const DisasterRecoveryRe
   add_replicas(page, replicas);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

@@ -7,7 +7,7 @@
 
 #include "clusterd/model/api/site_report.h"
 
-namespace clusterd {
+namespace clusterd::metrics {
 
 // Appends the families to `page`. Some of them may be empty. `replicas` is more recent than the
 // replicas in `report`, and replaces them.
@@ -15,4 +15,4 @@ void add_site_families(std::vector<prometheus::MetricFamily>& page,
                        const DisasterRecoveryReport& report,
                        const std::vector<ReplicaReport>& replicas);
 
-}  // namespace clusterd
+}  // namespace clusterd::metrics

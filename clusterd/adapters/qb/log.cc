@@ -6,7 +6,7 @@
 
 #include "clusterd/base/text.h"
 
-namespace clusterd {
+namespace clusterd::qb {
 
 namespace {
 
@@ -70,4 +70,4 @@ void Log::log(LogLevel level, std::string_view text) {
   } while (!text.empty());
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::qb

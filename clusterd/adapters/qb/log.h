@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-namespace clusterd {
+namespace clusterd::qb {
 
 enum class LogLevel { error, warning, notice, info, debug };
 
@@ -29,4 +29,4 @@ class Log {
   void log(LogLevel level, std::string_view text);
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::qb

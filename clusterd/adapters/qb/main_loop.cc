@@ -10,7 +10,7 @@
 #include <ctime>
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::qb {
 namespace {
 
 std::chrono::nanoseconds thread_cpu_time() {
@@ -147,4 +147,4 @@ void MainLoop::stop() {
   qb_loop_stop(loop_);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::qb

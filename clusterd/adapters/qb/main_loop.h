@@ -17,7 +17,7 @@
 #include "clusterd/os/mailbox.h"
 #include "clusterd/ports/loop.h"
 
-namespace clusterd {
+namespace clusterd::qb {
 
 class MainLoop final : public Loop {
  public:
@@ -69,4 +69,4 @@ class MainLoop final : public Loop {
   Mailbox<std::function<void()>> posted_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::qb

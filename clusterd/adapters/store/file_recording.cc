@@ -16,7 +16,7 @@
 #include <optional>
 #include <utility>
 
-namespace clusterd {
+namespace clusterd::store {
 namespace {
 
 // Points to the flag that shows the signal handler whether all data has been written.
@@ -193,4 +193,4 @@ std::string FileRecording::path(std::uint64_t number) const {
   return folder_ + "/" + file_name(number);
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::store

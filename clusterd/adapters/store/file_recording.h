@@ -21,7 +21,7 @@
 #include "clusterd/os/file.h"
 #include "clusterd/ports/recording.h"
 
-namespace clusterd {
+namespace clusterd::store {
 
 struct FileRecordingOptions {
   std::uint64_t limit = 64 * 1024 * 1024;            // bytes of all segments together
@@ -83,4 +83,4 @@ class FileRecording final : public Recording {
   std::thread worker_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::store

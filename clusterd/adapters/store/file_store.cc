@@ -12,7 +12,7 @@
 #include <utility>
 #include <variant>
 
-namespace clusterd {
+namespace clusterd::store {
 namespace {
 
 constexpr const char* kSnapshot = "snapshot";
@@ -391,4 +391,4 @@ void FileStore::fail(const std::string& problem) {
   if (!failure_) failure_ = Error{problem};
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::store

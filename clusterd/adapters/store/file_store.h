@@ -31,7 +31,7 @@
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 
-namespace clusterd {
+namespace clusterd::store {
 
 struct FileStoreOptions {
   SyncFunction sync_data = [](int fd) { return ::fdatasync(fd); };
@@ -129,4 +129,4 @@ class FileStore final : public Store {
   std::thread worker_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::store

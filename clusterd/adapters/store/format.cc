@@ -6,7 +6,7 @@
 
 #include "clusterd/base/serialize.h"
 
-namespace clusterd {
+namespace clusterd::store {
 namespace {
 
 constexpr std::uint64_t kSnapshotMagic = 0x3130'5041'4e53'4c43;  // "CLSNAP01" in the file
@@ -133,4 +133,4 @@ std::variant<LogFile, Damage> parse_log(std::string_view bytes, StoreGeneration 
   return log;
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::store

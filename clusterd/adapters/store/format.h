@@ -18,7 +18,7 @@
 #include "clusterd/base/strong_id.h"
 #include "clusterd/model/limits.h"
 
-namespace clusterd {
+namespace clusterd::store {
 
 // Identifies the snapshot that a log continues. Each install increments it.
 using StoreGeneration = StrongId<struct StoreGenerationTag>;
@@ -63,4 +63,4 @@ struct LogFile {
 [[nodiscard]] std::variant<LogFile, Damage> parse_log(std::string_view bytes,
                                                       StoreGeneration generation);
 
-}  // namespace clusterd
+}  // namespace clusterd::store

@@ -8,7 +8,7 @@
 
 #include "clusterd/os/file.h"
 
-namespace clusterd {
+namespace clusterd::store {
 
 // Each replay appends one byte. That is atomic, and any content of the file is a valid count.
 Result<std::size_t> ReplayGuard::begin() const {
@@ -26,4 +26,4 @@ Status ReplayGuard::end() const {
   return Error{file_ + " cannot be removed: " + std::generic_category().message(errno)};
 }
 
-}  // namespace clusterd
+}  // namespace clusterd::store

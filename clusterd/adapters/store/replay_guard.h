@@ -5,7 +5,7 @@
 
 #include "clusterd/base/result.h"
 
-namespace clusterd {
+namespace clusterd::store {
 
 class ReplayGuard {
  public:
@@ -25,4 +25,4 @@ class ReplayGuard {
   const std::string file_;
 };
 
-}  // namespace clusterd
+}  // namespace clusterd::store

@@ -84,7 +84,7 @@ ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
 void describe_new_vm(const Options& options, const NewVm& vm, Json& details) {
   Declarations declarations;
   declarations.vms[vm.name] = vm.declaration;
-  const std::string yaml = write_vm_declaration(declarations);
+  const std::string yaml = config::write_vm_declaration(declarations);
   details = {{"declaration", yaml}, {"domain", vm.xml}, {"dropped", vm.dropped}};
   if (options.json) return;
   std::string text = sanitize_text(yaml + "\n" + vm.xml + "\n", std::string::npos);

@@ -31,7 +31,8 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
                                         const Configuration& config, const NewVmOptions& options) {
   const auto file = manifest.files.find(mover::kDeclarationFile);
   if (file == manifest.files.end()) return VmDeclaration{};
-  const LoadedDeclarations loaded = parse_declarations("the point's declaration", file->second);
+  const config::LoadedDeclarations loaded =
+      config::parse_declarations("the point's declaration", file->second);
   if (!loaded.errors.empty()) return Error{loaded.errors.front().message};
   const auto found = loaded.declarations.vms.find(manifest.vm_name);
   if (found == loaded.declarations.vms.end()) return Error{"its declaration lacks the VM"};

@@ -48,7 +48,7 @@ std::vector<Notice> transport_problems(const Options& options, const ForecastRep
     if (!options.json) print_text(render(notice::drain_transport_unchecked()) + "\n\n");
     return {};
   }
-  return check_migration_paths(*config, targets).problems;
+  return host::check_migration_paths(*config, targets).problems;
 }
 
 // Prints the forecast for the drain, and then drains the nodes.

@@ -19,10 +19,10 @@ namespace clusterd::ctl {
 // Returns the files of write_declarations() for a part of `config`. Fails with a rejection if an
 // object of `scope` is not declared in this cluster.
 [[nodiscard]] std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
-    const Configuration& config, const ExportScope& scope);
+    const Configuration& config, const config::ExportScope& scope);
 
 // Prints a part of the stored configuration as YAML, and returns the exit code.
-[[nodiscard]] int print_declarations(const Options& options, const ExportScope& scope);
+[[nodiscard]] int print_declarations(const Options& options, const config::ExportScope& scope);
 // Does what `apply -f` does, but rejects the change unless the stored configuration still has the
 // version `base`. Returns the exit code.
 [[nodiscard]] int apply_edited_file(const Options& options, const std::string& file,

@@ -36,20 +36,22 @@ struct PlanArguments {
 };
 
 // Returns nullopt if `file` is empty, or after appending to `errors`.
-std::optional<StatusReport> load_saved_status(const std::string& file, ConfigErrors& errors) {
+std::optional<StatusReport> load_saved_status(const std::string& file,
+                                              config::ConfigErrors& errors) {
   if (file.empty()) return std::nullopt;
-  const auto text = read_text_file(file, limits::kSnapshot, errors);
+  const auto text = config::read_text_file(file, limits::kSnapshot, errors);
   if (!text) return std::nullopt;
   auto status = read_status(*text);
   if (auto* report = std::get_if<StatusReport>(&status)) return std::move(*report);
   for (const auto& problem : std::get<std::vector<StatusProblem>>(status)) {
-    errors.push_back({place_of(file, *text, problem.offset), problem.message});
+    errors.push_back({config::place_of(file, *text, problem.offset), problem.message});
   }
   return std::nullopt;
 }
 
 // Builds the cluster state from the files. Appends to `loaded.errors`.
-OfflineState load_offline_state(const PlanArguments& arguments, LoadedDeclarations& loaded) {
+OfflineState load_offline_state(const PlanArguments& arguments,
+                                config::LoadedDeclarations& loaded) {
   // The daemon enforces some limits that the loader does not.
   if (loaded.errors.empty()) {
     if (const auto invalid = validate(ApplyConfiguration{{}, loaded.declarations})) {
@@ -94,7 +96,8 @@ void print_assumptions(const OfflineState& offline, const PlanArguments& argumen
 }
 
 int run_plan(const Options& options, const PlanArguments& arguments) {
-  LoadedDeclarations loaded = load_declarations(arguments.declarations, {}, Purpose::plan);
+  config::LoadedDeclarations loaded =
+      config::load_declarations(arguments.declarations, {}, Purpose::plan);
   OfflineState offline = load_offline_state(arguments, loaded);
   if (!arguments.skip_schema) {
     for (Finding& finding : check_domain_schema(loaded)) offline.findings.push_back(finding);
@@ -147,7 +150,7 @@ Commands plan_commands() {
            "Compute the VM placement from configuration files, without a cluster",
            {{.name = "-f,--file",
              .target = &plan.declarations,
-             .help = kDeclarationPathsHelp,
+             .help = config::kDeclarationPathsHelp,
              .required = true},
             {"--state", &plan.status_file, "Start from this saved output of `status --json`"},
             {"--down", &plan.down, down_help},

@@ -96,7 +96,7 @@ std::string format_review(const Json& json) {
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
 // there is an error, `dry_run` is set, or the stored version differs from a given `base`.
 int review_and_apply(const Options& options, ApplyConfiguration request,
-                     const LoadedDeclarations& loaded, bool dry_run,
+                     const config::LoadedDeclarations& loaded, bool dry_run,
                      const std::vector<Finding>& warnings = {},
                      std::optional<ConfigVersion> base = {}) {
   request.dry_run = true;
@@ -146,8 +146,8 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
 
 int apply_edited_file(const Options& options, const std::string& file, ConfigVersion base,
                       bool skip_schema) {
-  LoadedDeclarations loaded =
-      load_declarations(file, std::bind_front(cluster_agent_metadata, options));
+  config::LoadedDeclarations loaded =
+      config::load_declarations(file, std::bind_front(cluster_agent_metadata, options));
   const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
@@ -163,8 +163,8 @@ Commands apply_commands() {
   static bool skip_schema = false;
   const auto apply_files = [](const Options& options) {
     if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
-    LoadedDeclarations loaded =
-        load_declarations(paths, std::bind_front(cluster_agent_metadata, options));
+    config::LoadedDeclarations loaded =
+        config::load_declarations(paths, std::bind_front(cluster_agent_metadata, options));
     const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
@@ -184,27 +184,29 @@ Commands apply_commands() {
     return review_and_apply(options, std::move(request), {}, dry_run);
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
-  return {
-      {"apply",
-       "Create or update the objects that configuration files declare",
-       {{.name = "-f,--file", .target = &paths, .help = kDeclarationPathsHelp, .required = true},
-        {"--skip-schema", &skip_schema, kSkipSchemaHelp},
-        {"--force", &force_vms,
-         "Discard the changes made to this VM while it ran, even if it returns to an outdated "
-         "disk (repeatable)"},
-        preview},
-       apply_files},
-      {"delete",
-       "Remove a VM, node, or other object from the configuration",
-       {{.name = "kind",
-         .target = &kind,
-         .help = "Kind of object",
-         .required = true,
-         .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
-                     "recovery-plan"}},
-        {.name = "name", .target = &names, .help = "One or more names", .required = true},
-        preview},
-       delete_object}};
+  return {{"apply",
+           "Create or update the objects that configuration files declare",
+           {{.name = "-f,--file",
+             .target = &paths,
+             .help = config::kDeclarationPathsHelp,
+             .required = true},
+            {"--skip-schema", &skip_schema, kSkipSchemaHelp},
+            {"--force", &force_vms,
+             "Discard the changes made to this VM while it ran, even if it returns to an outdated "
+             "disk (repeatable)"},
+            preview},
+           apply_files},
+          {"delete",
+           "Remove a VM, node, or other object from the configuration",
+           {{.name = "kind",
+             .target = &kind,
+             .help = "Kind of object",
+             .required = true,
+             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
+                         "recovery-plan"}},
+            {.name = "name", .target = &names, .help = "One or more names", .required = true},
+            preview},
+           delete_object}};
 }
 
 }  // namespace clusterd::ctl

@@ -57,7 +57,7 @@ std::vector<Notice> find_untrusted_programs(const Configuration& config,
   for (const auto& [name, profile] : config.profiles) check_probes("profiles." + name, profile);
   for (const auto& [name, vm] : config.vms) check_probes("vms." + name, vm.policy);
   for (const auto& [name, device] : config.fence_devices) {
-    if (const auto path = check_device_files(device, agent_search_path(""), kRoot)) {
+    if (const auto path = agent::check_device_files(device, agent::agent_search_path(""), kRoot)) {
       found.push_back(notice::doctor_fence_agent_untrusted(name, path->message()));
     }
   }

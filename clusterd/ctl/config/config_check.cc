@@ -38,8 +38,8 @@ std::vector<Finding> findings_of_first_apply(const Declarations& declared) {
 }
 
 int run_config_check(const Options& options, const ConfigCheckArguments& arguments) {
-  LoadedDeclarations loaded =
-      load_declarations(arguments.paths, arguments.skip_agents ? AgentMetadata() : agent_metadata);
+  config::LoadedDeclarations loaded = config::load_declarations(
+      arguments.paths, arguments.skip_agents ? config::AgentMetadata() : agent_metadata);
   const Declarations& declared = loaded.declarations;
   std::vector<Finding> found = findings_of_first_apply(declared);
   if (!arguments.skip_schema) {
@@ -64,7 +64,7 @@ Command config_check_command() {
           "Check configuration files with the rules of `apply`, without a cluster",
           {{.name = "-f,--file",
             .target = &arguments.paths,
-            .help = kDeclarationPathsHelp,
+            .help = config::kDeclarationPathsHelp,
             .required = true},
            {"--skip-schema", &arguments.skip_schema, kSkipSchemaHelp},
            {"--skip-agents", &arguments.skip_agents,

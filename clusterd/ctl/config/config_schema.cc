@@ -226,7 +226,7 @@ Json of_section(Probe probe) {
 Json of_section(const HealthPolicy& health) {
   Json mapping = of_table(health, health);
   Json& keys = mapping["properties"];
-  keys["preset"]["enum"] = kHealthPresetNames;
+  keys["preset"]["enum"] = config::kHealthPresetNames;
   keys["guest_agent"]["type"] = Json::array({"object"});
   keys["repair"]["required"].push_back("command");
   require_program(keys["repair"]["properties"]["command"]);
@@ -273,7 +273,7 @@ Json of(const T& value, const Format& format) {
 }
 
 Json of_node_settings() {
-  Json mapping = of_section(NodeSettings{});
+  Json mapping = of_section(config::NodeSettings{});
   mapping["properties"]["virt_type"] = {{"enum", Json::array({"kvm", "qemu"})}, {"default", "kvm"}};
   mapping["properties"]["web_config"] = of_text(schema::formats::text(limits::kDetail));
   return mapping;

@@ -7,8 +7,8 @@
 namespace clusterd::ctl {
 
 std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
-    const Configuration& config, const ExportScope& scope) {
-  auto files = write_declarations(config, scope);
+    const Configuration& config, const config::ExportScope& scope) {
+  auto files = config::write_declarations(config, scope);
   const YAML::Node written = YAML::Load(files.at("cluster.yaml"));
   for (const std::string& name : scope.names) {
     if (written[scope.section][name]) continue;
@@ -17,7 +17,7 @@ std::variant<std::map<std::string, std::string>, ControlReply> export_scope(
   return files;
 }
 
-int print_declarations(const Options& options, const ExportScope& scope) {
+int print_declarations(const Options& options, const config::ExportScope& scope) {
   const auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   const auto files = export_scope(std::get<Configuration>(stored), scope);

@@ -83,7 +83,7 @@ int report_adoption(const Options& options, const std::map<std::string, Undeclar
   std::string file;
   for (const auto& [name, vm] : vms) {
     file = fmt::format("{}/{}.yaml", directory, name);
-    const LoadedDeclarations loaded = load_declarations(file, {});
+    const config::LoadedDeclarations loaded = config::load_declarations(file, {});
     for (const Json& finding : print_findings(Json::array(), loaded, "")) {
       findings.push_back(finding);
     }

@@ -101,12 +101,12 @@ class SchemaChecker {
  public:
   explicit SchemaChecker(xmlRelaxNG* schema) : context_(xmlRelaxNGNewValidCtxt(schema)) {}
 
-  void check(const std::string& file, const std::string& xml, ConfigErrors& errors) {
+  void check(const std::string& file, const std::string& xml, config::ConfigErrors& errors) {
     const auto report = [&](long line, const std::string& message) {
       errors.push_back({{file, static_cast<int>(std::max(line, 1L)), 1}, message});
     };
     if (xml.find("<!DOCTYPE") != std::string::npos) {
-      return errors.push_back({place_of(file, xml, xml.find("<!DOCTYPE")),
+      return errors.push_back({config::place_of(file, xml, xml.find("<!DOCTYPE")),
                                "a document type declaration is not allowed"});
     }
     const XmlDocument document = parse_xml(xml);
@@ -203,7 +203,8 @@ class SchemaChecker {
 
 }  // namespace
 
-std::vector<Finding> check_domain_schema(LoadedDeclarations& loaded, const std::string& path) {
+std::vector<Finding> check_domain_schema(config::LoadedDeclarations& loaded,
+                                         const std::string& path) {
   if (loaded.domain_files.empty()) return {};
   // libxml2 would otherwise print each error of each trial.
   xmlSetStructuredErrorFunc(nullptr, [](void*, auto*) {});

@@ -15,7 +15,7 @@ inline constexpr const char* kSkipSchemaHelp = "Do not check domain XML against 
 // Appends an error to `loaded.errors` for each element of a loaded domain that the schema rejects.
 // Returns a warning if there are domains and the schema cannot be read. Does not use the network,
 // and rejects a document type declaration, so no entity is ever expanded.
-[[nodiscard]] std::vector<Finding> check_domain_schema(LoadedDeclarations& loaded,
+[[nodiscard]] std::vector<Finding> check_domain_schema(config::LoadedDeclarations& loaded,
                                                        const std::string& schema = kDomainSchema);
 
 }  // namespace clusterd::ctl

@@ -23,7 +23,7 @@ struct EditArguments {
   bool skip_schema = false;
 };
 
-ExportScope scope_to_edit(const EditArguments& edit) {
+config::ExportScope scope_to_edit(const EditArguments& edit) {
   if (edit.kind == "cluster") return {edit.kind, {}};
   std::string section = edit.kind == "repository" ? "repositories" : edit.kind + "s";
   std::ranges::replace(section, '-', '_');

@@ -18,12 +18,13 @@ int export_to(const Options& options, const std::string& directory) {
   for (const auto& [name, vm] : config.vms) {
     if (!is_name(name)) return reject(options, notice::ctl_export_invalid_name(name));
   }
-  if (const Status written = write_new_files(directory, write_declarations(config)); !written) {
+  if (const Status written = write_new_files(directory, config::write_declarations(config));
+      !written) {
     return reject(options, notice::ctl_export_failed(written.error().message));
   }
   // Read the files back, so that a problem such as their size shows now and not during a restore.
   const std::string file = directory + "/cluster.yaml";
-  const Json findings = print_findings(Json::array(), load_declarations(file, {}), "");
+  const Json findings = print_findings(Json::array(), config::load_declarations(file, {}), "");
   const ReplyCode code = findings.empty() ? ReplyCode::done : ReplyCode::rejected;
   return finish(options, {code, {notice::ctl_export_done(file, config.vms.size())}},
                 {{"findings", findings}});

@@ -15,7 +15,7 @@ namespace {
 
 // Returns the file position of `path` or of its nearest parent, such as "vms.web1". Returns nullopt
 // if the files contain at most the top-level section, such as "vms".
-std::optional<Place> place_of_object(const Places& places, std::string path) {
+std::optional<config::Place> place_of_object(const config::Places& places, std::string path) {
   for (; path.find('.') != path.npos; path.resize(path.find_last_of(".["))) {
     const auto found = places.find(path);
     if (found != places.end()) return found->second;
@@ -24,16 +24,18 @@ std::optional<Place> place_of_object(const Places& places, std::string path) {
 }
 
 // A finding with several causes is reported at the first one that is in the files.
-std::optional<Place> place_of_finding(const Places& places, const Finding& finding) {
-  if (finding.related.empty()) return find_place(places, finding.path);
-  std::optional<Place> place = place_of_object(places, finding.path);
+std::optional<config::Place> place_of_finding(const config::Places& places,
+                                              const Finding& finding) {
+  if (finding.related.empty()) return config::find_place(places, finding.path);
+  std::optional<config::Place> place = place_of_object(places, finding.path);
   for (const std::string& path : finding.related) {
     if (!place) place = place_of_object(places, path);
   }
   return place;
 }
 
-std::string format_finding(const Places& places, const Finding& finding, std::string_view origin) {
+std::string format_finding(const config::Places& places, const Finding& finding,
+                           std::string_view origin) {
   std::string related;
   for (const std::string& other : finding.related) {
     const auto place = place_of_object(places, other);
@@ -47,11 +49,11 @@ std::string format_finding(const Places& places, const Finding& finding, std::st
 
 }  // namespace
 
-Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
+Json print_findings(const Json& findings, const config::LoadedDeclarations& loaded,
                     std::string_view origin) {
   Json printed = Json::array();
-  std::map<ConfigError, Json> in_files;  // sorts by position and removes duplicates
-  for (const ConfigError& error : loaded.errors) {
+  std::map<config::ConfigError, Json> in_files;  // sorts by position and removes duplicates
+  for (const config::ConfigError& error : loaded.errors) {
     in_files[error] =
         json_of(std::vector<Finding>{{"", notice::ctl_file_invalid(error.message)}}).at(0);
   }

@@ -13,7 +13,7 @@ namespace clusterd::ctl {
 // "file:line:column: message". A finding about an object that is in no file comes first and is
 // attributed to `origin`, such as "stored configuration". Returns everything that it printed in the
 // format of `findings`, which is json_of() a list of findings, each with an additional "location".
-Json print_findings(const Json& findings, const LoadedDeclarations& loaded,
+Json print_findings(const Json& findings, const config::LoadedDeclarations& loaded,
                     std::string_view origin);
 
 // Returns whether any of the findings is an error.

@@ -172,7 +172,7 @@ ControlReply relay_request(const Options& options, const ControlRequest& request
 }
 
 Result<std::string> cluster_agent_metadata(const Options& options, const std::string& agent) {
-  if (options.host.empty()) return agent_metadata(agent);
+  if (options.host.empty()) return agent::agent_metadata(agent);
   const auto ran =
       run_over_ssh(options.host, {"clusterctl", kMetadataCall, agent}, 2 * kSshAllowance);
   if (!ran) return ran.error();
@@ -188,7 +188,7 @@ std::optional<int> serve_remote_call(const std::vector<std::string>& arguments) 
   if (is_call(kRelayCall, 3)) return serve_relayed_request(arguments[1], arguments[2], false);
   if (is_call(kFollowCall, 3)) return serve_relayed_request(arguments[1], arguments[2], true);
   if (!is_call(kMetadataCall, 2)) return std::nullopt;
-  const auto metadata = agent_metadata(arguments[1]);
+  const auto metadata = agent::agent_metadata(arguments[1]);
   metadata ? print_text(metadata.value()) : print_error(metadata.error().message);
   return exit_code(metadata ? ReplyCode::done : ReplyCode::rejected);
 }

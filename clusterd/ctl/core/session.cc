@@ -58,7 +58,7 @@ ControlReply send_to_local_daemon(const Options& options, const ControlRequest& 
     if (!is_change) return unavailable(error);
     return ControlReply{ReplyCode::unknown, {notice::ctl_connection_lost(error.message)}};
   };
-  auto connected = ControlClient::connect(options.run_dir);
+  auto connected = control::ControlClient::connect(options.run_dir);
   if (!connected) return unavailable(connected.error());
   const auto client = std::move(connected).value();
   if (const Status sent = client->send(request, kSendTimeout); !sent) {

@@ -57,7 +57,7 @@ void translate_cluster(Cib& cib, Translation& out) {
 
 // Reads the written files back, and checks them as `plan` does.
 Json check_imported(const std::string& file) {
-  LoadedDeclarations loaded = load_declarations(file, {});
+  config::LoadedDeclarations loaded = config::load_declarations(file, {});
   std::vector<Finding> findings = check(merge(Configuration{}, loaded.declarations), Purpose::plan);
   for (Finding& finding : check_domain_schema(loaded)) findings.push_back(std::move(finding));
   return print_findings(json_of(findings), loaded, file);
@@ -67,7 +67,7 @@ int write_import(const Options& options, const ImportArguments& arguments, const
                  Translation translation) {
   translation.declarations.cluster = translation.cluster;
   const Declarations& declarations = translation.declarations;
-  auto files = write_declarations(merge(Configuration{}, declarations));
+  auto files = config::write_declarations(merge(Configuration{}, declarations));
   std::erase_if(translation.secrets, [](const auto& secret) { return secret.second.empty(); });
   for (const auto& [name, content] : translation.secrets) files["secrets/" + name] = content;
   ControlReply result{ReplyCode::done};
@@ -99,8 +99,8 @@ int import_cib(const Options& options, const ImportArguments& arguments) {
   if (!capacity && !arguments.capacity.empty()) {
     return finish(options, {ReplyCode::usage, {notice::import_capacity_invalid()}});
   }
-  LoadedDeclarations input;
-  if (const auto text = read_text_file(arguments.cib, kMaxCibBytes, input.errors)) {
+  config::LoadedDeclarations input;
+  if (const auto text = config::read_text_file(arguments.cib, kMaxCibBytes, input.errors)) {
     Cib cib(arguments.cib, *text, input.errors);
     Translation translation;
     if (input.errors.empty()) {

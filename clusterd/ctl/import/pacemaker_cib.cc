@@ -106,10 +106,10 @@ std::string Primitive::agent() const {
   return standard + ":" + (provider.empty() ? "" : provider + ":") + type;
 }
 
-Cib::Cib(std::string file, std::string text, ConfigErrors& errors)
+Cib::Cib(std::string file, std::string text, config::ConfigErrors& errors)
     : file_(std::move(file)), text_(std::move(text)), errors_(errors) {
   if (const auto parsed = document_.load_buffer(text_.data(), text_.size()); !parsed) {
-    errors.push_back({place_of(file_, text_, static_cast<std::size_t>(parsed.offset)),
+    errors.push_back({config::place_of(file_, text_, static_cast<std::size_t>(parsed.offset)),
                       fmt::format("invalid XML: {}", parsed.description())});
     return;
   }
@@ -282,9 +282,9 @@ std::optional<Duration> Cib::timeout(const Primitive& primitive, const char* act
   return parse_timeout(operation_defaults_.peek("timeout"));
 }
 
-Place Cib::place(Element element) const {
+config::Place Cib::place(Element element) const {
   const auto offset = std::max<std::ptrdiff_t>(element.offset_debug(), 0);
-  return place_of(file_, text_, static_cast<std::size_t>(offset));
+  return config::place_of(file_, text_, static_cast<std::size_t>(offset));
 }
 
 void Cib::fail(Element element, const std::string& message) {

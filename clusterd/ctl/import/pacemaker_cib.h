@@ -90,7 +90,7 @@ struct Omission {
 class Cib {
  public:
   // Appends to `errors` if the text is not a CIB, or if a reference in it has no target.
-  Cib(std::string file, std::string text, ConfigErrors& errors);
+  Cib(std::string file, std::string text, config::ConfigErrors& errors);
 
   // Returns the primitives that a primitive, group, clone, template or tag stands for, in order.
   [[nodiscard]] Ids members(const std::string& id) const;
@@ -122,11 +122,11 @@ class Cib {
   void read_primitive(Element element, Primitive primitive, const Settings& inherited);
   [[nodiscard]] Settings read_settings(Element owner, const char* kind);
   void omit_other_children(Element element, const std::set<std::string>& known);
-  [[nodiscard]] Place place(Element element) const;
+  [[nodiscard]] config::Place place(Element element) const;
 
   std::string file_;
   std::string text_;
-  ConfigErrors& errors_;
+  config::ConfigErrors& errors_;
   pugi::xml_document document_;
   std::map<std::pair<std::string, std::string>, Element> by_kind_and_id_;
   std::map<std::string, Ids> members_;

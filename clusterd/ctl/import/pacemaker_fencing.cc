@@ -135,7 +135,7 @@ class FencingTranslator {
       return cib_.omit(element, notice::import_fence_disabled());
     }
     if (!metadata_.contains(agent)) {
-      const auto result = agent_metadata(agent);
+      const auto result = agent::agent_metadata(agent);
       metadata_[agent] = result ? result.value() : "";
     }
     const std::string& metadata = metadata_.at(agent);
@@ -148,8 +148,8 @@ class FencingTranslator {
     for (const auto& [node, plug] : plugs) {
       FenceDevice& device = stonith.by_node[node] = common;
       if (!option.empty()) device.options[option] = plug.empty() ? node : plug;
-      ConfigErrors errors;
-      if (!metadata.empty()) check_agent_options(id, device, metadata, {}, errors);
+      config::ConfigErrors errors;
+      if (!metadata.empty()) config::check_agent_options(id, device, metadata, {}, errors);
       if (errors.empty()) continue;
       return cib_.omit(element, notice::import_fence_agent(agent, errors.front().message));
     }

@@ -52,7 +52,7 @@ class VmTranslator {
   VmTranslator(Cib& cib, Translation& out)
       : cib_(cib), out_(out), constraints_(read_constraints(cib)) {}
 
-  void run(const std::string& domains, ConfigErrors& errors) {
+  void run(const std::string& domains, config::ConfigErrors& errors) {
     symmetric_ = cib_.properties.take("symmetric-cluster", parse_boolean).value_or(true);
     const bool maintenance =
         cib_.properties.take("maintenance-mode", parse_boolean).value_or(false);
@@ -80,7 +80,8 @@ class VmTranslator {
   }
 
  private:
-  void read_domain_of(const std::string& id, const std::string& domains, ConfigErrors& errors) {
+  void read_domain_of(const std::string& id, const std::string& domains,
+                      config::ConfigErrors& errors) {
     namespace fs = std::filesystem;
     Primitive& primitive = cib_.primitives.at(id);
     const fs::path config = primitive.parameters.take("config");
@@ -96,8 +97,8 @@ class VmTranslator {
                                    "and add --domains DIR",
                                    config.string(), id, id));
     }
-    const auto xml = read_text_file(*file, limits::kDomainXml, errors);
-    const auto facts = xml ? read_domain(*file, *xml, "", errors) : std::nullopt;
+    const auto xml = config::read_text_file(*file, limits::kDomainXml, errors);
+    const auto facts = xml ? config::read_domain(*file, *xml, "", errors) : std::nullopt;
     if (!facts) return;
     pugi::xml_document document;
     document.load_string(xml->c_str());
@@ -391,7 +392,8 @@ class VmTranslator {
 
 }  // namespace
 
-void translate_vms(Cib& cib, const std::string& domains, Translation& out, ConfigErrors& errors) {
+void translate_vms(Cib& cib, const std::string& domains, Translation& out,
+                   config::ConfigErrors& errors) {
   VmTranslator(cib, out).run(domains, errors);
 }
 

@@ -104,19 +104,20 @@ class Checks {
 };
 
 // Returns the settings of Corosync, or the defaults if it is not running.
-CorosyncSettings examine_corosync(Checks& checks) {
-  const auto read = read_corosync_settings();
+corosync::CorosyncSettings examine_corosync(Checks& checks) {
+  const auto read = corosync::read_corosync_settings();
   if (!read) {
     checks.add("corosync", CheckResult::problem,
                notice::doctor_corosync_unavailable(read.error().message));
     return {};
   }
-  CorosyncSettings settings = read.value();
-  if (settings.qdevice) settings.qdevice->connected = qdevice_connected();
-  for (const SettingFinding& finding : evaluate_corosync(settings)) {
-    const CheckResult result = finding.rating == SettingRating::good   ? CheckResult::ok
-                               : finding.rating == SettingRating::weak ? CheckResult::warning
-                                                                       : CheckResult::problem;
+  corosync::CorosyncSettings settings = read.value();
+  if (settings.qdevice) settings.qdevice->connected = corosync::qdevice_connected();
+  for (const corosync::SettingFinding& finding : corosync::evaluate_corosync(settings)) {
+    const CheckResult result = finding.rating == corosync::SettingRating::good ? CheckResult::ok
+                               : finding.rating == corosync::SettingRating::weak
+                                   ? CheckResult::warning
+                                   : CheckResult::problem;
     checks.add("corosync", result, finding.notice);
   }
   checks.add("corosync", CheckResult::ok,
@@ -159,13 +160,13 @@ void examine_hook(Checks& checks) {
 }
 
 void examine_host(Checks& checks) {
-  if (is_pacemaker_running()) {
+  if (host::is_pacemaker_running()) {
     checks.add("host", CheckResult::problem, notice::alarm_pacemaker_running());
-  } else if (unit_starts_at_boot("pacemaker.service")) {
+  } else if (host::unit_starts_at_boot("pacemaker.service")) {
     checks.add("host", CheckResult::warning, notice::doctor_pacemaker_enabled());
   }
   examine_hook(checks);
-  if (may_sleep()) {
+  if (host::may_sleep()) {
     checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
   } else {
     checks.add("host", CheckResult::ok, notice::doctor_suspend_disabled());
@@ -187,8 +188,8 @@ void examine_host(Checks& checks) {
 }
 
 void examine_libvirt_port(Checks& checks) {
-  if (!is_libvirt_port_open()) return;
-  const auto read = read_admitted_nodes();
+  if (!host::is_libvirt_port_open()) return;
+  const auto read = host::read_admitted_nodes();
   if (!read) {
     return checks.add("libvirt", CheckResult::warning,
                       notice::doctor_libvirt_port_unchecked(read.error().message));
@@ -196,9 +197,9 @@ void examine_libvirt_port(Checks& checks) {
   const auto& admitted = read.value();
   if (!admitted) {
     // Without the file, the operator has opened the port, and another firewall may protect it.
-    const bool expected = ::access(kLibvirtClientsFile, F_OK) == 0;
+    const bool expected = ::access(host::kLibvirtClientsFile, F_OK) == 0;
     return checks.add("libvirt", expected ? CheckResult::problem : CheckResult::warning,
-                      notice::doctor_libvirt_port_exposed(kLibvirtClientsFile));
+                      notice::doctor_libvirt_port_exposed(host::kLibvirtClientsFile));
   }
   std::set<std::string> nodes;
   for (const CorosyncNode& node : CorosyncConf::of_this_host().nodes()) nodes.insert(node.name);
@@ -206,11 +207,11 @@ void examine_libvirt_port(Checks& checks) {
     checks.add("libvirt", CheckResult::ok, notice::doctor_libvirt_port_ok(nodes));
   } else {
     checks.add("libvirt", CheckResult::warning,
-               notice::doctor_libvirt_port_outdated(*admitted, nodes, kLibvirtClientsFile));
+               notice::doctor_libvirt_port_outdated(*admitted, nodes, host::kLibvirtClientsFile));
   }
   // The limits of virtproxyd do not apply to clusterd, which connects to virtqemud.
-  if (has_modular_libvirt()) return;
-  if (const auto key = shared_client_limit()) {
+  if (host::has_modular_libvirt()) return;
+  if (const auto key = host::shared_client_limit()) {
     checks.add("libvirt", CheckResult::warning, notice::doctor_libvirt_limit_shared(*key));
   }
 }
@@ -244,7 +245,7 @@ void examine_downtime(const std::vector<VmReport>& vms, Checks& checks) {
 }
 
 // Reports what would happen to this node and its VMs if it were isolated from the other nodes.
-void examine_isolation(const StatusReport& status, const CorosyncSettings& corosync,
+void examine_isolation(const StatusReport& status, const corosync::CorosyncSettings& corosync,
                        const WatchdogSettings& settings, Checks& checks) {
   const auto self = std::ranges::find(status.nodes, corosync.self, &NodeReport::id);
   if (self == status.nodes.end()) return;
@@ -322,7 +323,7 @@ void examine_migration(const StatusReport& status, const Configuration& config, 
   for (const NodeReport& node : status.nodes) {
     if (node.id != self && node.state == NodeStatus::online) others.insert(node.name);
   }
-  const MigrationPaths paths = check_migration_paths(config, others);
+  const host::MigrationPaths paths = host::check_migration_paths(config, others);
   if (!paths.reachable.empty()) {
     checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(paths.reachable));
   }
@@ -348,17 +349,19 @@ void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms
     facts.xml = digest_of(std::string_view(xml));
     config.domain_xml.insert_or_assign(facts.xml, CompressedText(xml));
   }
-  for (const LockFinding& finding : evaluate_disk_locks(read_disk_locks(), config)) {
+  for (const host::LockFinding& finding :
+       host::evaluate_disk_locks(host::read_disk_locks(), config)) {
     checks.add("disks", finding.gap ? CheckResult::warning : CheckResult::ok, finding.notice);
   }
 }
 
 void examine_programs(const Configuration& config, Checks& checks) {
-  const auto loaded = load_node_settings(kNodeSettingsFile);
-  const auto* settings = std::get_if<NodeSettings>(&loaded);
+  const auto loaded = config::load_node_settings(kNodeSettingsFile);
+  const auto* settings = std::get_if<config::NodeSettings>(&loaded);
   if (settings == nullptr) {
-    checks.add("programs", CheckResult::warning,
-               notice::doctor_notify_unchecked(std::get<ConfigErrors>(loaded).front().str()));
+    checks.add(
+        "programs", CheckResult::warning,
+        notice::doctor_notify_unchecked(std::get<config::ConfigErrors>(loaded).front().str()));
   }
   for (const Notice& program : find_untrusted_programs(config, settings ? settings->notify : "")) {
     checks.add("programs", CheckResult::problem, program);
@@ -412,7 +415,7 @@ void examine_backups(const std::vector<VmBackupReport>& vms, const Configuration
 }
 
 void examine_configuration(const Options& options, const StatusReport& status,
-                           const CorosyncSettings& corosync, Checks& checks) {
+                           const corosync::CorosyncSettings& corosync, Checks& checks) {
   const auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) {
     return checks.add("cluster", CheckResult::warning,
@@ -445,7 +448,8 @@ bool has_own_check(const Notice& alarm) {
   return kCodes.contains(alarm.code());
 }
 
-void examine_cluster(const Options& options, const CorosyncSettings& corosync, Checks& checks) {
+void examine_cluster(const Options& options, const corosync::CorosyncSettings& corosync,
+                     Checks& checks) {
   const auto outdated = repeat_resource_checks(options);
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
@@ -480,7 +484,7 @@ void examine_cluster(const Options& options, const CorosyncSettings& corosync, C
 
 int run_doctor(const Options& options) {
   Checks checks;
-  const CorosyncSettings corosync = examine_corosync(checks);
+  const corosync::CorosyncSettings corosync = examine_corosync(checks);
   examine_host(checks);
   examine_libvirt_port(checks);
   examine_cluster(options, corosync, checks);

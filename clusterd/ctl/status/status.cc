@@ -134,7 +134,7 @@ int get_selected(const Options& options, const std::string& section, const NameS
   auto selected = query_selected(options, kind, selection);
   if (const auto* failed = std::get_if<ControlReply>(&selected)) return finish(options, *failed);
   const auto& status = std::get<StatusReport>(selected);
-  const ExportScope scope{section, selected_names(status, kind)};
+  const config::ExportScope scope{section, selected_names(status, kind)};
   if (scope.names.empty())
     return reject(options, notice::ctl_selector_no_match(selection.selector));
   if (yaml) return print_declarations(options, scope);

@@ -16,9 +16,10 @@ namespace {
 
 // Returns the URI of this host's libvirt if the domain is known to be active there.
 std::optional<std::string> local_uri_of_domain(const Options& options, const std::string& uuid) {
-  const auto loaded = load_node_settings("/etc/clusterd/clusterd.yaml");
-  const auto* settings = std::get_if<NodeSettings>(&loaded);
-  const std::string uri = settings != nullptr ? settings->libvirt_uri : NodeSettings{}.libvirt_uri;
+  const auto loaded = config::load_node_settings("/etc/clusterd/clusterd.yaml");
+  const auto* settings = std::get_if<config::NodeSettings>(&loaded);
+  const std::string uri =
+      settings != nullptr ? settings->libvirt_uri : config::NodeSettings{}.libvirt_uri;
   const auto active = run_tool({"virsh", "--readonly", "--connect", uri, "list", "--uuid"},
                                options.timeout, ToolStderr::discarded);
   if (active && active.value().output.find(uuid) != std::string::npos) return uri;

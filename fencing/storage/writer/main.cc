@@ -13,7 +13,8 @@ int main(int argc, char** argv) {
     std::fputs("usage: clusterd-heartbeat (takes no arguments; configured by clusterd)\n", stderr);
     return 2;
   }
-  const auto writer = clusterd::HeartbeatWriter::create(clusterd::kHeartbeatSocket);
+  const auto writer =
+      clusterd::storage::HeartbeatWriter::create(clusterd::storage::kHeartbeatSocket);
   if (!writer) {
     std::fprintf(stderr, "%s\n", writer.error().message.c_str());
     return 1;

@@ -19,7 +19,7 @@ int main(int argc, char** argv) {
   setvbuf(stdout, nullptr, _IOLBF, 0);
   // Swapping must not delay this process, or the node would be reset.
   if (mlockall(MCL_CURRENT | MCL_FUTURE) != 0) std::perror("Cannot lock memory");
-  const auto server = clusterd::WatchdogServer::create({});
+  const auto server = clusterd::watchdog::WatchdogServer::create({});
   if (!server) {
     std::fprintf(stderr, "%s\n", server.error().message.c_str());
     return 1;

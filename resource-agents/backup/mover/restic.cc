@@ -172,11 +172,11 @@ std::optional<Failure> Restic::add_access(const Repository& repository) {
     list.push_back(entry);
     return std::nullopt;
   };
-  if (const auto password = read_secret(repository.password_file); !password) {
+  if (const auto password = agent::read_secret(repository.password_file); !password) {
     return Failure{FailureCode::secret_unreadable, password.error().message};
   }
   for (const auto& [variable, path] : repository.secret_files) {
-    const auto secret = read_secret(path);
+    const auto secret = agent::read_secret(path);
     if (!secret) return Failure{FailureCode::secret_unreadable, secret.error().message};
     secrets_.emplace_back(secret.value().view());
     if (auto failure = add(environment_, variable, secret.value().view())) return failure;

@@ -47,11 +47,12 @@ std::vector<std::string> addresses_of_copy(const CopyUnderTest& copy) {
   using Addresses = std::vector<std::string>;
   auto promise = std::make_shared<std::promise<Addresses>>();
   auto future = promise->get_future();
-  copy.with_agent([&](GuestAgent& agent) {
-    agent.addresses(copy.uuid, kCopyAddressTimeout, [promise](const AgentReply<Addresses>& reply) {
-      const auto* reported = std::get_if<Addresses>(&reply);
-      promise->set_value(reported ? *reported : Addresses());
-    });
+  copy.with_agent([&](libvirt::GuestAgent& agent) {
+    agent.addresses(copy.uuid, kCopyAddressTimeout,
+                    [promise](const libvirt::AgentReply<Addresses>& reply) {
+                      const auto* reported = std::get_if<Addresses>(&reply);
+                      promise->set_value(reported ? *reported : Addresses());
+                    });
   });
   const bool ready = future.wait_for(kCopyAddressTimeout) == std::future_status::ready;
   return ready ? future.get() : Addresses();

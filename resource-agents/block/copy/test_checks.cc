@@ -56,14 +56,14 @@ std::optional<IpAddress> address_of_copy(const HealthPolicy& health,
 // The prober's thread is in the test network. It must not call the daemon's agent directly, because
 // that may start a worker thread, which would stay in that network. Its calls and its results
 // therefore pass through the loop of this class.
-class CopyChecker final : GuestAgent, Sink<ProberEvent> {
+class CopyChecker final : libvirt::GuestAgent, Sink<ProberEvent> {
  public:
   CopyChecker(const CopyUnderTest& copy, TestNetwork& network) : copy_(copy), network_(network) {}
 
   Result<std::vector<TestedCheck>> run() {
     select_checks();
     if (pending_.empty()) return results_;
-    GuestProberOptions options;
+    probes::GuestProberOptions options;
     options.first_heartbeat_passes = false;
     network_.inside([&] { prober_.emplace(options, agent(), sink()); });
     loop_.at(probes::Clock::now() + copy_.timeout, [this] { stop(); });
@@ -82,7 +82,7 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
   }
 
  private:
-  GuestAgent& agent() { return *this; }
+  libvirt::GuestAgent& agent() { return *this; }
   Sink<ProberEvent>& sink() { return *this; }
   void stop() { loop_.inbox()->close(); }
 
@@ -122,12 +122,12 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
   }
 
   void query_address() {
-    const auto on_reply = [this](const AgentReply<std::vector<std::string>>& reply) {
+    const auto on_reply = [this](const libvirt::AgentReply<std::vector<std::string>>& reply) {
       if (const auto* reported = std::get_if<std::vector<std::string>>(&reply)) {
         no_address_ = "the guest agent reports none";
         use_address(*reported);
       } else {
-        no_address_ = std::get<AgentFailure>(reply).detail;
+        no_address_ = std::get<libvirt::AgentFailure>(reply).detail;
       }
       loop_.at(probes::Clock::now() + kTestCheckInterval, [this] { query_address(); });
     };
@@ -175,22 +175,22 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
     });
   }
 
-  void relay(const std::function<void(GuestAgent&)>& call) {
+  void relay(const std::function<void(libvirt::GuestAgent&)>& call) {
     loop_.inbox()->post([this, call] { copy_.with_agent(call); });
   }
-  void ping(VmId vm, Duration timeout, ReplyHandler<AgentAlive> on_reply) override {
-    relay([=](GuestAgent& to) { to.ping(vm, timeout, on_reply); });
+  void ping(VmId vm, Duration timeout, ReplyHandler<libvirt::AgentAlive> on_reply) override {
+    relay([=](libvirt::GuestAgent& to) { to.ping(vm, timeout, on_reply); });
   }
   void command(VmId vm, std::string json, Duration timeout,
                ReplyHandler<std::string> on_reply) override {
-    relay([=](GuestAgent& to) { to.command(vm, json, timeout, on_reply); });
+    relay([=](libvirt::GuestAgent& to) { to.command(vm, json, timeout, on_reply); });
   }
   void addresses(VmId vm, Duration timeout,
                  ReplyHandler<std::vector<std::string>> on_reply) override {
-    relay([=](GuestAgent& to) { to.addresses(vm, timeout, on_reply); });
+    relay([=](libvirt::GuestAgent& to) { to.addresses(vm, timeout, on_reply); });
   }
-  void output(VmId vm, ReplyHandler<GuestIoCounters> on_reply) override {
-    relay([=](GuestAgent& to) { to.output(vm, on_reply); });
+  void output(VmId vm, ReplyHandler<libvirt::GuestIoCounters> on_reply) override {
+    relay([=](libvirt::GuestAgent& to) { to.output(vm, on_reply); });
   }
 
   const CopyUnderTest& copy_;
@@ -203,7 +203,7 @@ class CopyChecker final : GuestAgent, Sink<ProberEvent> {
   std::string no_address_ = "the guest agent does not respond";
   std::uint64_t watch_ = 0;
   Status status_ = ok_status();
-  std::optional<GuestProber> prober_;
+  std::optional<probes::GuestProber> prober_;
 };
 
 }  // namespace

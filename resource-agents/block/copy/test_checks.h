@@ -21,7 +21,7 @@ struct CopyUnderTest {
   Duration timeout{0};
   // Both are called on the caller's thread only. See JobContext for the first one. The second one
   // is called ten times a second, and ends the checks by returning false.
-  std::function<void(const std::function<void(GuestAgent&)>&)> with_agent;
+  std::function<void(const std::function<void(libvirt::GuestAgent&)>&)> with_agent;
   std::function<bool()> keep_going;
 };
 

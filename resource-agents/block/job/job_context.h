@@ -45,7 +45,7 @@ struct JobContext {
   // May be called at any rate.
   std::function<void(std::uint64_t done, std::uint64_t total)> progress;
   // Calls the function with the daemon's guest agent, unless the daemon is stopping.
-  std::function<void(const std::function<void(GuestAgent&)>&)> with_agent;
+  std::function<void(const std::function<void(libvirt::GuestAgent&)>&)> with_agent;
   std::function<void(const std::string&)> log;
   // Waits until no other job may capture the VM, because QEMU has only one NBD server. From then on
   // the others wait for this job. Returns false after the timeout, or if the job is cancelled.

@@ -19,7 +19,7 @@ constexpr Duration kCleanupConnectTimeout{1000};
 
 }  // namespace
 
-JobRunner::JobRunner(JobOptions options, GuestAgent& agent)
+JobRunner::JobRunner(JobOptions options, libvirt::GuestAgent& agent)
     : options_(std::move(options)), agent_(agent) {
   // An abandoned thread must not reach the daemon's log.
   options_.log = [this, target = options_.log](const std::string& line) {
@@ -69,7 +69,7 @@ Status JobRunner::run_job(libvirt::Session& session, const Cancelled& cancelled,
   JobContext context{options_, session, directory.path, directory.lock.get()};
   context.cancelled = [&] { return stopping_ || cancelled(); };
   context.progress = [](std::uint64_t, std::uint64_t) {};
-  context.with_agent = [this](const std::function<void(GuestAgent&)>& use) {
+  context.with_agent = [this](const std::function<void(libvirt::GuestAgent&)>& use) {
     const std::lock_guard lock(agent_mutex_);
     if (!closed_) use(agent_);
   };

@@ -22,7 +22,7 @@ class JobRunner : public std::enable_shared_from_this<JobRunner> {
   using Cancelled = std::function<bool()>;
 
   // `agent` and the target of `options.log` must exist until close() has returned.
-  JobRunner(JobOptions options, GuestAgent& agent);
+  JobRunner(JobOptions options, libvirt::GuestAgent& agent);
 
   // Its `log` may be called at any time.
   [[nodiscard]] const JobOptions& options() const { return options_; }
@@ -64,7 +64,7 @@ class JobRunner : public std::enable_shared_from_this<JobRunner> {
   [[nodiscard]] bool await(const std::function<bool()>& condition, const Cancelled& cancelled);
 
   JobOptions options_;
-  GuestAgent& agent_;
+  libvirt::GuestAgent& agent_;
   std::mutex mutex_;
   std::mutex agent_mutex_;  // taken after mutex_
   std::condition_variable changed_;

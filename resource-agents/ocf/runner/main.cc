@@ -17,7 +17,7 @@
 #include "clusterd/os/descriptor.h"
 #include "resource-agents/ocf/ocf_call.h"
 
-namespace clusterd {
+namespace clusterd::ocf {
 namespace {
 
 constexpr Duration kPollInterval{50};
@@ -63,7 +63,7 @@ int run(const ActionFiles& files, const std::string& id) {
 }
 
 }  // namespace
-}  // namespace clusterd
+}  // namespace clusterd::ocf
 
 int main(int argc, char** argv) {
   if (clusterd::handle_version_option("clusterd-ocf", argc, argv)) return 0;
@@ -72,5 +72,5 @@ int main(int argc, char** argv) {
     return 2;
   }
   ::umask(022);
-  return clusterd::run(clusterd::ActionFiles(argv[1]), argv[2]);
+  return clusterd::ocf::run(clusterd::ocf::ActionFiles(argv[1]), argv[2]);
 }

@@ -26,11 +26,11 @@ namespace {
 constexpr int kReceiverRetryMs = 1000;
 constexpr std::size_t kMaxReceiverOutput = 4096;
 
-Result<Listening> listen_for_sites(const std::string& address) {
-  if (!address.empty()) return listen_at(address);
+Result<http::Listening> listen_for_sites(const std::string& address) {
+  if (!address.empty()) return http::listen_at(address);
   // An IPv6 socket also accepts IPv4.
   const Descriptor ipv6(::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  return listen_at(fmt::format("{}:{}", ipv6 ? "[::]" : "0.0.0.0", kDefaultSitePort));
+  return http::listen_at(fmt::format("{}:{}", ipv6 ? "[::]" : "0.0.0.0", kDefaultSitePort));
 }
 
 // Waits until the receiver exits, which is an error, or until `stop` is readable.

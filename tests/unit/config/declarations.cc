@@ -15,6 +15,7 @@
 namespace declarations_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

@@ -10,14 +10,15 @@ using namespace clusterd;
 namespace {
 
 std::optional<DomainFacts> read(const std::string& cpu, const std::string& type = "kvm") {
-  ConfigErrors errors;
-  return read_domain("a.xml",
-                     "<domain type='" + type +
-                         "'><name>a</name>"
-                         "<uuid>00000000-0000-4000-8000-000000000001</uuid><memory>1024</memory>"
-                         "<os><type machine='pc-q35-7.2'>hvm</type></os>" +
-                         cpu + "</domain>",
-                     "a", errors);
+  config::ConfigErrors errors;
+  return config::read_domain(
+      "a.xml",
+      "<domain type='" + type +
+          "'><name>a</name>"
+          "<uuid>00000000-0000-4000-8000-000000000001</uuid><memory>1024</memory>"
+          "<os><type machine='pc-q35-7.2'>hvm</type></os>" +
+          cpu + "</domain>",
+      "a", errors);
 }
 
 DomainCpu cpu(const std::string& xml, const std::string& type = "kvm") {

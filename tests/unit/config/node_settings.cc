@@ -15,6 +15,7 @@
 namespace node_settings_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

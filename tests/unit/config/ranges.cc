@@ -14,6 +14,7 @@
 namespace ranges_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

@@ -14,6 +14,7 @@
 namespace site_declarations_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

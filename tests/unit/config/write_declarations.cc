@@ -19,6 +19,7 @@
 namespace write_declarations_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

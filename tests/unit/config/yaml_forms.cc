@@ -14,6 +14,7 @@
 namespace yaml_forms_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 namespace {
 

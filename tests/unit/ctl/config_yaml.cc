@@ -9,6 +9,7 @@
 namespace config_yaml_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 
 TEST_CASE("get config: the loader reads the printed settings, nodes and profiles unchanged") {
   Configuration config;

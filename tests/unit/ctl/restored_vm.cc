@@ -10,6 +10,7 @@
 namespace restored_vm_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 using namespace clusterd::ctl;
 using namespace clusterd::test;
 

@@ -8,6 +8,7 @@
 namespace schema_errors_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 using namespace clusterd::test;
 
 namespace {

@@ -16,7 +16,7 @@ namespace {
 using Names = std::set<std::string>;
 
 std::variant<Names, Notice> vms_with(const SelectorTerm& term, const Names& received = {}) {
-  const LoadedDeclarations loaded = parse_declarations("text", R"(
+  const config::LoadedDeclarations loaded = config::parse_declarations("text", R"(
 nodes:
   n1: { labels: { rack: a, zone: x } }
 profiles:

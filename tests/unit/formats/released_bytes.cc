@@ -21,6 +21,9 @@
 namespace released_bytes_test {
 
 using namespace clusterd;
+using namespace clusterd::storage;
+using namespace clusterd::store;
+using namespace clusterd::watchdog;
 using namespace clusterd::test;
 
 namespace {

@@ -17,6 +17,7 @@
 namespace released_layouts_test {
 
 using namespace clusterd;
+using namespace clusterd::storage;
 using namespace clusterd::test;
 
 namespace {

@@ -35,7 +35,7 @@ struct Folder : test::TemporaryFolder {
 };
 
 struct Bench {
-  std::unique_ptr<MainLoop> loop = MainLoop::create().value();
+  std::unique_ptr<qb::MainLoop> loop = qb::MainLoop::create().value();
   std::vector<std::string> log;
   std::function<void(const std::string&)> note = [this](const auto& line) { log.push_back(line); };
 

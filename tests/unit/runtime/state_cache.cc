@@ -23,7 +23,8 @@ namespace {
 // A main loop that runs on its own thread.
 class RunningLoop {
  public:
-  RunningLoop() : loop(std::move(MainLoop::create()).value()), thread_([this] { loop->run(); }) {}
+  RunningLoop()
+      : loop(std::move(qb::MainLoop::create()).value()), thread_([this] { loop->run(); }) {}
   ~RunningLoop() {
     loop->post([this] { loop->stop(); });
     thread_.join();
@@ -38,7 +39,7 @@ class RunningLoop {
     });
     done.wait(false);
   }
-  const std::unique_ptr<MainLoop> loop;
+  const std::unique_ptr<qb::MainLoop> loop;
 
  private:
   std::thread thread_;
@@ -140,7 +141,7 @@ TEST_CASE("state cache: between requests, all caches keep one copy") {
 }
 
 TEST_CASE("state cache: close() ends the wait for the first copy") {
-  const auto loop = std::move(MainLoop::create()).value();  // never runs
+  const auto loop = std::move(qb::MainLoop::create()).value();  // never runs
   const ClusterState state;
   StateCache cache(
       *loop,

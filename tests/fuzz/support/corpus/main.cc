@@ -112,7 +112,7 @@ void add_store(const Corpus& corpus) {
   corpus.add("store", "changed-position", bytes_of({1, 3, 2}) + three + bytes_of({1, 0, 16, 0, 1}));
   corpus.add("store", "torn", bytes_of({1, 3, 1}) + three + bytes_of({2, 40, 48, 0}));
   corpus.add("store", "longer", bytes_of({1, 3, 3}) + three + bytes_of({3, 0, 0, 0, 0, 9, 9, 9}));
-  corpus.add("store", "snapshot", encode_snapshot(StoreGeneration(2), "state"));
+  corpus.add("store", "snapshot", store::encode_snapshot(store::StoreGeneration(2), "state"));
 }
 
 // Adds a complete recording, and the payloads of its frames as chunks.
@@ -160,7 +160,8 @@ void add_ipc(const Corpus& corpus) {
 // The seed omits the zero padding, which the target adds.
 void add_slot(const Corpus& corpus) {
   const NodeBoot host{NodeId(2), BootId{test::numbered_uuid(4, 2)}};
-  std::string block = encode_slot({ClusterId{test::numbered_uuid(1, 1)}, host, 71, 1767225600000});
+  std::string block =
+      storage::encode_slot({ClusterId{test::numbered_uuid(1, 1)}, host, 71, 1767225600000});
   block.resize(block.find_last_not_of('\0') + 1);
   corpus.add("slot", "heartbeat", block);
 }

@@ -19,6 +19,8 @@
 namespace clusterd::control_server_test {
 namespace {
 
+using namespace clusterd::control;
+
 constexpr Duration kTimeout{20'000};
 constexpr std::size_t kMiB = 1024 * 1024;
 // Every Debian system has this group, and no user is listed as its member.

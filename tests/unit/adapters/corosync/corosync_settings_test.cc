@@ -10,6 +10,7 @@ namespace corosync_settings_test {
 namespace {
 
 using namespace clusterd;
+using namespace clusterd::corosync;
 
 CorosyncSettings valid_settings() {
   CorosyncSettings settings;

@@ -4,6 +4,7 @@
 namespace clusterd::view_pairing_test {
 namespace {
 
+using namespace clusterd::corosync;
 using Kind = GroupChangeKind;
 
 const GroupMember kOne{NodeId(1), 10};

@@ -12,6 +12,7 @@
 namespace history_file_test {
 
 using namespace clusterd;
+using namespace clusterd::history;
 
 namespace {
 

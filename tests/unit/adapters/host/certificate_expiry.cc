@@ -16,7 +16,7 @@ namespace {
 
 struct CertificateBench {
   test::TemporaryFolder root;
-  CertificateSources sources{.etc = root.path + "/etc"};
+  host::CertificateSources sources{.etc = root.path + "/etc"};
 
   void shell(const std::string& script) const {
     const auto done = run_tool({"sh", "-ec", "cd " + root.path + "; " + script}, Duration(60'000),
@@ -32,7 +32,7 @@ struct CertificateBench {
         std::to_string(valid_days) + " >>" + file);
   }
   [[nodiscard]] ExpiringCertificates after(days elapsed) const {
-    return expiring_certificates(sources, ClusterTime{std::time(nullptr) * 1000} + elapsed);
+    return host::expiring_certificates(sources, ClusterTime{std::time(nullptr) * 1000} + elapsed);
   }
 };
 

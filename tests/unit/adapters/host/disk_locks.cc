@@ -9,6 +9,7 @@
 namespace disk_locks_test {
 
 using namespace clusterd;
+using namespace clusterd::host;
 
 namespace {
 

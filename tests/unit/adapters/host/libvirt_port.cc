@@ -13,7 +13,7 @@ TEST_CASE("libvirt port: a limit that unauthenticated clients can use up is foun
   const test::TemporaryFolder folder;
   const auto limit_in = [path = folder.path + "/libvirtd.conf"](const char* settings) {
     std::ofstream(path) << settings;
-    return shared_client_limit(path).value_or("none");
+    return host::shared_client_limit(path).value_or("none");
   };
   CHECK(limit_in("#max_clients = 5\n") == "none");
   CHECK(limit_in("max_clients = 200\n") == "max_clients");

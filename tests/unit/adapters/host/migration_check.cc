@@ -10,6 +10,7 @@
 namespace migration_check_test {
 
 using namespace clusterd;
+using namespace clusterd::host;
 
 namespace {
 

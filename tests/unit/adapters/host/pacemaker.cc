@@ -10,6 +10,7 @@
 namespace pacemaker_host_test {
 
 using namespace clusterd;
+using namespace clusterd::host;
 
 TEST_CASE("pacemaker: only a live process of root outside a container counts") {
   const test::TemporaryFolder host;

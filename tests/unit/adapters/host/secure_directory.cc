@@ -18,12 +18,12 @@ TEST_CASE("secure directory: it belongs to root and has the given mode, whatever
     REQUIRE(::chown(path.c_str(), 65534, 65534) == 0);
     REQUIRE(::chmod(path.c_str(), 01777) == 0);
   }
-  REQUIRE(secure_directory(path, 0755).ok());
+  REQUIRE(host::secure_directory(path, 0755).ok());
   struct stat found {};
   REQUIRE(::stat(path.c_str(), &found) == 0);
   CHECK(found.st_uid == 0);
   CHECK((found.st_mode & ALLPERMS) == 0755);
-  CHECK_FALSE(secure_directory(parent.path + "/missing/run", 0755).ok());
+  CHECK_FALSE(host::secure_directory(parent.path + "/missing/run", 0755).ok());
 }
 
 }  // namespace secure_directory_test

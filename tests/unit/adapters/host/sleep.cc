@@ -10,6 +10,7 @@
 namespace sleep_test {
 
 using namespace clusterd;
+using namespace clusterd::host;
 
 TEST_CASE("sleep: the package disables suspend, and one unmasked target enables it again") {
   const test::TemporaryFolder host;

@@ -18,6 +18,7 @@
 namespace http_server_test {
 
 using namespace clusterd;
+using namespace clusterd::http;
 using namespace clusterd::test;
 
 namespace {

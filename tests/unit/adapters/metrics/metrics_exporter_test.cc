@@ -22,6 +22,7 @@
 namespace metrics_exporter_test {
 
 using namespace clusterd;
+using namespace clusterd::metrics;
 
 namespace {
 
@@ -29,10 +30,10 @@ namespace {
 class Served {
  public:
   Served() {
-    HttpServerOptions options;
+    http::HttpServerOptions options;
     options.listen = "127.0.0.1:0";
     options.any_name = true;
-    auto opened = HttpServer::open(*metrics_, std::move(options));
+    auto opened = http::HttpServer::open(*metrics_, std::move(options));
     REQUIRE(opened.ok());
     server_ = std::move(opened).value();
   }
@@ -41,7 +42,7 @@ class Served {
 
  private:
   std::unique_ptr<MetricsExporter> metrics_ = std::make_unique<MetricsExporter>("0.1.0-test");
-  std::unique_ptr<HttpServer> server_;
+  std::unique_ptr<http::HttpServer> server_;
 };
 
 int connected(const Served& metrics) {

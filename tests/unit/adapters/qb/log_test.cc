@@ -11,6 +11,8 @@
 namespace clusterd::log_test {
 namespace {
 
+using namespace clusterd::qb;
+
 // Returns the lines that `write` prints to stderr.
 template <class Write>
 std::vector<std::string> captured(Write write) {

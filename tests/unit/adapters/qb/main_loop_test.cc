@@ -14,8 +14,8 @@
 namespace clusterd::main_loop_test {
 namespace {
 
-std::unique_ptr<MainLoop> make_loop() {
-  auto made = MainLoop::create();
+std::unique_ptr<qb::MainLoop> make_loop() {
+  auto made = qb::MainLoop::create();
   REQUIRE(made.ok());
   return std::move(made).value();
 }

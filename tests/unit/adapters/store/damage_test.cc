@@ -7,6 +7,7 @@
 namespace damage_test {
 
 using namespace clusterd;
+using namespace clusterd::store;
 using namespace clusterd::store_test;
 
 namespace {

@@ -15,6 +15,7 @@
 namespace file_recording_test {
 
 using namespace clusterd;
+using namespace clusterd::store;
 using namespace clusterd::store_test;
 
 namespace {

@@ -12,6 +12,7 @@
 namespace file_store_test {
 
 using namespace clusterd;
+using namespace clusterd::store;
 using namespace clusterd::store_test;
 
 TEST_CASE("store: a new directory is private and remains blank") {

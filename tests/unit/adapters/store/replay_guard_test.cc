@@ -10,7 +10,7 @@ using namespace clusterd::store_test;
 
 TEST_CASE("replay guard: unfinished replays are counted until one finishes") {
   const TemporaryFolder folder;
-  const ReplayGuard guard(folder.path + "/replaying");
+  const store::ReplayGuard guard(folder.path + "/replaying");
   for (std::size_t crashed = 0; crashed < 4; ++crashed) {
     auto begun = guard.begin();
     REQUIRE(begun.ok());
@@ -23,7 +23,7 @@ TEST_CASE("replay guard: unfinished replays are counted until one finishes") {
 }
 
 TEST_CASE("replay guard: a missing directory is an error") {
-  CHECK_FALSE(ReplayGuard("/nowhere/at/all/replaying").begin().ok());
+  CHECK_FALSE(store::ReplayGuard("/nowhere/at/all/replaying").begin().ok());
 }
 
 }  // namespace replay_guard_test

@@ -80,7 +80,7 @@ inline void write_files(const std::string& folder, const Files& files) {
 
 inline StoredState loaded(const std::string& folder) {
   SyncSink sink;
-  FileStore store(folder, sink);
+  store::FileStore store(folder, sink);
   auto state = store.load();
   REQUIRE(state.ok());
   return std::move(state).value();
@@ -101,7 +101,7 @@ inline Sample sample() {
   Sample made;
   {
     SyncSink sink;
-    FileStore store(folder.path, sink);
+    store::FileStore store(folder.path, sink);
     REQUIRE(store.load().ok());
     REQUIRE(store.install("older snapshot", {}).ok());
     REQUIRE(store.append("of the older").ok());
@@ -111,10 +111,10 @@ inline Sample sample() {
     REQUIRE(sink.wait(LogIndex(3)).ok);
   }
   made.files = read_files(folder.path);
-  made.log = log_name(StoreGeneration(2));
+  made.log = store::log_name(store::StoreGeneration(2));
   REQUIRE(made.files.contains(made.log));
-  auto parsed = parse_log(made.files[made.log], StoreGeneration(2));
-  auto end = std::get<LogFile>(parsed).end;
+  auto parsed = store::parse_log(made.files[made.log], store::StoreGeneration(2));
+  auto end = std::get<store::LogFile>(parsed).end;
   REQUIRE(end.offset == made.files[made.log].size());
   made.acknowledged_end = made.files[made.log].size();
   for (const auto& record : made.torn) append_frame(made.files[made.log], end, record);

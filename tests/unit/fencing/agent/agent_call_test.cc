@@ -12,6 +12,7 @@
 namespace agent_call_test {
 
 using namespace clusterd;
+using namespace clusterd::agent;
 using namespace clusterd::fence_test;
 
 namespace {

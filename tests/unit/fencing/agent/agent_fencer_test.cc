@@ -8,6 +8,7 @@
 namespace agent_fencer_test {
 
 using namespace clusterd;
+using namespace clusterd::agent;
 using namespace clusterd::fence_test;
 
 namespace {

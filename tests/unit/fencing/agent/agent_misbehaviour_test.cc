@@ -9,6 +9,7 @@
 namespace agent_misbehaviour_test {
 
 using namespace clusterd;
+using namespace clusterd::agent;
 using namespace clusterd::fence_test;
 
 namespace {

@@ -23,6 +23,8 @@
 namespace heartbeat_writer_test {
 
 using namespace clusterd;
+using namespace clusterd::storage;
+using namespace clusterd::watchdog;
 using clusterd::test::numbered_uuid;
 
 namespace {
@@ -35,7 +37,7 @@ struct TwoNodes {
   // /tmp may be a tmpfs, which does not support direct I/O.
   test::TemporaryFolder home{std::filesystem::current_path()};
   const std::string& folder = home.path;
-  std::unique_ptr<MainLoop> loop = std::move(MainLoop::create()).value();
+  std::unique_ptr<qb::MainLoop> loop = std::move(qb::MainLoop::create()).value();
   std::vector<StorageObserved> events;
   std::unique_ptr<EventQueue> queue;
 

@@ -12,6 +12,7 @@
 namespace slot_device_test {
 
 using namespace clusterd;
+using namespace clusterd::storage;
 using clusterd::test::numbered_uuid;
 
 namespace {

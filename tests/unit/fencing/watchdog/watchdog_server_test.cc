@@ -22,6 +22,7 @@
 namespace watchdog_server_test {
 
 using namespace clusterd;
+using namespace clusterd::watchdog;
 
 namespace {
 
@@ -32,7 +33,7 @@ using RunningServer = test::BackgroundLoop<WatchdogServer>;
 struct Bench {
   test::TemporaryFolder home;
   const std::string& folder = home.path;
-  std::unique_ptr<MainLoop> loop;
+  std::unique_ptr<qb::MainLoop> loop;
   std::unique_ptr<EventQueue> queue;
   std::vector<WatchdogChanged> events;
   WatchdogServerOptions server;
@@ -42,7 +43,7 @@ struct Bench {
   Bench() {
     REQUIRE(mkfifo((folder + "/watchdog").c_str(), 0600) == 0);
     device.reset(open((folder + "/watchdog").c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
-    loop = std::move(MainLoop::create()).value();
+    loop = std::move(qb::MainLoop::create()).value();
     queue = std::make_unique<EventQueue>(
         *loop, [this](const Event& event) { events.push_back(std::get<WatchdogChanged>(event)); });
     server = {folder + "/run/socket", folder + "/reason"};

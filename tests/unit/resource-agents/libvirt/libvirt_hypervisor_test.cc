@@ -23,6 +23,7 @@
 namespace libvirt_hypervisor_test {
 
 using namespace clusterd;
+using namespace clusterd::libvirt;
 using namespace std::chrono_literals;
 
 namespace {

@@ -24,16 +24,17 @@ struct SampleSink final : Sink<LoadEvent> {
 };
 
 TEST_CASE("load sampler: the stall time is the total of the first line") {
-  CHECK(parse_stall_time("some avg10=2.67 avg60=0.25 avg300=5.62 total=24886645245\n"
-                         "full avg10=0.00 avg60=0.00 avg300=0.00 total=7\n") == Duration(24886645));
+  CHECK(load_sampler::parse_stall_time("some avg10=2.67 avg60=0.25 avg300=5.62 total=24886645245\n"
+                                       "full avg10=0.00 avg60=0.00 avg300=0.00 total=7\n") ==
+        Duration(24886645));
   for (const char* text : {"", "some total=", "some total=-1", "some \nfull total=7"}) {
-    CHECK_FALSE(parse_stall_time(text));
+    CHECK_FALSE(load_sampler::parse_stall_time(text));
   }
 }
 
 TEST_CASE("load sampler: the counters of the domain of libvirt's test driver grow") {
   SampleSink sink;
-  LibvirtLoadSampler sampler("test:///default", {}, sink);
+  load_sampler::LibvirtLoadSampler sampler("test:///default", {}, sink);
   sampler.set_interval({Duration(10)});
   std::unique_lock lock(sink.mutex);
   REQUIRE(sink.posted.wait_for(lock, Duration(20000), [&] { return sink.samples.size() >= 2; }));

@@ -18,6 +18,7 @@
 namespace ocf_agents_test {
 
 using namespace clusterd;
+using namespace clusterd::ocf;
 
 namespace {
 

@@ -31,7 +31,7 @@ struct Guest {
   std::string end = R"("exitcode":0)";
   nlohmann::json last;
 
-  AgentReply<std::string> reply(const nlohmann::json& sent) {
+  libvirt::AgentReply<std::string> reply(const nlohmann::json& sent) {
     if (sent.at("execute") == "guest-exec") {
       last = sent;
       ++begun;
@@ -177,7 +177,7 @@ TEST_CASE("probes: exec recovers after the agent has lost the command") {
 
 TEST_CASE("probes: exec fails if the agent is unresponsive or rejects it, and not otherwise") {
   Bench bench;
-  bench.agent.on_command = [](VmId of, const nlohmann::json&) -> AgentReply<std::string> {
+  bench.agent.on_command = [](VmId of, const nlohmann::json&) -> libvirt::AgentReply<std::string> {
     if (of == vm(1)) return unresponsive();
     if (of == vm(2)) return rejected("guest-exec has been disabled");
     if (of == vm(3)) return frozen();
@@ -197,7 +197,8 @@ TEST_CASE("probes: an exec that a freeze interrupts is neither reported nor run 
   GuestBench bench;
   bench.guest.runs_on = true;
   bool thaw = false;
-  bench.agent.on_command = [&](VmId, const nlohmann::json& sent) -> AgentReply<std::string> {
+  bench.agent.on_command = [&](VmId,
+                               const nlohmann::json& sent) -> libvirt::AgentReply<std::string> {
     if (sent.at("execute") != "guest-exec" && !thaw) return frozen();
     return bench.guest.reply(sent);
   };
@@ -322,7 +323,7 @@ TEST_CASE("probes: a script's endless output is read and dropped") {
 
 TEST_CASE("probes: scripts beyond the concurrency limit are inconclusive") {
   Bench bench;
-  GuestProberOptions options = quick();
+  probes::GuestProberOptions options = quick();
   options.scripts = 1;
   bench.start(options);
   bench.prober->watch(watch_request(vm(1), 1, {script_probe("sleep 1000", 600s)}));

@@ -88,31 +88,33 @@ class ResultSink final : public Sink<ProberEvent> {
   std::vector<GuestRepaired> repaired_;
 };
 
-inline AgentFailure unresponsive() {
-  return {AgentFailure::Kind::unresponsive, "agent not connected"};
+inline libvirt::AgentFailure unresponsive() {
+  return {libvirt::AgentFailure::Kind::unresponsive, "agent not connected"};
 }
-inline AgentFailure frozen() {
-  return {AgentFailure::Kind::frozen, "in frozen state"};
+inline libvirt::AgentFailure frozen() {
+  return {libvirt::AgentFailure::Kind::frozen, "in frozen state"};
 }
-inline AgentFailure rejected(const std::string& why) {
-  return {AgentFailure::Kind::rejected, why};
+inline libvirt::AgentFailure rejected(const std::string& why) {
+  return {libvirt::AgentFailure::Kind::rejected, why};
 }
-inline AgentFailure not_sent() {
-  return {AgentFailure::Kind::not_sent, "libvirt is down"};
+inline libvirt::AgentFailure not_sent() {
+  return {libvirt::AgentFailure::Kind::not_sent, "libvirt is down"};
 }
 
 // Replies synchronously, with the result of an on_* function that runs under the lock. If the
 // function is empty, the reply is stored in `kept` instead.
-class FakeAgent final : public GuestAgent {
+class FakeAgent final : public libvirt::GuestAgent {
  public:
-  std::function<AgentReply<AgentAlive>(VmId)> on_ping = [](VmId) { return AgentAlive{}; };
-  std::function<AgentReply<std::string>(VmId, const nlohmann::json&)> on_command;
-  std::function<AgentReply<std::vector<std::string>>(VmId)> on_addresses;
-  std::function<AgentReply<GuestIoCounters>(VmId)> on_output = [](VmId) {
-    return GuestIoCounters{};
+  std::function<libvirt::AgentReply<libvirt::AgentAlive>(VmId)> on_ping = [](VmId) {
+    return libvirt::AgentAlive{};
+  };
+  std::function<libvirt::AgentReply<std::string>(VmId, const nlohmann::json&)> on_command;
+  std::function<libvirt::AgentReply<std::vector<std::string>>(VmId)> on_addresses;
+  std::function<libvirt::AgentReply<libvirt::GuestIoCounters>(VmId)> on_output = [](VmId) {
+    return libvirt::GuestIoCounters{};
   };
 
-  void ping(VmId of, Duration, ReplyHandler<AgentAlive> on_reply) override {
+  void ping(VmId of, Duration, ReplyHandler<libvirt::AgentAlive> on_reply) override {
     const std::lock_guard lock(mutex);
     ++pings[of];
     if (on_ping) return on_reply(on_ping(of));
@@ -129,7 +131,7 @@ class FakeAgent final : public GuestAgent {
     if (on_addresses) return on_reply(on_addresses(of));
     kept.push_back([on_reply] { on_reply(unresponsive()); });
   }
-  void output(VmId of, ReplyHandler<GuestIoCounters> on_reply) override {
+  void output(VmId of, ReplyHandler<libvirt::GuestIoCounters> on_reply) override {
     const std::lock_guard lock(mutex);
     on_reply(on_output(of));
   }
@@ -246,8 +248,8 @@ inline void wait_for_close(int fd) {
   }
 }
 
-inline GuestProberOptions quick(Duration late_after = 20s) {
-  GuestProberOptions options;
+inline probes::GuestProberOptions quick(Duration late_after = 20s) {
+  probes::GuestProberOptions options;
   // Test machines can stall, so the default effectively disables stall detection.
   options.late_after = late_after;
   options.first_pause = 5ms;
@@ -293,19 +295,19 @@ struct Bench {
   ResultSink sink;
   std::mutex counts_mutex;
   std::map<std::string, std::uint64_t> by_outcome;
-  std::unique_ptr<GuestProber> prober;
+  std::unique_ptr<probes::GuestProber> prober;
 
   ProbeCounts counts() {
     const std::lock_guard lock(counts_mutex);
     return {by_outcome["passed"], by_outcome["failed"], by_outcome["busy"],
             by_outcome["inconclusive"]};
   }
-  void start(GuestProberOptions options = quick()) {
+  void start(probes::GuestProberOptions options = quick()) {
     options.counted = [this](const char* outcome) {
       const std::lock_guard lock(counts_mutex);
       ++by_outcome[outcome];
     };
-    prober = std::make_unique<GuestProber>(options, agent, sink);
+    prober = std::make_unique<probes::GuestProber>(options, agent, sink);
   }
   GuestChecked first_of(const Probe& sent) {
     if (!prober) start();

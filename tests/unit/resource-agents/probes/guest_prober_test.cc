@@ -13,6 +13,7 @@
 namespace guest_prober_test {
 
 using namespace clusterd;
+using namespace clusterd::libvirt;
 using namespace clusterd::probe_test;
 
 namespace {

@@ -266,7 +266,7 @@ TEST_CASE("probes: the address is queried once, and again after a failure") {
 
 TEST_CASE("probes: a network check fails if the guest has no known address") {
   Bench bench;
-  bench.agent.on_addresses = [](VmId of) -> AgentReply<std::vector<std::string>> {
+  bench.agent.on_addresses = [](VmId of) -> libvirt::AgentReply<std::vector<std::string>> {
     if (of == vm(1)) return std::vector<std::string>{};
     if (of == vm(2)) return unresponsive();
     return frozen();
@@ -286,7 +286,8 @@ TEST_CASE("probes: a network check fails if the guest has no known address") {
 TEST_CASE("probes: failures are not reported while the guest's file systems are frozen") {
   Bench bench;
   bool is_frozen = true;
-  bench.agent.on_command = [&](VmId, const nlohmann::json& sent) -> AgentReply<std::string> {
+  bench.agent.on_command = [&](VmId,
+                               const nlohmann::json& sent) -> libvirt::AgentReply<std::string> {
     REQUIRE(sent.at("execute") == "guest-fsfreeze-status");
     return std::string(is_frozen ? R"({"return":"frozen"})" : R"({"return":"thawed"})");
   };

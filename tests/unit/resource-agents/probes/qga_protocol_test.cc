@@ -18,7 +18,8 @@ bool is_pid(const std::string& text, std::int64_t pid) {
 bool garbage(const std::string& text) {
   const auto pid = read_pid(text);
   const auto status = read_status(text);
-  return std::holds_alternative<AgentFailure>(pid) && std::holds_alternative<AgentFailure>(status);
+  return std::holds_alternative<libvirt::AgentFailure>(pid) &&
+         std::holds_alternative<libvirt::AgentFailure>(status);
 }
 
 }  // namespace

@@ -39,7 +39,7 @@ struct South {
   }
   void start() {
     server.reset();
-    auto listening = listen_at("127.0.0.1:" + std::to_string(port));
+    auto listening = http::listen_at("127.0.0.1:" + std::to_string(port));
     REQUIRE(listening.ok());
     port = listening.value().port;
     options.site = "south";

@@ -16,6 +16,7 @@
 namespace backup_schedule_test {
 
 using namespace clusterd;
+using namespace clusterd::config;
 using namespace clusterd::test;
 using namespace std::chrono_literals;
 using enum BackupJobKind;
