@@ -52,6 +52,10 @@ const PlanVm* peer_member(const PlanView* view, const VmId& id) {
   return found == view->vms.end() ? nullptr : &found->second;
 }
 
+bool is_changing_owner(const PlanState& plan) {
+  return plan.operation && plan.operation->kind != SiteOpKind::reprotect;
+}
+
 bool is_live_at(const PlanView* view, const VmId& id) {
   const PlanVm* member = peer_member(view, id);
   return member != nullptr && member->disks == DiskRole::live;

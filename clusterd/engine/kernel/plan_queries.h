@@ -26,6 +26,9 @@ namespace clusterd {
 // Returns whether that view lists the VM's disks as the current ones.
 [[nodiscard]] bool is_live_at(const PlanView* view, const VmId& id);
 
+// Returns whether the plan has an open operation other than a reprotect. A reprotect allows changes
+// of the members, because it would wait forever for a VM that the home site has deleted.
+[[nodiscard]] bool is_changing_owner(const PlanState& plan);
 // Returns whether none of the plan's VMs may be active at this site, or is being started (P4).
 [[nodiscard]] bool is_vacated(const ClusterState& state, const PlanState& plan);
 // Returns what the plan allows one of its members.

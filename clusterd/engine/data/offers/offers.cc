@@ -138,7 +138,7 @@ bool is_offer_expected(const ClusterState& state, const std::string& site,
   if (record == nullptr && static_cast<std::size_t>(refused) >= kMaxRefusedOffers) return false;
   const PlanState* plan = plan_state(state, offer.name);
   if (plan == nullptr) return !is_unlisted(state, site, offer.name);
-  return plan->home || (!plan->is_owner() && !plan->operation);
+  return plan->home || (!plan->is_owner() && !is_changing_owner(*plan));
 }
 
 std::set<VmId> members_with_own_data(const ClusterState& state, const std::string& name) {

@@ -59,7 +59,7 @@ bool changes_members_too_early(const ClusterState& state, const Configuration& n
                                const std::string& name, const PlanState& plan) {
   const auto is_live = [](const auto& vm) { return vm.second.disks == DiskRole::live; };
   const bool unrecovered = plan.home && !std::ranges::all_of(plan.vms, is_live);
-  if (!plan.operation && plan.is_owner() == plan.home && !unrecovered) return false;
+  if (!is_changing_owner(plan) && plan.is_owner() == plan.home && !unrecovered) return false;
   // A reprotect of a withdrawn plan would never end, so it must not prevent the deletion.
   const bool dissolves = !is_paired(state, plan.site) || is_withdrawn(state, name);
   if (!next.recovery_plans.contains(name) && dissolves) return false;
