@@ -162,6 +162,14 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   return PreparedDisk::resized;
 }
 
+Result<bool> network_image_exists(const JobContext& context, const DiskImage& image) {
+  const auto found = inspect_image(context, storage_of(image));
+  if (found) return true;
+  // qemu-img reports the cause only as text.
+  if (found.error().message.find("No such file") != std::string::npos) return false;
+  return found.error();
+}
+
 bool destination_exists(const JobContext& context, const Destination& disk) {
   struct stat status {};
   if (disk.image.path.empty()) return inspect_image(context, storage_of(disk.image)).ok();

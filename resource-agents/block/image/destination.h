@@ -31,6 +31,8 @@ struct Destination {
 
 // Reads no header of the disk.
 [[nodiscard]] bool destination_exists(const JobContext& context, const Destination& disk);
+// Returns whether an image without a path exists. Fails if its server does not give an answer.
+[[nodiscard]] Result<bool> network_image_exists(const JobContext& context, const DiskImage& image);
 // Creates `directory` and its parents, which QEMU's user can enter. Fails if they would be created
 // on an empty mount point.
 [[nodiscard]] Status provide_directory(const std::string& directory);

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/mounts.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/block/image/restored_devices.h"
@@ -161,9 +162,11 @@ void drop_backing_chain(ReplicaDisk& disk) {
 Status check_disk_unused(const block::JobContext& context, const ReplicaDisk& disk) {
   const block::Destination destination = disk.destination(false);
   if (disk.image.path.empty()) {
-    const bool exists = block::destination_exists(context, destination);
-    return exists ? foreign_disk(disk.identity.location) : ok_status();
+    const auto exists = block::network_image_exists(context, disk.image);
+    if (!exists) return exists.error();
+    return exists.value() ? foreign_disk(disk.identity.location) : ok_status();
   }
+  if (Status mounted = check_mounted(disk.image.path); !mounted) return mounted;
   return destination.is_file() ? check_file_missing(disk.image)
                                : check_blank_device(disk.image.path);
 }
@@ -175,8 +178,8 @@ Status create_replica_disk(const block::JobContext& context, const ReplicaDisk& 
     // Only the creation itself proves that an RBD image did not exist.
     const Status created = block::create_image(context, destination, size);
     if (created) return claim();
-    const Status unused = check_disk_unused(context, disk);
-    return unused ? created : unused;
+    return block::destination_exists(context, destination) ? foreign_disk(disk.identity.location)
+                                                           : created.error();
   }
   Status done = check_disk_unused(context, disk);
   if (done) done = claim();

@@ -48,7 +48,8 @@ void drop_backing_chain(ReplicaDisk& disk);
 [[nodiscard]] Status provide_parent(libvirt::Session& session, const KeptPlan& plan,
                                     const std::string& location);
 
-// Fails if the disk exists, unless it is a block device that begins with 1 MiB of zeros.
+// Fails if the disk exists, unless it is a block device that begins with 1 MiB of zeros. Also fails
+// if its storage is unreachable or not mounted.
 [[nodiscard]] Status check_disk_unused(const block::JobContext& context, const ReplicaDisk& disk);
 
 // Creates a disk that is not part of the replica yet, and calls `claim` to record that it is.

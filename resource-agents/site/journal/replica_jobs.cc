@@ -9,6 +9,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/os/mounts.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/tpm_state.h"
@@ -46,7 +47,7 @@ class VmReplica::Jobs {
     auto found = find_replica_disks(context_.session, plan_, vm_);
     if (!found) return found.error();
     disks_ = std::move(found).value();
-    if (Status own = check_journal_not_missing(); !own) return own;
+    if (Status lost = lacks_journal() ? check_replica_given_up() : ok_status(); !lost) return lost;
     omit_dropped_chains();
     if (Status followed = follow_declaration(); !followed) return followed;
     if (Status renewed = renew_journal(); !renewed) return renewed;
@@ -135,7 +136,7 @@ class VmReplica::Jobs {
   }
 
   Status open_journal() {
-    const std::lock_guard lock(replica_.mutex_);
+    std::unique_lock lock(replica_.mutex_);
     if (replica_.prepared_ != 0) return ok_status();
     replica_.log_.reset();
     replica_.upload_.reset();
@@ -143,13 +144,23 @@ class VmReplica::Jobs {
     if (plan_.site.journal_dir.empty()) {
       return Error{"the site " + plan_.declaration.site + " is declared without a journal_dir"};
     }
-    auto opened = DeltaLog::open(journal_path(plan_.site.journal_dir, replica_.vm_));
+    const std::string path = journal_path(plan_.site.journal_dir, replica_.vm_);
+    // Opening a journal without a record would delete the deltas that an operator is copying there.
+    if (has_journal_point(vm_)) {
+      lock.unlock();
+      const auto stored = read_journal(path);
+      if (!stored) return stored.error();
+      if (Status lost = stored.value().content ? ok_status() : check_replica_given_up(); !lost) {
+        return lost;
+      }
+      lock.lock();
+    }
+    auto opened = DeltaLog::open(path);
     if (!opened) return opened.error();
     const ReplicaRecord& found = opened.value().content().record;
     const bool is_obsolete = found.term < vm_.term.value || found.since < vm_.since;
     if (!opened.value().is_new() && !is_obsolete && !is_journal_of(found, vm_)) {
-      return Error{journal_path(plan_.site.journal_dir, replica_.vm_) +
-                   " is the journal of another plan or generation. Remove it"};
+      return Error{path + " is the journal of another plan or generation. Remove it"};
     }
     // A full local disk must not prevent a failover.
     const Status noted =
@@ -160,19 +171,24 @@ class VmReplica::Jobs {
     return ok_status();
   }
 
+  bool lacks_journal() {
+    const std::lock_guard lock(replica_.mutex_);
+    return is_journal_missing(*replica_.log_, vm_);
+  }
+
   // The journal that has the VM's recovery points may only be unmounted, or in a former
   // `journal_dir`. A second journal would overwrite the disks on which those points are based, and
   // the first one would later apply its deltas to the wrong content (V4).
-  Status check_journal_not_missing() {
-    const bool is_missing = read_content(
-        [this](const JournalContent&) { return is_journal_missing(*replica_.log_, vm_); });
-    if (!is_missing) return ok_status();
-    for (const auto& [target, disk] : disks_) {
+  Status check_replica_given_up() {
+    const std::string path = journal_path(plan_.site.journal_dir, replica_.vm_);
+    if (Status mounted = check_mounted(path); !mounted) return mounted;
+    const auto disks = find_replica_disks(context_.session, plan_, vm_);
+    if (!disks) return disks.error();
+    for (const auto& [target, disk] : disks.value()) {
       const Status unused = check_disk_unused(context_, disk);
       if (unused) continue;
-      return unused.error().in(
-          fmt::format("the journal {} is missing. Mount it or move it there. Only if it is lost",
-                      journal_path(plan_.site.journal_dir, replica_.vm_)));
+      return unused.error().in(fmt::format(
+          "the journal {} is missing. Mount it or move it there. Only if it is lost", path));
     }
     return ok_status();
   }

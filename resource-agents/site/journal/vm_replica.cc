@@ -30,9 +30,12 @@ bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
   return record.term == vm.term.value && record.since == vm.since;
 }
 
+bool has_journal_point(const KeptVm& vm) {
+  return vm.has_point && vm.origin != ReplicaOrigin::handed_over;
+}
+
 bool is_journal_missing(const DeltaLog& log, const KeptVm& vm) {
-  return vm.has_point && vm.origin != ReplicaOrigin::handed_over &&
-         (log.is_new() || !is_journal_of(log.content().record, vm));
+  return has_journal_point(vm) && (log.is_new() || !is_journal_of(log.content().record, vm));
 }
 
 bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner) {

@@ -42,6 +42,8 @@ struct ReplicaServices {
 // alone does not show that, because the generations begin again when a deleted plan is declared
 // again.
 [[nodiscard]] bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm);
+// Returns whether the cluster state has a recovery point of the VM that is in a journal.
+[[nodiscard]] bool has_journal_point(const KeptVm& vm);
 // Returns whether the cluster state has a recovery point of the VM that is in another journal.
 [[nodiscard]] bool is_journal_missing(const DeltaLog& log, const KeptVm& vm);
 // Waits until `object` has been destroyed. Returns false if the daemon stops first.

@@ -44,7 +44,9 @@ ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
   // Without a node that may open the disks, the age would stay unknown and raise no alarm.
   const bool out_of_reach = replica.reason == notice::disks_out_of_reach ||
                             replica.reason == notice::replica_out_of_reach;
-  if (standby->has_point && !out_of_reach) return unknown;
+  // The same holds for a journal that this site cannot read.
+  const bool unreadable = !plan.is_owner() && replica.reason == notice::replica_cycle_failed;
+  if (standby->has_point && !out_of_reach && !unreadable) return unknown;
   return replica.reason ? missing : copying;
 }
 

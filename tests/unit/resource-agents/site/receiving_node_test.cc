@@ -371,7 +371,7 @@ TEST_CASE("The disks of a recovery point are not written while its journal is mi
   CHECK(history.matches(bench, 0));
   bench.stop();
   SECTION("the points return with the journal") {
-    fs::remove_all(bench.journal());
+    REQUIRE_FALSE(fs::exists(bench.journal()));
     fs::rename(away, bench.journal());
     CHECK(bench.activate(history.times[1]).point == history.times[1]);
   }
