@@ -23,7 +23,7 @@ namespace {
 probes::GuestProberOptions prober_options(metrics::MetricsExporter& metrics) {
   probes::GuestProberOptions options;
   options.seed = std::random_device{}();
-  options.read_links = read_link_addresses;
+  options.read_links = corosync::read_link_addresses;
   options.counted = [&metrics](const char* outcome) { metrics.count_guest_check(outcome); };
   options.timed = [&metrics](const char* check, double seconds) {
     metrics.observe(metrics::Timed::guest_check, check, seconds);

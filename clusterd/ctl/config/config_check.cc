@@ -39,7 +39,7 @@ std::vector<Finding> findings_of_first_apply(const Declarations& declared) {
 
 int run_config_check(const Options& options, const ConfigCheckArguments& arguments) {
   config::LoadedDeclarations loaded = config::load_declarations(
-      arguments.paths, arguments.skip_agents ? config::AgentMetadata() : agent_metadata);
+      arguments.paths, arguments.skip_agents ? config::AgentMetadata() : agent::agent_metadata);
   const Declarations& declared = loaded.declarations;
   std::vector<Finding> found = findings_of_first_apply(declared);
   if (!arguments.skip_schema) {
