@@ -51,6 +51,7 @@ constexpr Rule kRules[] = {
     {kPlanOperations, kPlanOperations | any_of({plan_test}), rejected},
     {any_of({switchover}), kWriters | any_of({migration}), rejected},
     {any_of({plan_test}), kPlanOperations, ends},
+    {any_of({migration}), any_of({switchover}), ends},
 };
 
 }  // namespace conflict_rules

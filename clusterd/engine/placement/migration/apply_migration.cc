@@ -97,8 +97,8 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
   migration.next =
       state.time + backoff(timers.destroy_timeout, timers.restart_backoff_max, ++migration.failed);
   migration.requested.reset();
-  const TaskOutcome outcome =
-      vm.operation->migration->cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
+  const bool cancelled = vm.operation->migration->cancelled || !should_run(vm);
+  const TaskOutcome outcome = cancelled ? TaskOutcome::cancelled : TaskOutcome::failed;
   record_migration(
       state, body.op, outcome, source.node, body.vm,
       notice::migration_failed(vm.name, node_name(state, source.node), migration.problem));
