@@ -436,7 +436,7 @@ void Player::apply(const Words& words) {
   }
   if (change[0] == "node") all.nodes.merge(cluster().declarations().nodes);  // it may be new
   declare(all, change);
-  if (change[0] == "vm") apply.upsert.vms[name] = all.vms.at(name);
+  if (change[0] == "vm" || change[0] == "policy") apply.upsert.vms[name] = all.vms.at(name);
   if (change[0] == "node") apply.upsert.nodes[name] = all.nodes.at(name);
   if (change[0] == "resource") apply.upsert.resources[name] = all.resources.at(name);
   if (change[0] == "plan") apply.upsert.recovery_plans = all.recovery_plans;

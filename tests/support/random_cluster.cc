@@ -394,7 +394,8 @@ RandomCluster::Submission RandomCluster::arbitrary_entry() {
   const std::size_t kinds = std::variant_size_v<Body> - kFirst;
   RandomValue random(prng_, 0);  // invalid values never reach apply()
   random.fill_alternative(submission.message.body, kFirst + prng_.below(kinds));
-  if (!is_log_entry(submission.message.body)) submission.message.body = Tick{};
+  const bool is_valid = std::holds_alternative<Message>(decode(encode(submission.message)));
+  if (!is_valid || !is_log_entry(submission.message.body)) submission.message.body = Tick{};
   // Report the result of an open operation from a node that is not its executor.
   for (const auto& [id, vm] : state_.vms) {
     if (!vm.operation || vm.operation->executor.node == submission.sender || !prng_.chance(200))
