@@ -137,8 +137,10 @@ bool is_offer_expected(const ClusterState& state, const std::string& site,
   });
   if (record == nullptr && static_cast<std::size_t>(refused) >= kMaxRefusedOffers) return false;
   const PlanState* plan = plan_state(state, offer.name);
-  if (plan == nullptr) return !is_unlisted(state, site, offer.name);
-  return plan->home || (!plan->is_owner() && !is_changing_owner(*plan));
+  // The state of a deleted plan remains until its receiving node has let go of it.
+  const bool is_new = !state.config.recovery_plans.contains(offer.name);
+  if (is_new && is_unlisted(state, site, offer.name)) return false;
+  return plan == nullptr || plan->home || (!plan->is_owner() && !is_changing_owner(*plan));
 }
 
 std::set<VmId> members_with_own_data(const ClusterState& state, const std::string& name) {
