@@ -282,6 +282,7 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
   const ClusterState& state = via.state();
   RecoveryPlan declared{.site = kRecoverySite};
   for (const auto& [vm, member] : state.sites.plans.at(name).vms) declared.vms.insert(name_of(vm));
+  if (declared.vms.empty()) return;
   const auto stored = state.config.recovery_plans.find(name);
   if (stored != state.config.recovery_plans.end() && stored->second.vms == declared.vms) return;
   ApplyConfiguration change{.base = state.config.version};
@@ -290,6 +291,7 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
     if (state.config.vms.contains(vm)) continue;
     const Digest xml = (change.upsert.vms[vm] = original.vms.at(vm)).domain.xml;
     change.upsert.domain_xml[xml] = original.domain_xml.at(xml);
+    change.force_vms.insert(vm);  // it may have switched to another disk before its deletion
   }
   change.upsert.recovery_plans[name] = std::move(declared);
   home_.send(via.id(), std::move(change));
