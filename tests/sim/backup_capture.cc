@@ -72,7 +72,7 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
   job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.date};
   if (SimSite* site = env_.site) {
     if (request.active) site->write(host_.id, vm);
-    job.point.version = site->read(host_.id, vm);
+    job.point.version = site->read(host_.id, vm, job.disk);
     job.point.was_current = site->is_current(vm, job.point.version);
   }
   if (request.active) {

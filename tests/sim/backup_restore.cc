@@ -26,7 +26,7 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
   libvirt_.manual_destroy(vm);
   observer_.on_restore_begins(host_, job);
   if (env_.site != nullptr) {
-    env_.site->restore(host_.id, vm);
+    env_.site->restore(host_.id, vm, job.disk);
     env_.site->disk(vm).outdated_overlay = false;
   }
   SimDisk& disk = world_.disks[job.disk];
@@ -56,7 +56,7 @@ void SimBackups::write_block(Serial serial, SimJob& job) {
   if (!reaches_repository(serial, job, &SimBackups::write_block)) return;
   let_guest_write(job.request.vm.id);
   observer_.on_restore_write(host_, job);
-  if (env_.site != nullptr) env_.site->restore(host_.id, job.request.vm.id);
+  if (env_.site != nullptr) env_.site->restore(host_.id, job.request.vm.id, job.disk);
   world_.disks[job.disk].content.at(job.next_block) = job.point.content.at(job.next_block);
   ++job.result.bytes_written;
   advance(job);

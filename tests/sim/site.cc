@@ -109,9 +109,9 @@ bool SimSite::has_disks(NodeId node, VmId vm) {
   return storage_of(node) == storage_of(disk(vm).storage);
 }
 
-SimVersion SimSite::read(NodeId node, VmId vm) {
+SimVersion SimSite::read(NodeId node, VmId vm, const std::string& source) {
   const auto& restored = env_.world.backups.disks;
-  const auto image = restored.find("/san/" + name_of(vm));
+  const auto image = restored.find(source);
   if (image != restored.end() && image->second.partial) return kStaleVersion;
   return has_disks(node, vm) ? disk(vm).content : kStaleVersion;
 }
@@ -121,14 +121,14 @@ bool SimSite::is_current(VmId vm, SimVersion version) const {
   return current == truth_.current.end() || current->second.contains(version);
 }
 
-void SimSite::restore(NodeId node, VmId vm) {
+void SimSite::restore(NodeId node, VmId vm, const std::string& source) {
   SimSiteDisk& own = disk(vm);
   if (own.replica || own.writer) {
     fail("D6", name_of(node) + " restores " + name_of(vm) + " into the disks of a replica");
   }
   // A merge stores what the guest already sees in its overlay, and so makes no new version.
   const auto& images = env_.world.backups.disks;
-  const auto image = images.find("/san/" + name_of(vm));
+  const auto image = images.find(source);
   if (image != images.end() && image->second.overlay) return;
   // Disks that have diverged stay so, and the other site's remain the current ones.
   if (is_current(vm, own.content)) write(node, vm);

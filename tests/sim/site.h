@@ -109,13 +109,13 @@ class SimSite final : public WorldObserver {
   void write(NodeId node, VmId vm);
   // Returns whether the node reaches the storage that has the disks, and not an outdated copy.
   [[nodiscard]] bool has_disks(NodeId node, VmId vm);
-  // Returns the version that a reader on the node gets.
-  [[nodiscard]] SimVersion read(NodeId node, VmId vm);
+  // Returns the version that a reader on the node gets from the VM's boot disk `source`.
+  [[nodiscard]] SimVersion read(NodeId node, VmId vm, const std::string& source);
   // Returns whether the VM may boot from this version: it has the last write, or an operator has
   // accepted the loss of the later ones.
   [[nodiscard]] bool is_current(VmId vm, SimVersion version) const;
   // Records that a restore has replaced the content. D6: the disks are not a replica.
-  void restore(NodeId node, VmId vm);
+  void restore(NodeId node, VmId vm, const std::string& source);
   // V5: replication has not replaced the content since the overlay was created.
   void check_merge(NodeId node, VmId vm);
   // V5: a new restore or recovery point must not be older than the newest one before it, unless the

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/data/backup/backup_executor.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/devices.h"
 
 namespace clusterd::sim {
 namespace {
@@ -30,6 +31,10 @@ bool is_read_only(const SimSiteDisk& disk, const KeptVm& kept) {
 bool is_foreign(const SimSiteDisk& disk, const KeptVm& vm) {
   return vm.origin == ReplicaOrigin::created && !is_read_only(disk, vm) && !disk.replica &&
          disk.content != 0;
+}
+
+std::string source_of(const ReplicatedVm& vm) {
+  return boot_disk_of(devices_of(vm.xml, vm.changes));
 }
 
 }  // namespace
@@ -150,10 +155,12 @@ void SimReplication::configure_senders() {
     for (const auto& [vm, sent] : plan.vms) {
       const auto old = before.find(vm);
       if (old != before.end() && old->second.cycle) {
+        old->second.source = source_of(sent.vm);
         senders_.insert(before.extract(old));
         continue;
       }
-      senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo};
+      senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo,
+                      source_of(sent.vm)};
       senders_[vm].seen.generation = plan.generation;
       begin_cycle(vm, work_time());
     }
@@ -185,8 +192,10 @@ void SimReplication::send_delta(VmId vm, Sender& sender) {
   SimSite& peer = site_.peer();
   // As on a block device, the sender does not notice a guest that writes on another node.
   const bool is_mixed = !sender.active && !env_.world.active_on(vm).empty();
+  const std::string source =
+      sender.active ? boot_disk_of(host_.domains.at(vm).devices) : sender.source;
   const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
-                               is_mixed ? kStaleVersion : site_.read(host_.id, vm)};
+                               is_mixed ? kStaleVersion : site_.read(host_.id, vm, source)};
   const Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
                     point, host_.id,          site_.disk(vm).replica};
   if (sender.active) return transmit(delta);
@@ -321,7 +330,7 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
     disk.activated = true;
     disk.writer.reset();
     // This replaces what a restore has written, but the file of its overlay remains.
-    const auto former = env_.world.backups.disks.extract("/san/" + name_of(request.vm));
+    const auto former = env_.world.backups.disks.extract(source_of(receiver->second.vm.vm));
     if (former && former.mapped().overlay) disk.outdated_overlay = true;
   }
   post_(ReplicationTaskEnded{request.task, std::nullopt, point->time});

@@ -51,6 +51,7 @@ class SimReplication final : public Replication {
     bool active = false;
     Generation run;
     Duration rpo{0};
+    std::string source;                    // of the boot disk, as the cluster has recorded it
     std::optional<std::uint64_t> cycle{};  // the current one, and its point; nullopt: retired
     std::optional<std::uint64_t> final_task{};
     VmReplication seen{};
