@@ -7,6 +7,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/restore/restore_records.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/tasks.h"
@@ -192,7 +193,13 @@ std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationRe
   }
   std::ignore = hold_if_departed(state, body.vm, vm, host, body.external, StopCause::none);
   vm.holders.at(host) = ObservedState{};
-  if (written && vm.disks.restore->order.instant) {
+  // A disk may have been switched so shortly before the restore that it is recorded only now.
+  const DomainFacts* domain = written ? effective_domain(state, vm) : nullptr;
+  const auto switched =
+      domain == nullptr ? std::nullopt : check_destinations(vm, *domain, vm.disks.restore->order);
+  if (switched) {
+    fail_restore(state, body.vm, *switched, false);
+  } else if (written && vm.disks.restore->order.instant) {
     // Only now, so that a restore that fails early leaves a stopped VM stopped.
     if (std::exchange(vm.disks.restore->starts_vm, false)) start_restored_vm(vm);
     vm.guest_off = false;

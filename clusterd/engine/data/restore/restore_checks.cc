@@ -115,10 +115,14 @@ std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId&
   if (active_on(vm) && !overwrites && !overlay_blocker(state, id)) {
     return notice::restore_needs_overwrite(vm.name);
   }
-  const Devices& devices = effective_domain(state, vm)->devices;
+  return check_destinations(vm, *effective_domain(state, vm), order);
+}
+
+std::optional<Notice> check_destinations(const VmState& vm, const DomainFacts& domain,
+                                         const RestoreOrder& order) {
   for (const auto& [target, destination] : order.disks) {
-    const auto device = devices.find(std::string(kDiskKey) + target);
-    if (device == devices.end() || device->second.writes != destination.source) {
+    const auto device = domain.devices.find(std::string(kDiskKey) + target);
+    if (device == domain.devices.end() || device->second.writes != destination.source) {
       return notice::restore_disk_changed(vm.name, target, destination.source);
     }
   }

@@ -16,6 +16,9 @@ namespace clusterd {
 // The part of check_order() that does not depend on other VMs. Takes O(disks).
 [[nodiscard]] std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId& id,
                                                         const RestoreOrder& order);
+// The part of that check which compares the destinations with the disks in `domain`.
+[[nodiscard]] std::optional<Notice> check_destinations(const VmState& vm, const DomainFacts& domain,
+                                                       const RestoreOrder& order);
 
 // Returns whether a restore of the VM must make way, because its guest has to be destroyed or its
 // plan has been lost (P3). The operation of a restore would otherwise delay the stop.
