@@ -54,13 +54,6 @@ std::optional<Notice> member_blocker(const ClusterState& state, const std::strin
   return vm.holders.empty() ? disk_copy_blocker(state, vm) : std::nullopt;
 }
 
-// Returns whether a replica that the owner has not activated has the only data of its VM. A
-// handover would discard its recovery points.
-bool is_only_copy(const PlanMember& member, const PlanVm* theirs) {
-  if (!is_replica(member.disks) || !member.has_point) return false;
-  return theirs == nullptr || (theirs->disks == DiskRole::replica && !theirs->has_point);
-}
-
 // P4
 bool may_hand_over(const ClusterState& state, const PlanState& plan) {
   if (!plan.cleared || !is_vacated(state, plan)) return false;

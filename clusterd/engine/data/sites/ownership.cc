@@ -25,13 +25,16 @@ void take_clearance(ClusterState& state) {
   }
 }
 
-// P3: the disks that were in use here may have writes that the new owner lacks.
+// P3: the disks that were in use here may have writes that the new owner lacks. A recovery
+// point stays if the new owner has no data of the VM, so that a handover can bring the VM back.
 void become_standby(ClusterState& state, const std::string& name, PlanState& plan) {
   plan.cleared = false;
   for (auto& [id, member] : plan.vms) {
+    if (member.disks == DiskRole::activating) member.disks = DiskRole::replica;
     if (member.disks == DiskRole::live) {
       member.disks = DiskRole::diverged;
-    } else if (member.disks != DiskRole::diverged) {
+    } else if (member.disks != DiskRole::diverged &&
+               !is_only_copy(member, peer_member(peer_view(state, name), id))) {
       restart_replica(state, plan, member);
     }
   }

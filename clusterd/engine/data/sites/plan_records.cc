@@ -31,6 +31,13 @@ void note_confirmation(const ClusterState& state, PlanState& plan, const PlanVie
   own = std::min(std::max(state.time, own + Duration(1)), limits::kLatest);
 }
 
+bool is_only_copy(const PlanMember& member, const PlanVm* theirs) {
+  if (!is_replica(member.disks) || !member.has_point) return false;
+  if (theirs == nullptr) return true;
+  return !theirs->has_point &&
+         (theirs->disks == DiskRole::replica || theirs->disks == DiskRole::activating);
+}
+
 void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member) {
   const bool created = member.origin == ReplicaOrigin::created;
   member = {{DiskRole::replica, false},

@@ -106,6 +106,18 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a missed disk of an earlier run bloc
   CHECK(south.may_start_web());
 }
 
+TEST_CASE_METHOD(TwoSites, "plan ownership: a lost plan keeps the only recovery point (V5)") {
+  fail_over();
+  PlanMember& own = north.state().sites.plans.at("shop").vms.begin()->second;
+  own.disks = DiskRole::activating;
+  own.has_point = true;
+  const bool is_only = GENERATE(false, true);
+  if (is_only) south.state().sites.plans.at("shop").vms.begin()->second = {{DiskRole::replica}};
+  exchange();
+  CHECK(north.disks() == DiskRole::replica);
+  CHECK(north.state().sites.plans.at("shop").vms.begin()->second.has_point == is_only);
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: disks are partial until a reprotect has a point") {
   north.declaration("web").domain.devices = {{"disk/vda", {"/san/web"}}};
   fail_over();
