@@ -63,7 +63,9 @@ TEST_CASE_METHOD(TwoSites,
   north.power_cycle();
   if (GENERATE(false, true)) {
     south.cold_start();
+    const auto generations = std::pair(north.plan().generation, south.plan().generation);
     exchange();
+    CHECK(std::pair(north.plan().generation, south.plan().generation) == generations);
     REQUIRE(plan_blocker(north.state(), north.web) == notice::plan_disputed);
     REQUIRE(plan_blocker(south.state(), south.web) == notice::plan_disputed);
     const SiteCommandEntry choice{

@@ -115,6 +115,20 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
   CHECK(daemon.none<ConfigureReplication>());
 }
 
+TEST_CASE_METHOD(TwoSites, "replication executor: a point counts only after the configuration") {
+  south.state().sites.plans.at("shop").vms.at(south.web).has_point = false;
+  Daemon daemon(south);
+  daemon.step();
+  const std::uint64_t revision = daemon.only<ConfigureReplication>().revision;
+  const VmReplication former_journal{south.plan().generation, ClusterTime{}};
+  daemon.executor.on(daemon, ReplicationObserved{south.web, former_journal});
+  daemon.step();
+  CHECK(daemon.none<ReportPoints>());
+  daemon.executor.on(daemon, ReplicationConfigured{revision});
+  daemon.step();
+  CHECK(daemon.only<ReportPoints>().has_point.at(south.web));
+}
+
 TEST_CASE_METHOD(TwoSites, "replication executor: a new daemon reports that no plan is left") {
   south.state().config.recovery_plans.clear();
   south.state().sites.plans.clear();
