@@ -103,9 +103,11 @@ TEST_CASE("a revert removes the bitmaps of an encrypted image") {
   const BackedUpImage image;
   const std::string key = "--object=secret,id=key,data=secret";
   const std::string options = "driver=qcow2,encrypt.key-secret=key,file.filename=" + image.path;
+  // qemu-img times the key derivation, and fails if the kernel reports no processor time for it.
+  // With SHA-256 in hardware, its first round can end within one clock tick.
   REQUIRE(image.qemu_img({"create", key, "-f", "qcow2", "-o",
-                          "encrypt.format=luks,encrypt.key-secret=key,encrypt.iter-time=10",
-                          image.path, "1M"}));
+                          "encrypt.format=luks,encrypt.key-secret=key", "-o",
+                          "encrypt.hash-alg=sha512,encrypt.iter-time=10", image.path, "1M"}));
   REQUIRE(image.qemu_img({"bitmap", key, "--add", "--image-opts", options, image.bitmap}));
   const std::string uuid = "aaaaaaaa-2222-3333-4444-555555555555";
   const std::string stem = image.folder.path + "/" + uuid;
