@@ -6,6 +6,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/readiness/disk_aliases.h"
 
 namespace clusterd {
 namespace {
@@ -28,24 +29,45 @@ bool is_in_received_plan(const ClusterState& state, const VmState& vm) {
   });
 }
 
+// Returns what the cluster knows about the storage of the VM's writable disks.
+FormerStorages storage_of(const ClusterState& state, const VmState& vm) {
+  FormerStorages disks;
+  const std::optional<NodeId> recorder = reference_node(vm);
+  if (!recorder) return disks;
+  const VmReadiness& known = vm.readiness;
+  for (const auto& [key, need] : needs_of(state, vm)) {
+    if (!needs_same_storage(need)) continue;
+    const Digest disk = digest_of(need.name);
+    FormerStorage& kept = disks[disk] = {*recorder, std::nullopt, known.accepted, {}, state.time};
+    const auto recorded = known.storage.disks.find(disk);
+    if (recorded != known.storage.disks.end()) kept.identity = recorded->second;
+    for (const auto& [node, problems] : known.unready) {
+      if (has_different_storage(vm, node, key)) kept.barred.insert(node);
+    }
+  }
+  return disks;
+}
+
+// Returns what another VM knows about a <shareable/> disk of `vm`. A VM that runs knows best.
+std::optional<FormerStorage> storage_of_sharer(const ClusterState& state, const VmState& vm,
+                                               Digest disk) {
+  std::optional<FormerStorage> found;
+  for (const auto& [id, other] : state.vms) {
+    const VmReadiness& known = other.readiness;
+    if (other.name == vm.name) continue;
+    if (!known.storage.disks.contains(disk) && known.unready.empty()) continue;
+    const auto shared = storage_of(state, other).extract(disk);
+    if (shared && (!found || active_on(other))) found = shared.mapped();
+  }
+  return found;
+}
+
 }  // namespace
 
 void keep_former_storage(ClusterState& state, const std::set<VmId>& deleted) {
   if (deleted.empty()) return;
   for (const VmId& id : deleted) {
-    const VmState& vm = std::as_const(state).vms.at(id);
-    const std::optional<NodeId> recorder = reference_node(vm);
-    if (!recorder) continue;
-    const VmReadiness& known = vm.readiness;
-    for (const auto& [key, need] : needs_of(state, vm)) {
-      if (!needs_same_storage(need)) continue;
-      const Digest disk = digest_of(need.name);
-      FormerStorage kept{*recorder, std::nullopt, known.accepted, {}, state.time};
-      const auto recorded = known.storage.disks.find(disk);
-      if (recorded != known.storage.disks.end()) kept.identity = recorded->second;
-      for (const auto& [node, problems] : known.unready) {
-        if (has_different_storage(vm, node, key)) kept.barred.insert(node);
-      }
+    for (auto& [disk, kept] : storage_of(state, std::as_const(state).vms.at(id))) {
       state.former_storage[disk] = std::move(kept);
     }
   }
@@ -53,22 +75,27 @@ void keep_former_storage(ClusterState& state, const std::set<VmId>& deleted) {
 }
 
 void inherit_former_storage(ClusterState& state, VmState& vm, const Needs& needs) {
-  if (state.former_storage.empty()) return;
+  const std::set<Digest> shareable = shareable_needs(state, vm);
+  if (state.former_storage.empty() && shareable.empty()) return;
   VmReadiness& known = vm.readiness;
   for (const auto& [key, need] : needs) {
     if (!needs_same_storage(need)) continue;
-    const auto former = state.former_storage.extract(digest_of(need.name));
+    const Digest disk = digest_of(need.name);
+    std::optional<FormerStorage> inherited;
+    if (shareable.contains(key) && !known.storage.disks.contains(disk)) {
+      inherited = storage_of_sharer(state, vm, disk);
+    }
+    const auto former = state.former_storage.extract(disk);
+    if (former && !inherited) inherited = former.mapped();
     // A new replica is written in full, and its storage then becomes the reference.
-    if (!former || is_in_received_plan(state, vm)) continue;
-    const FormerStorage& kept = former.mapped();
+    if (!inherited || is_in_received_plan(state, vm)) continue;
+    const FormerStorage& kept = *inherited;
     if (known.storage.recorder.node == NodeId{}) {
       known.storage.recorder.node = kept.recorder;
       known.accepted = kept.accepted;
     }
     // A running guest may be writing to the disk already, so its node records what it has now.
-    if (kept.identity && !active_on(vm)) {
-      known.storage.disks.try_emplace(former.key(), *kept.identity);
-    }
+    if (kept.identity && !active_on(vm)) known.storage.disks.try_emplace(disk, *kept.identity);
     // A start waits only briefly for the checks, so these nodes must be barred from the beginning.
     for (const NodeId node : kept.barred) {
       if (!state.nodes.contains(node) || has_different_storage(vm, node, key)) continue;

@@ -314,6 +314,24 @@ TEST_CASE_METHOD(Cluster, "readiness: the storage of a deleted VM passes to the 
   CHECK(state().former_storage.empty());
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: each VM that gets a shareable disk inherits its storage") {
+  share_disk();
+  set(n2, kDisk, stored_on(2));
+  settle();
+  if (GENERATE(false, true)) {
+    keep_former_storage(state(), {builder.vm_id("web")});
+    declare("web", {});
+  }
+  for (const char* name : {"db1", "db2"}) {
+    builder.vm(name);
+    builder.declaration(name).domain.devices = {{"disk/vda", {kDisk.name, {}, true, {kDisk}}}};
+    declare(name, {});
+    const VmState& db = builder.vm_state(name);
+    CHECK(db.readiness.storage.disks.size() == 1);
+    CHECK(readiness_on(db, n2) == Readiness::different_storage);
+  }
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: the oldest storage of deleted VMs is dropped at the limit") {
   share_disk();
   for (std::uint64_t i = 0; i < kFormerStorageLimit / 16; ++i) state().former_storage[Digest(i)];
