@@ -48,7 +48,8 @@ FormerStorages storage_of(const ClusterState& state, const VmState& vm) {
   return disks;
 }
 
-// Returns what another VM knows about a <shareable/> disk of `vm`. A VM that runs knows best.
+// Returns the storage that is recorded for a <shareable/> disk of `vm` in another VM, or nullopt if
+// there is none. A running VM is preferred, because its reference is current.
 std::optional<FormerStorage> storage_of_sharer(const ClusterState& state, const VmState& vm,
                                                Digest disk) {
   std::optional<FormerStorage> found;
