@@ -84,8 +84,11 @@ void replace_reference(ClusterState& state, const VmId& id, NodeId sender,
   VmState& vm = state.vms.at(id);
   VmReadiness& known = vm.readiness;
   CheckCause change = CheckCause::none;
+  // Later updates are not shared, or two recorders could overwrite each other without end.
+  bool is_first = known.accepted || known.storage.recorder != next.recorder;
   for (const auto& [disk, identity] : next.disks) {
     const auto before = known.storage.disks.find(disk);
+    is_first = is_first || before == known.storage.disks.end();
     if (before == known.storage.disks.end() || before->second.place == identity.place) continue;
     change = std::max(change, compare_storage(before->second, identity));
   }
@@ -97,6 +100,7 @@ void replace_reference(ClusterState& state, const VmId& id, NodeId sender,
   known.storage = next;
   known.accepted = false;
   ++known.version;
+  if (is_first) share_storage(state, id);
 }
 
 }  // namespace

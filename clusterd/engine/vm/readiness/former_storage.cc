@@ -63,6 +63,25 @@ std::optional<FormerStorage> storage_of_sharer(const ClusterState& state, const 
   return found;
 }
 
+// Makes `identity`, which `recorder` has found, the VM's reference for the disk with the need
+// `key`.
+void take_identity(ClusterState& state, const VmId& id, Digest key, NodeId recorder, Digest disk,
+                   const StorageIdentity& identity) {
+  VmReadiness& known = state.vms.at(id).readiness;
+  const auto before = known.storage.disks.find(disk);
+  const bool replaces = before != known.storage.disks.end();
+  if (replaces && compare_storage(before->second, identity) != CheckCause::different_storage)
+    return;
+  if (known.storage.recorder.node == NodeId{}) known.storage.recorder.node = recorder;
+  known.storage.disks[disk] = identity;
+  known.ready.clear();
+  ++known.version;
+  for (const auto& [node, unused] : state.nodes) {
+    if (!replaces || node == recorder) continue;
+    known.unready[node] = {{key, CheckCause::different_storage}};
+  }
+}
+
 }  // namespace
 
 void keep_former_storage(ClusterState& state, const std::set<VmId>& deleted) {
@@ -102,6 +121,24 @@ void inherit_former_storage(ClusterState& state, VmState& vm, const Needs& needs
       if (!state.nodes.contains(node) || has_different_storage(vm, node, key)) continue;
       NeedProblems& found = known.unready[node];
       if (found.size() < kMaxNeedProblems) found.push_back({key, CheckCause::different_storage});
+    }
+  }
+}
+
+void share_storage(ClusterState& state, const VmId& id) {
+  const VmState& source = std::as_const(state).vms.at(id);
+  const StorageReference reference = source.readiness.storage;
+  const Needs needs = needs_of(state, source);
+  for (const Digest key : shareable_needs(state, source)) {
+    const auto recorded = reference.disks.find(digest_of(needs.at(key).name));
+    if (recorded == reference.disks.end()) continue;
+    for (const auto& [other_id, other] : state.vms) {
+      if (other_id == id) continue;
+      for (const Digest other_key : shareable_needs(state, other)) {
+        if (needs_of(state, other).at(other_key).name != needs.at(key).name) continue;
+        take_identity(state, other_id, other_key, reference.recorder.node, recorded->first,
+                      recorded->second);
+      }
     }
   }
 }

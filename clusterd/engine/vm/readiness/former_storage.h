@@ -1,5 +1,5 @@
-// Carries what is known about the storage of a disk from a deleted VM to the next VM that has the
-// disk (R33), through ClusterState::former_storage.
+// Carries what is known about the storage of a disk to the other VMs that have the disk, and from a
+// deleted VM to the next one, through ClusterState::former_storage (R33).
 #pragma once
 
 #include <set>
@@ -17,5 +17,10 @@ void keep_former_storage(ClusterState& state, const std::set<VmId>& deleted);
 // that the VM has already is not replaced, and a standby VM discards the records. The VM must have
 // no conclusions other than findings of different storage.
 void inherit_former_storage(ClusterState& state, VmState& vm, const Needs& needs);
+
+// Gives the VM's reference for each of its <shareable/> disks to the other VMs that have the disk.
+// If that replaces different storage, their nodes are barred until they have compared again.
+// O(VMs) for each such disk.
+void share_storage(ClusterState& state, const VmId& id);
 
 }  // namespace clusterd

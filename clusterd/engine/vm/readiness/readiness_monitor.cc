@@ -70,6 +70,11 @@ void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Bod
     if (sender == self) resend_at_.reset();
     for (const auto& [id, conclusion] : report->vms) {
       if (conclusion.storage) changed_.add(id);
+      // The reference of a <shareable/> disk also passes to other VMs.
+      const auto watched = vms_.find(id);
+      if (conclusion.storage && watched != vms_.end() && !watched->second.shareable.empty()) {
+        changed_.add(changed);
+      }
       // A report that took longer than kProposalTimeout may have replaced a newer conclusion.
       if (sender == self && vms_.contains(id)) unreported_.insert(id);
       const auto vm = state.vms.find(id);

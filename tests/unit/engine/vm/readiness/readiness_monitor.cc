@@ -332,6 +332,27 @@ TEST_CASE_METHOD(Cluster, "readiness: each VM that gets a shareable disk inherit
   }
 }
 
+TEST_CASE_METHOD(TwoDisks, "readiness: a stopped VM follows the storage of a disk that it shares") {
+  const Need shared{NeedKind::writable_file, "/srv/shared.img"};
+  const VmState& db = builder.vm_state("db");
+  for (Daemon& daemon : daemons) daemon.host[shared] = stored_on(1);
+  daemons[1].host[shared] = stored_on(2);
+  give("db", shared, true);
+  give("web", shared, true);
+  CHECK(readiness_on(db, n2) == Readiness::different_storage);
+  CHECK(readiness_on(db, n3) == Readiness::ready);
+
+  web().holders.clear();
+  REQUIRE_FALSE(accept_storage(state(), builder.vm_id("web"), n2));
+  for (Daemon& daemon : daemons) daemon.monitor.on_state_replaced();
+  settle();
+  CHECK(readiness_on(db, n1) == Readiness::different_storage);
+  CHECK(readiness_on(db, n2) == Readiness::ready);
+  const std::size_t settled = entries;
+  settle();
+  CHECK(entries == settled);
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: the oldest storage of deleted VMs is dropped at the limit") {
   share_disk();
   for (std::uint64_t i = 0; i < kFormerStorageLimit / 16; ++i) state().former_storage[Digest(i)];
