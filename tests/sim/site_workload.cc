@@ -6,8 +6,11 @@
 #include <iterator>
 #include <utility>
 
+#include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/site_replication.h"
 
@@ -72,7 +75,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"interrupted_operation", &SiteWorkload::interrupted_operation, 20, 600},
       {"test_plan", &SiteWorkload::test_plan, 10, 500},
       {"change_plan", &SiteWorkload::change_plan, 30, 300},
-      {"delete_member", &SiteWorkload::delete_member, 60, 300}};
+      {"delete_member", &SiteWorkload::delete_member, 60, 300},
+      {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -263,10 +267,42 @@ void SiteWorkload::delete_member(Prng& prng) {
   home_.send(via.id(), VmCommand{vm, VmCommandKind::force_stop, false});
   apply_later(seconds(3), std::move(deletion));
   const SimTime absence = between(prng, seconds(4), seconds(90));
+  later(absence, [this, vm] { reuse_disk(vm); });
   apply_later(absence, {.upsert = home_.declarations()});
   later(absence + seconds(1), [this, &via, vm] {
     home_.send(via.id(), VmCommand{vm, VmCommandKind::start, false});
   });
+}
+
+// Deletes a VM while the repository of its instant restore is unreachable.
+void SiteWorkload::delete_during_merge(Prng& prng) {
+  Prng same_draws = prng;
+  const SimNode& via = any_node_of(sites_.home(), same_draws);
+  const RecoveryPlan plan = home_.declarations().recovery_plans.at(any_plan(same_draws));
+  const auto vm = via.running() ? vm_by_name(via.state(), *plan.vms.rbegin()) : std::nullopt;
+  if (!vm || via.state().vms.at(*vm).tombstone) return;
+  for (auto& [name, repository] : home_.env().world.backups.repositories) {
+    const SimPoint* point = repository.find(*vm, "");
+    if (point == nullptr) continue;
+    home_.send(via.id(), restore_in_place(home_, via, *vm, name, point->id, true));
+    later(between(same_draws, seconds(1), seconds(5)),
+          [this, prng, &fault = repository.fault]() mutable {
+            fault = BackupError::repository_unreachable;
+            later(seconds(10), [&fault] { fault.reset(); });
+            delete_member(prng);
+          });
+    return;
+  }
+}
+
+// The disk of a deleted VM is free for any use, which outdates the overlay of an instant restore.
+void SiteWorkload::reuse_disk(const std::string& name) {
+  const SimNode* best = home_.authority();
+  if (best == nullptr) return;
+  const VmId vm = home_.declarations().vms.at(name).domain.uuid;
+  const auto known = best->state().vms.find(vm);
+  if (known != best->state().vms.end() && !is_unused_tombstone(known->second)) return;
+  sites_.home().disk(vm).outdated_overlay = true;
 }
 
 // ---- the end of a run --------------------------------------------------------------------------

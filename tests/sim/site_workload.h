@@ -39,6 +39,7 @@ class SiteWorkload {
   void declare_members(const SimNode& via, const std::string& name);
   [[nodiscard]] std::optional<SiteOpKind> remedy(const SimSite& site,
                                                  const std::string& name) const;
+  void reuse_disk(const std::string& name);
   void switch_over(const std::string& plan);
 
   void site_power_loss(Prng& prng);
@@ -50,6 +51,7 @@ class SiteWorkload {
   void interrupted_operation(Prng& prng);
   void change_plan(Prng& prng);
   void delete_member(Prng& prng);
+  void delete_during_merge(Prng& prng);
   void test_plan(Prng& prng);
 
   SimSitePair& sites_;
