@@ -291,6 +291,11 @@ class Validator {
     }
     at_most(r.expiring.size(), kMaxExpiringCertificates, "certificates");
   }
+  void rules(const ReportConditions& r) {
+    at_most(r.conditions.size(), kMaxConditions, "conditions");
+  }
+  void rules(const ConditionKey& k) { text(k.subject, limits::kName); }
+  void rules(const NodeCondition& c) { text(c.detail, kConditionDetail); }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
   void rules(const RbdClient& c) { name(c.address); }

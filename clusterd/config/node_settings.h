@@ -30,6 +30,7 @@ struct NodeSettings {
   std::string scratch_dir = "/var/lib/clusterd-scratch";  // for backup jobs; on a local disk
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
   std::string site_listen;  // for other sites; empty: the default port on all addresses
+  std::uint16_t link_probe_port = 5404;  // UDP, the same on all nodes; 0 disables the probes
   // The keys of these two members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
@@ -50,6 +51,7 @@ struct NodeSettings {
                 Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
                 Key("detect_hung_io", s.detect_hung_io),
                 Key("site_listen", s.site_listen, as::text(limits::kDetail)),
+                Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),
                 Key("web_listen", s.web_listen, as::text(limits::kDetail)),
                 Key("web_names", s.web_names, as::kName));
 };

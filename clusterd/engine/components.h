@@ -27,6 +27,7 @@
 #include "clusterd/engine/log/view_protocol.h"
 #include "clusterd/engine/placement/balance/load_monitor.h"
 #include "clusterd/engine/placement/migration/migration_handler.h"
+#include "clusterd/engine/vm/conditions/condition_monitor.h"
 #include "clusterd/engine/vm/disks/disk_monitor.h"
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
 #include "clusterd/engine/vm/health/health_monitor.h"
@@ -74,6 +75,7 @@ struct Components {
   PlanAuditor auditor;
   LoadMonitor load;
   CalendarMonitor calendar;
+  ConditionMonitor conditions;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -85,7 +87,7 @@ struct Components {
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
       s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load, s.calendar);
+      s.load, s.calendar, s.conditions);
   }
 };
 

@@ -98,6 +98,7 @@ class Controller::Impl final : public StepContext, public Components {
     reporter.on_changed(domains.take_changed());
     reporter.on_changed(health.reconcile(*this, reporter.changed(), has_begun));
     if (readiness.reconcile(*this)) reporter.mark_dirty();
+    conditions.reconcile(*this, readiness);
     disks.reconcile(*this, reporter.changed());
     reporter.reconcile(*this, readiness.has_first_results());
     firmware.reconcile(*this);
@@ -170,7 +171,11 @@ class Controller::Impl final : public StepContext, public Components {
     domains.request_listing();
     firmware.on(*this, event);
   }
-  void on(const ResourcesChecked& event) { readiness.on(*this, event); }
+  void on(const ResourcesChecked& event) {
+    readiness.on(*this, event);
+    conditions.on(event);
+  }
+  void on(const FaultsObserved& event) { conditions.on(event); }
   void on(const GuestChecked& event) { health.on(*this, event); }
   void on(const GuestRepaired& event) { health.on(*this, event); }
   void on(const GuestRebooted& event) { health.on(*this, event); }

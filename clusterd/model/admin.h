@@ -128,9 +128,11 @@ enum class NodeCommandKind : std::uint8_t {
   cancel_fence,  // also suspends automatic fencing of the node until the next `fence` command
   drain,         // with `force`, even if quorum would be lost with all drained nodes powered off
   undrain,
+  set_condition,  // of the kind `external`; `reason` describes it
+  clear_condition,
 };
 constexpr NodeCommandKind enum_last(NodeCommandKind) {
-  return NodeCommandKind::undrain;
+  return NodeCommandKind::clear_condition;
 }
 
 struct NodeCommandEntry {
@@ -142,10 +144,11 @@ struct NodeCommandEntry {
   std::string reason;       // for the history; may be empty
   std::string by;
   std::optional<Decision> decision = {};  // for a drain
+  std::string condition{};                // the subject to set or clear
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision);
+    f(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision, s.condition);
   }
 };
 

@@ -21,9 +21,15 @@ enum class Cause : std::uint8_t {
   node_rebooted,     // its node was shut down cleanly and has rejoined with a new boot
   placement_rule,    // it violates a hard placement rule
   make_room,         // another VM needs its place
+  evacuation,        // a condition of its node affects it
 };
 constexpr Cause enum_last(Cause) {
-  return Cause::make_room;
+  return Cause::evacuation;
+}
+
+// Returns whether the VM leaves its node because that node is being emptied.
+constexpr bool empties_node(Cause cause) {
+  return cause == Cause::maintenance || cause == Cause::evacuation;
 }
 
 // Returns whether the VM is started because the boot on which it ran has ended.

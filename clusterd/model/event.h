@@ -59,17 +59,16 @@ struct StopRequested {
   }
 };
 
-using Event =
-    std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
-                 DomainChanged, DomainQueried, DomainsListed, VmOperationEnded,
-                 HypervisorConnection, PowerOperationEnded, FenceTestEnded, ClientRequest,
-                 ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
-                 GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
-                 CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
-                 FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
-                 BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
-                 SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
-                 ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed,
-                 SnapshotProgressed, LoadSampled, WallClockRead, CertificatesRead, StoppedVmRead>;
+using Event = std::variant<
+    ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
+    DomainChanged, DomainQueried, DomainsListed, VmOperationEnded, HypervisorConnection,
+    PowerOperationEnded, FenceTestEnded, ClientRequest, ClientGone, StopRequested, MessageRejected,
+    PeersSilent, GuestChecked, GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed,
+    StorageObserved, CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
+    FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased, BackupJobProgressed,
+    DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted, SiteUnreachable,
+    ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
+    GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
+    CertificatesRead, StoppedVmRead, FaultsObserved>;
 
 }  // namespace clusterd

@@ -54,9 +54,10 @@ enum class EventKind : std::uint8_t {
   restore_completed,
   restore_failed,
   site,
+  condition,
 };
 constexpr EventKind enum_last(EventKind) {
-  return EventKind::site;
+  return EventKind::condition;
 }
 
 struct HistoryEvent {

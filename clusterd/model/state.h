@@ -16,6 +16,7 @@
 #include "clusterd/base/journal.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
+#include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/fencing.h"
 #include "clusterd/model/cluster/membership.h"
 #include "clusterd/model/cluster/storage.h"
@@ -67,13 +68,17 @@ struct NodeState {
   std::map<std::string, HeldResource> resources;   // that may be active on `boot` (R35)
   std::string listed_name;  // in Corosync's nodelist, if that differs from `name`
   NodeChecks checks;
+  NodeConditions conditions;  // as this node reports them
+  // What alerts and operators have set, by name. The node derives conditions from it.
+  std::map<std::string, DisplayText> external_faults;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power, s.power_on_due,
       s.power_on_attempts, s.settle_until, s.device_status, s.maintenance, s.unclean_exits,
       s.fence_requested, s.correlated_failure, s.drained_boot, s.watchdog, s.storages,
-      s.daemon_down_since, s.replaced, s.devices_polled_at, s.resources, s.listed_name, s.checks);
+      s.daemon_down_since, s.replaced, s.devices_polled_at, s.resources, s.listed_name, s.checks,
+      s.conditions, s.external_faults);
   }
   friend bool operator==(const NodeState&, const NodeState&) = default;
 };

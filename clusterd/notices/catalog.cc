@@ -24,6 +24,7 @@ struct Registration {
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/codec.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/config_check.h"
 #include "clusterd/notices/core.h"

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -14,6 +15,14 @@ struct RingSnapshot {
     bool connected = false;
     double latency = 0;        // the mean round-trip time
     std::uint64_t losses = 0;  // how often the link has gone down
+    // What the daemons' own probes measure; nullopt if the other daemon does not respond to them.
+    struct Quality {
+      double loss = 0;             // from 0 to 1, in the worse direction
+      std::uint32_t max_size = 0;  // bytes; the largest IP packet that arrives
+      bool sound = true;           // it loses neither many packets nor large ones
+      bool blocked = false;        // this node keeps Corosync from using the link
+    };
+    std::optional<Quality> quality = {};
   };
   double token = 0;
   double consensus = 0;

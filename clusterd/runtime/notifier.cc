@@ -35,6 +35,7 @@ bool is_notifiable(EventKind kind) {
     case EventKind::restore_completed:
     case EventKind::restore_failed:
     case EventKind::site:
+    case EventKind::condition:
       return true;
     case EventKind::cluster_created:
     case EventKind::view_installed:

@@ -26,6 +26,15 @@ void sanitize(ExpiringCertificates& expiring) {
   expiring = std::move(clean);
 }
 
+void sanitize(FaultsObserved& event) {
+  std::map<std::string, std::string> clean;
+  for (const auto& [subject, detail] : event.faults) {
+    if (clean.size() == kMaxConditions) break;
+    clean.emplace(sanitize_line(subject, limits::kName), sanitize_line(detail, kConditionDetail));
+  }
+  event.faults = std::move(clean);
+}
+
 // An oversized list is cleared, which means "unknown". A truncated list would wrongly indicate that
 // the host lacks the remaining entries.
 void sanitize(std::set<std::string>& names) {
@@ -197,6 +206,7 @@ void sanitize(Event& event) {
             }
           },
           [](CertificatesRead& e) { sanitize(e.expiring); },
+          [](FaultsObserved& e) { sanitize(e); },
           [](StorageObserved& e) { sanitize(e.problem); },
           [](ReportDisks& e) { sanitize(e.disks); },
           [](LocksReleased& e) { sanitize(e.problem); },

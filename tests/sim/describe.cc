@@ -198,6 +198,14 @@ class Describer {
     return fmt::format("ReportCalendar: the clock is {} ms ahead, {} certificates expire",
                        b.clock_offset_ms, b.expiring.size());
   }
+  std::string operator()(const ReportConditions& b) const {
+    std::string text = "ReportConditions:";
+    for (const auto& [key, condition] : b.conditions) {
+      text += fmt::format(" {} {} is {};", yaml_value(key.kind), key.subject,
+                          yaml_value(condition.phase));
+    }
+    return text;
+  }
   std::string operator()(const ReportStorage& b) const {
     std::string text = "ReportStorage:";
     for (const auto& [name, status] : b.storages) {
@@ -334,6 +342,9 @@ class Describer {
   std::string operator()(const WallClockRead&) const { return "the wall clock was read"; }
   std::string operator()(const CertificatesRead&) const { return "the certificates were read"; }
   std::string operator()(const LoadSampled&) const { return "the load was sampled"; }
+  std::string operator()(const FaultsObserved& e) const {
+    return fmt::format("{} faults of the kind {}", e.faults.size(), yaml_value(e.kind));
+  }
   std::string operator()(const StorageObserved& e) const {
     std::string text = "storage " + e.storage + (e.lost ? " is lost" : "") + because(e.problem);
     for (const auto& [id, peer] : e.peers) {

@@ -28,6 +28,7 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/vm/conditions/apply_conditions.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"

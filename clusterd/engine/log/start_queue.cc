@@ -11,7 +11,7 @@ bool is_still_valid(const ClusterState& state, const StartVm& start, ClusterTime
   if (!in_view(state, start.on) || !is_start_due(state, start.vm, now)) return false;
   // Only a plan can establish that no better node is left than one whose checks have failed (R33).
   const NodeId node = start.on.node;
-  return !readiness_exclusion(state, vm->second, node, Readiness::unknown, Detail::omit) &&
+  return !last_resort_exclusion(state, vm->second, node, Detail::omit) &&
          !check_constraints(state, start.vm, node, now);
 }
 

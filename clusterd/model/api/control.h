@@ -112,9 +112,10 @@ struct NodeCommand {
   bool until_boot = false;  // drain: end the drain when the node has rebooted
   std::string reason;       // for the history; may be empty
   bool this_node = false;   // the command applies to the node that receives it, instead of `name`
+  std::string condition{};  // the subject to set or clear
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node);
+    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node, s.condition);
   }
 };
 struct ClusterCommand {

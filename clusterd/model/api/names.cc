@@ -48,7 +48,7 @@ std::string_view name_of(Cause cause) {
   return select_name(
       cause, {"desired", "restart_in_place", "relocation", "node_lost", "restart_command",
               "preempted", "unhealthy", "maintenance", "migrate_command", "failback", "io_error",
-              "balance", "node_rebooted", "placement_rule", "make_room"});
+              "balance", "node_rebooted", "placement_rule", "make_room", "evacuation"});
 }
 
 std::string_view name_of(HardRule rule) {
@@ -88,7 +88,8 @@ std::string_view name_of(EventKind kind) {
                             "vm_diagnostics",    "storage",
                             "vm_held",           "backup",
                             "backup_failed",     "restore_completed",
-                            "restore_failed",    "site"});
+                            "restore_failed",    "site",
+                            "condition"});
 }
 
 std::string_view name_of(DesiredState state) {

@@ -17,6 +17,7 @@
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/api/task_report.h"
+#include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/outcome.h"
@@ -108,6 +109,17 @@ struct WatchdogReport {
   CLUSTERD_FIELDS(s.armed, s.trusted, s.device, s.problem, s.wait);
 };
 
+struct ConditionReport {
+  ConditionKind kind = ConditionKind::guest_network;
+  std::string subject;
+  ConditionPhase phase = ConditionPhase::active;
+  std::string detail;
+  ConditionPolicy policy = ConditionPolicy::alert;  // as configured
+  bool widespread = false;       // most members have it, so it only raises an alarm
+  std::vector<std::string> vms;  // those on the node that it affects
+  CLUSTERD_FIELDS(s.kind, s.subject, s.phase, s.detail, s.policy, s.widespread, s.vms);
+};
+
 struct NodeReport {
   NodeId id;
   std::string name;
@@ -150,10 +162,12 @@ struct NodeReport {
   std::string version;              // of clusterd; empty if unknown
   std::uint32_t feature_level = 0;  // the highest that the daemon supports; 0 if it is absent
   std::optional<Notice> restart_blocked_by;  // why the daemon should not be restarted now
+  std::vector<ConditionReport> conditions{};  // empty unless the node is a synced member
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
                   s.cpu_vendor, s.cpu_model, s.cpu_pool, s.fenceable, s.quarantined, s.votes,
-                  s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by);
+                  s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by,
+                  s.conditions);
 };
 
 // The predicted downtime of a VM if its node lost power now, by phase.

@@ -16,6 +16,7 @@
 #include "clusterd/base/shared_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/backup.h"
+#include "clusterd/model/config/conditions.h"
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
@@ -221,6 +222,7 @@ struct ClusterSettings {
   std::string description{};
   std::string time_zone{};   // such as Europe/Berlin, for windows and retention; empty: none
   UtcOffsets utc_offsets{};  // of `time_zone`, as the loader has read them
+  ConditionSettings conditions{};
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -241,7 +243,8 @@ struct ClusterSettings {
                 Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
                     as::count(1, limits::kTries)),
                 Key("description", s.description, as::kDescription),
-                Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets));
+                Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets),
+                Key("conditions", s.conditions));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

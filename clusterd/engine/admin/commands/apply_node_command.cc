@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/base/text.h"
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
@@ -10,6 +11,7 @@
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/conditions.h"
 
 namespace clusterd {
 namespace {
@@ -180,6 +182,29 @@ std::optional<Notice> undrain_node(ClusterState& state, const NodeCommandEntry& 
   return std::nullopt;
 }
 
+// Both commands may be repeated, as Alertmanager does with its notifications.
+std::optional<Notice> set_condition(ClusterState& state, const NodeCommandEntry& body) {
+  const NodeId id = body.host.node;
+  auto& faults = state.nodes.at(id).external_faults;
+  if (faults.contains(body.condition)) return std::nullopt;
+  if (body.condition.empty()) return notice::condition_needs_name();
+  const std::string name = node_name(state, id);
+  if (faults.size() >= kMaxExternalConditions) {
+    return notice::condition_limit(name, kMaxExternalConditions);
+  }
+  faults[body.condition] = sanitize_line(body.reason, kConditionDetail);
+  record_node_command(state, id, notice::command_set_condition(name, body.condition));
+  return std::nullopt;
+}
+
+std::optional<Notice> clear_condition(ClusterState& state, const NodeCommandEntry& body) {
+  const NodeId id = body.host.node;
+  if (state.nodes.at(id).external_faults.erase(body.condition) == 0) return std::nullopt;
+  record_node_command(state, id,
+                      notice::command_clear_condition(node_name(state, id), body.condition));
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body) {
@@ -199,6 +224,10 @@ std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body) {
       return drain_node(entry, body);
     case NodeCommandKind::undrain:
       return undrain_node(state, body);
+    case NodeCommandKind::set_condition:
+      return set_condition(state, body);
+    case NodeCommandKind::clear_condition:
+      return clear_condition(state, body);
   }
   return std::nullopt;
 }

@@ -121,10 +121,11 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
   } else if (const auto exclusion = check_constraints(state, id, node, now)) {
     candidate.fits = false;
     candidate.reason = describe(*exclusion);
-  } else if (const Readiness readiness = readiness_on(vm, node); readiness != Readiness::ready) {
-    candidate.fits = readiness == Readiness::unknown;
-    const auto& type = candidate.fits ? notice::explain_not_verified : notice::excluded_not_ready;
-    candidate.reason = type(describe_problems(state, vm, node));
+  } else if (const auto doubt = last_resort_exclusion(state, vm, node, Detail::full)) {
+    candidate.fits = false;
+    candidate.reason = describe(*doubt);
+  } else if (readiness_on(vm, node) != Readiness::ready) {
+    candidate.reason = notice::explain_not_verified(describe_problems(state, vm, node));
   }
   candidate.start_error = report_start_error(state, vm, node, now);
   if (const auto& failed = candidate.start_error) {

@@ -17,6 +17,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
 #include "clusterd/notices/status.h"
@@ -62,6 +63,8 @@ Notice cause_notice(Cause cause, VmOpKind kind) {
       return notice::cause_placement_rule();
     case Cause::make_room:
       return notice::cause_make_room();
+    case Cause::evacuation:
+      return notice::cause_evacuation();
   }
   return notice::cause_desired();
 }

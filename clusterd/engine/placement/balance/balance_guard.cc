@@ -85,6 +85,7 @@ bool restarts_window(const HistoryEvent& event) {
     case EventKind::restore_completed:
     case EventKind::restore_failed:
     case EventKind::site:
+    case EventKind::condition:
       return true;
   }
   return true;

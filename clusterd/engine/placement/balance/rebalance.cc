@@ -239,7 +239,7 @@ class Balancer {
     return !may_share_pool(from.facts, to.facts) || quarantined_until(to, now_) ||
            avoids(vm, migration.to, now_) ||
            host_exclusion(migration.vm, vm, migration.to, to, Detail::omit) ||
-           readiness_exclusion(state_, vm, migration.to, Readiness::unknown, Detail::omit) ||
+           last_resort_exclusion(state_, vm, migration.to, Detail::omit) ||
            rule_exclusion(*rules, migration.to, to, node_declaration(state_, migration.to),
                           Detail::omit) ||
            storage_exclusion(state_, *rules, migration.to, Detail::omit) ||

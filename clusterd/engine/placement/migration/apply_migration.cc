@@ -164,7 +164,9 @@ void close_finish(ClusterState& state, const VmOperationResult& body, VmState& v
       vm.migration.home = vm.last_host->node;
     }
   }
-  if (operation.cause == Cause::migrate_command || operation.cause == Cause::balance) {
+  // A failback after an evacuation would move the VM back and forth with the condition.
+  if (operation.cause == Cause::migrate_command || operation.cause == Cause::balance ||
+      operation.cause == Cause::evacuation) {
     vm.migration.home.reset();
   }
   observe_domain_state(state, body.vm, vm, target, body.state);

@@ -95,8 +95,7 @@ class RoomPlanner {
   // Until then, no relocation gets room either, because the recovery might need it (R27).
   [[nodiscard]] bool is_served(const RoomRequest& request, const VmState& vm) const {
     if (request.from) {
-      const bool required =
-          request.cause == Cause::maintenance || request.cause == Cause::placement_rule;
+      const bool required = empties_node(request.cause) || request.cause == Cause::placement_rule;
       return required && !recovery_due_;
     }
     return vm.holders.empty() && !is_preemptible(state_, input_.relations, request.vm);

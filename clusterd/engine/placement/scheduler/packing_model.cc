@@ -6,6 +6,7 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
@@ -185,6 +186,10 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
   NarrowedKinds narrowed;
   const bool any_strays = std::ranges::any_of(
       state.nodes, [](const auto& host) { return !host.second.facts.stray_definitions.empty(); });
+  FlatSet<NodeId> with_conditions;
+  for (const auto& [id, host] : state.nodes) {
+    if (!host.conditions.empty()) with_conditions.insert(id);
+  }
   for (const auto& [id, vm] : state.vms) {
     ModelVm& one = vms_.emplace_back();
     one.id = id;
@@ -205,6 +210,9 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
     if (use == ModelUse::proof) barred = nodes_with_start_errors(state, vm, now);
     for (const auto& [other, problems] : vm.readiness.unready) {
       if (readiness_on(vm, other) > Readiness::unknown) barred.insert(other);
+    }
+    for (const NodeId other : with_conditions) {
+      if (condition_to_avoid(state, vm, other)) barred.insert(other);
     }
     if (any_strays || !vm.firmware.files.empty()) {
       for (const auto& [other, host] : state.nodes) {

@@ -368,8 +368,12 @@ class Plan {
   // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
   void place_doubtful() {
     input_.tolerated = Readiness::failed;
+    const bool any_condition = std::ranges::any_of(
+        state_.nodes, [](const auto& node) { return !node.second.conditions.empty(); });
+    const auto has_findings = [&](const PlacementRequest& one) {
+      return any_condition || !one.state->readiness.unready.empty();
+    };
     for (std::size_t i = 0; i < groups_.size(); ++i) {
-      const auto has_findings = [](auto& one) { return !one.state->readiness.unready.empty(); };
       if (choices_[i].node() || std::ranges::none_of(groups_[i].members, has_findings)) continue;
       const Mode mode =
           groups_[i].guaranteed() && groups_[i].ran_before() ? Mode::degraded : Mode::normal;

@@ -137,7 +137,8 @@ struct PlacementInput {
   Relations relations;
   Assignments assignments;
   std::vector<PlacementNode> nodes;          // sorted by id
-  Readiness tolerated = Readiness::unknown;  // a node that is less ready is excluded
+  // A node that is less ready is excluded. With `failed`, its conditions are tolerated too.
+  Readiness tolerated = Readiness::unknown;
 };
 
 // Checks the constraints between the VM and the node that depend on no other VM.

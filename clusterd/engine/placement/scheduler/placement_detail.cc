@@ -176,7 +176,10 @@ std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& 
                                        const PlacementNode& node, Detail detail) {
   if (auto no = rule_exclusion(rules, node.id, *node.state, node.declaration, detail)) return no;
   if (auto no = storage_exclusion(input.state, rules, node.id, detail)) return no;
-  if (auto no = readiness_exclusion(input.state, vm, node.id, input.tolerated, detail)) return no;
+  auto unready = input.tolerated == Readiness::failed
+                     ? readiness_exclusion(input.state, vm, node.id, input.tolerated, detail)
+                     : last_resort_exclusion(input.state, vm, node.id, detail);
+  if (unready) return unready;
   if (auto no = stale_target_exclusion(vm, node.id)) return no;
   return host_exclusion(id, vm, node.id, *node.state, detail);
 }

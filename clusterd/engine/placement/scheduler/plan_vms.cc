@@ -216,9 +216,9 @@ void add_relocation_intents(const ClusterState& state, VmPlan& plan) {
       plan.intents.push_back(MigrateVm{relocation.vm, generation, relocation.from, to,
                                        relocation.cause, relocation.room_for});
     } else if (!starts) {
-      const bool io_error = relocation.cause == Cause::io_error;
+      const bool commanded = relocation.cause == Cause::migrate_command;
       plan.intents.push_back(StopVm{relocation.vm, generation, relocation.from,
-                                    io_error ? Cause::io_error : Cause::maintenance});
+                                    commanded ? Cause::maintenance : relocation.cause});
     }
   }
 }

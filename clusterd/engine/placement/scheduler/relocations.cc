@@ -7,11 +7,13 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/repairs.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -22,6 +24,7 @@ struct RelocationRequest {
   ResolvedVm rules;
   std::optional<NodeId> to;    // the only acceptable target, if there is one
   FlatSet<NodeId> among = {};  // the acceptable targets; empty: all
+  bool may_stop = true;        // false: an evacuation that allows only live migration
 };
 
 // Members of the affinity group that leave the same node must not tie the VM to that node.
@@ -101,7 +104,7 @@ FlatSet<NodeId> failback_nodes(const ClusterState& state, const VmState& vm, Nod
   for (const auto& [id, node] : state.nodes) {
     if (id == from || (rank(node) >= current && !(unlisted && id == *home))) continue;
     if (node_exclusion(state, id, now) || quarantined_until(node, now)) continue;
-    if (!avoids(vm, id, now)) nodes.insert(id);
+    if (!avoids(vm, id, now) && !condition_to_avoid(state, vm, id)) nodes.insert(id);
   }
   return nodes;
 }
@@ -120,6 +123,20 @@ FlatSet<NodeId> group_failback_nodes(const ClusterState& state, const VmId& id,
     if (!theirs.empty()) erase_if(nodes, [&](NodeId node) { return !theirs.contains(node); });
   }
   return nodes;
+}
+
+// An affinity group leaves as a whole, so a member also leaves for the sake of the others.
+std::optional<ConditionPolicy> group_evacuation_policy(const ClusterState& state, const VmId& id,
+                                                       const NodeBoot& host) {
+  if (state.nodes.at(host.node).conditions.empty()) return std::nullopt;
+  auto strongest = evacuation_policy(state, state.vms.at(id), host.node);
+  const Relations relations(state.config);
+  for (const VmId& other : relations.of(id).group) {
+    const auto member = state.vms.find(other);
+    if (member == state.vms.end() || !member->second.holders.contains(host)) continue;
+    strongest = std::max(strongest, evacuation_policy(state, member->second, host.node));
+  }
+  return strongest;
 }
 
 // Returns whether the VM is paused on an I/O error and should be restarted on another node.
@@ -154,7 +171,9 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
       here && relocates_for_io_error(disks, id, vm, host, now, next, trial_chosen);
   FlatSet<NodeId> better = group_failback_nodes(state, id, host, now);
   const bool home = !better.empty();
-  if (!here || !(vm.migration.requested || drained || home || io_error)) return std::nullopt;
+  const auto evacuation = group_evacuation_policy(state, id, host);
+  const bool leaves = vm.migration.requested || drained || home || io_error || evacuation;
+  if (!here || !leaves) return std::nullopt;
   auto rules = resolved(state, vm);
   if (!rules) return std::nullopt;
   if (io_error)
@@ -168,6 +187,9 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
     result.to = vm.migration.requested->to;
     // A VM on a drained node does not wait for a requested target that is unavailable.
     if (drained && result.to && node_exclusion(state, *result.to, now)) result.to.reset();
+  } else if (!drained && evacuation) {
+    result.relocation.cause = Cause::evacuation;
+    result.may_stop = evacuation == ConditionPolicy::evacuate_with_restart;
   } else if (!drained) {
     if (result.rules.migration != MigrationPolicy::live) return std::nullopt;
     result.among = std::move(better);
@@ -181,7 +203,7 @@ std::set<VmId> relocation_candidates(const ClusterState& state) {
   std::set<VmId> candidates;
   for (const auto& [id, vm] : state.vms.in(VmSet::misplaced)) candidates.insert(id);
   for (const auto& [node_id, node] : state.nodes) {
-    if (!node.maintenance) continue;
+    if (!node.maintenance && node.conditions.empty()) continue;
     for (const auto& [id, vm] : state.vms.on(node_id)) candidates.insert(id);
   }
   return candidates;
@@ -192,6 +214,7 @@ std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId
                                          const RelocationRequest& request) {
   const VmState& vm = cluster.vms.at(id);
   if (auto pinned = overlay_blocker(cluster, id)) return pinned;
+  if (!request.relocation.live && !request.may_stop) return notice::evacuation_needs_restart();
   // A VM is not stopped for a move if it could not start again (R31).
   if (request.relocation.cause == Cause::io_error ||
       request.rules.migration == MigrationPolicy::restart) {
@@ -239,12 +262,16 @@ class RelocationPlanner {
       if (!relocation_blocker(state_, one.relocation.vm, one)) leaving_.insert(one.relocation.vm);
     }
     PlacementInput input(state_, now_);
-    for (RelocationRequest& one : requests_) {
-      if (one.relocation.cause == Cause::failback) continue;
-      decide(input, one);
-      plan_.relocations.push_back(one.relocation);
-    }
+    const auto decide_all = [&](auto is_selected) {
+      for (RelocationRequest& one : requests_) {
+        if (!is_selected(one.relocation.cause)) continue;
+        decide(input, one);
+        plan_.relocations.push_back(one.relocation);
+      }
+    };
+    decide_all([](Cause cause) { return cause != Cause::failback && cause != Cause::evacuation; });
     for (const Placement& start : starts) reserve(input, start);
+    decide_all([](Cause cause) { return cause == Cause::evacuation; });
     continue_failbacks(input, violations);
     const std::vector<Relocation> repairs = plan_repairs(input, violations);
     add_repairs(repairs);
@@ -336,7 +363,8 @@ class RelocationPlanner {
     }
   }
 
-  // A repair must not take the capacity that the VMs of a lost node are about to need (R27).
+  // A repair or an evacuation must not take the capacity that the VMs of a lost node are about to
+  // need (R27).
   [[nodiscard]] std::optional<Notice> recovery_blocker() const {
     for (const auto& [id, node] : state_.nodes) {
       if (!node.loss || !is_lost(state_, {id, node.loss->boot})) continue;
@@ -350,7 +378,8 @@ class RelocationPlanner {
   // Lets the relocation begin, or wait for a slot or for the end of a delay.
   void schedule(Relocation& relocation, NodeId to) {
     const VmState& vm = state_.vms.at(relocation.vm);
-    const bool repairs = relocation.cause == Cause::placement_rule;
+    const bool repairs =
+        relocation.cause == Cause::placement_rule || relocation.cause == Cause::evacuation;
     auto wait = slot_blocker(relocation.from.node);
     if (!wait) wait = slot_blocker(to);
     if (!wait && repairs) wait = recovery_blocker();

@@ -2,8 +2,9 @@
 // migration, or a stop followed by a start on another node.
 //
 // A VM relocates because its node is drained, an operator requested it, its original node is back
-// (`failback: auto`), or its node has lost access to its disk (io_errors.h), or because it violates
-// a placement rule (repairs.h). A relocation never preempts a VM and never relaxes a constraint.
+// (`failback: auto`), or its node has lost access to its disk (io_errors.h), or a condition of its
+// node affects it (conditions.h), or because it violates a placement rule (repairs.h). A relocation
+// never preempts a VM and never relaxes a constraint.
 #pragma once
 
 #include <optional>

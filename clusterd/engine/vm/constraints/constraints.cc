@@ -10,11 +10,13 @@
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
@@ -311,9 +313,8 @@ std::vector<NodeId> Assignments::stays_on(const VmId& vm) const {
   if (known == state_.vms.end() || leaving_.count(vm) != 0) return nodes;
   // A VM that is being stopped for a relocation no longer ties its affinity group to the node.
   const auto& operation = known->second.operation;
-  const bool leaves =
-      operation && operation->kind == VmOpKind::stop &&
-      (operation->cause == Cause::io_error || operation->cause == Cause::maintenance);
+  const bool leaves = operation && operation->kind == VmOpKind::stop &&
+                      (operation->cause == Cause::io_error || empties_node(operation->cause));
   if (leaves) return nodes;
   for (const auto& [host, observed] : known->second.holders) {
     if (is_lost(state_, host) || !may_be_active_on(state_, known->second, host.node)) continue;
@@ -394,6 +395,16 @@ std::optional<Exclusion> readiness_exclusion(const ClusterState& state, const Vm
   if (readiness_on(vm, node) <= tolerated) return std::nullopt;
   return exclude(node, ExclusionKind::not_ready, detail,
                  [&] { return notice::excluded_not_ready(describe_problems(state, vm, node)); });
+}
+
+std::optional<Exclusion> last_resort_exclusion(const ClusterState& state, const VmState& vm,
+                                               NodeId node, Detail detail) {
+  if (auto no = readiness_exclusion(state, vm, node, Readiness::unknown, detail)) return no;
+  const auto key = condition_to_avoid(state, vm, node);
+  if (!key) return std::nullopt;
+  return exclude(node, ExclusionKind::not_ready, detail, [&] {
+    return notice::excluded_condition(describe(*key, state.nodes.at(node).conditions.at(*key)));
+  });
 }
 
 std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm, NodeId node,

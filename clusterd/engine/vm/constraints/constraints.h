@@ -97,6 +97,12 @@ struct Exclusion {
                                                            const VmState& vm, NodeId node,
                                                            Readiness tolerated, Detail detail);
 
+// Checks whether the VM should start on the node only if no other node can take it, because a check
+// has failed there (R33) or a condition of the node affects the VM (R36).
+[[nodiscard]] std::optional<Exclusion> last_resort_exclusion(const ClusterState& state,
+                                                             const VmState& vm, NodeId node,
+                                                             Detail detail);
+
 // Checks whether the node has a persistent definition with the VM's UUID or name, or cannot decrypt
 // its firmware state. Unlike a readiness check, neither can be a false alarm, so the node is never
 // tried as a last resort.

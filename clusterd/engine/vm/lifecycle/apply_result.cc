@@ -99,7 +99,7 @@ void close_stop(ClusterState& state, const VmOperationResult& body, VmState& vm,
   }
   if (body.state != DomainState::absent) return close_ineffective_stop(state, body, vm, operation);
   vm.last_host = host;
-  if (cause == Cause::preempted || cause == Cause::maintenance) vm.next_cause = cause;
+  if (cause == Cause::preempted || empties_node(cause)) vm.next_cause = cause;
   if (vm.restart_requested) vm.next_cause = Cause::restart_command;
   // A stop that an operator has also requested is not a failure.
   const bool unrequested = !vm.restart_requested && should_run(vm);

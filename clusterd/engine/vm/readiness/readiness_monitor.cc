@@ -111,6 +111,16 @@ bool ReadinessMonitor::reconcile(StepContext& context) {
   return has_first_results_;
 }
 
+std::optional<Need> ReadinessMonitor::need_of(const ClusterState& state, Digest key) const {
+  if (!watches(key)) return std::nullopt;
+  for (const VmId& id : users_.at(key)) {
+    const auto vm = state.vms.find(id);
+    if (vm == state.vms.end()) continue;
+    if (const auto need = needs_of(state, vm->second).extract(key)) return need.mapped();
+  }
+  return std::nullopt;
+}
+
 bool ReadinessMonitor::is_idle() const {
   return awaited_.empty() && queued_.empty() && deferred_.empty();
 }

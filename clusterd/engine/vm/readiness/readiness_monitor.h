@@ -28,6 +28,10 @@ class ReadinessMonitor {
   // Returns whether this daemon's first conclusions are in the state, or are overdue. The node must
   // not accept VMs earlier, because it may have booted without its shared storage.
   [[nodiscard]] bool has_first_results() const { return has_first_results_; }
+  // Returns whether the need with this key is being checked.
+  [[nodiscard]] bool watches(Digest key) const { return users_.contains(key); }
+  // Returns the need with this key, or nullopt if no VM has it.
+  [[nodiscard]] std::optional<Need> need_of(const ClusterState& state, Digest key) const;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {

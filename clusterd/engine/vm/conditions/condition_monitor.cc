@@ -1,0 +1,99 @@
+#include "clusterd/engine/vm/conditions/condition_monitor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/base/text.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
+
+namespace clusterd {
+
+void ConditionMonitor::on(const FaultsObserved& event) {
+  std::erase_if(observed_, [&](const auto& fault) { return fault.first.kind == event.kind; });
+  for (const auto& [subject, detail] : event.faults) observed_[{event.kind, subject}] = detail;
+}
+
+void ConditionMonitor::on(const ResourcesChecked& event) {
+  for (const auto& [need, result] : event.results) {
+    if (result.cause == CheckCause::no_uplink) {
+      lost_uplinks_[need] = result.detail;
+    } else if (result.cause != CheckCause::timeout) {
+      lost_uplinks_.erase(need);
+    }
+  }
+}
+
+ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& context,
+                                                          const ReadinessMonitor& readiness) {
+  const ClusterState& state = context.state();
+  const NodeState& node = state.nodes.at(context.self().node);
+  Faults faults = observed_;
+  std::erase_if(lost_uplinks_, [&](const auto& lost) { return !readiness.watches(lost.first); });
+  for (const auto& [key, detail] : lost_uplinks_) {
+    if (const auto need = readiness.need_of(state, key)) {
+      faults[{ConditionKind::guest_network, sanitize_line(need->name, limits::kName)}] = detail;
+    }
+  }
+  for (const auto& [name, storage] : node.storages) {
+    if (storage.lost) faults[{ConditionKind::storage, name}] = storage.problem;
+  }
+  if (!node.facts.problem.empty()) faults[{ConditionKind::libvirt, "libvirt"}] = node.facts.problem;
+  for (const auto& [name, detail] : node.external_faults) {
+    faults[{ConditionKind::external, name}] = detail;
+  }
+  return faults;
+}
+
+void ConditionMonitor::Track::observe(const std::string* fault, Instant now) {
+  std::erase_if(onsets, [&](Instant onset) { return now - onset >= kFlapWindow; });
+  if (present == (fault != nullptr)) return;
+  present = fault != nullptr;
+  changed = now;
+  if (!present) return;
+  detail = sanitize_line(*fault, kConditionDetail);
+  if (onsets.size() == kFlaps) onsets.erase(onsets.begin());
+  onsets.push_back(now);
+  if (onsets.size() == kFlaps) raised = flapping = true;
+}
+
+void ConditionMonitor::Track::advance(StepContext& context) {
+  if (present == raised) return;
+  const ConditionSettings& settings = context.state().config.cluster.conditions;
+  const Duration hold =
+      flapping ? std::max(kFlapWindow, settings.clear_after) : settings.clear_after;
+  const Instant due = changed + (present ? settings.raise_after : hold);
+  if (context.now() < due) return context.wake_at(due);
+  raised = present;
+  flapping = false;
+}
+
+void ConditionMonitor::reconcile(StepContext& context, const ReadinessMonitor& readiness) {
+  if (!context.synced()) return;
+  const ClusterState& state = context.state();
+  const NodeConditions& reported = state.nodes.at(context.self().node).conditions;
+  const Faults faults = current_faults(context, readiness);
+  // A new daemon continues its predecessor's conditions, as if their faults had just ended.
+  for (const auto& [key, condition] : reported) {
+    const bool flapping = condition.phase == ConditionPhase::flapping;
+    tracks_.try_emplace(key, Track{false, context.now(), {}, true, flapping, condition.detail});
+  }
+  for (const auto& [key, detail] : faults) tracks_.try_emplace(key);
+  NodeConditions current;
+  for (auto& [key, track] : tracks_) {
+    const auto fault = faults.find(key);
+    track.observe(fault == faults.end() ? nullptr : &fault->second, context.now());
+    track.advance(context);
+    if (!track.raised || current.size() == kMaxConditions) continue;
+    if (policy_of(state.config.cluster.conditions, key) == ConditionPolicy::ignore) continue;
+    using enum ConditionPhase;
+    current[key] = {track.flapping ? flapping : track.present ? active : recovering, track.detail};
+  }
+  std::erase_if(tracks_, [&](const auto& entry) {
+    const Track& track = entry.second;
+    return !track.present && !track.raised && track.onsets.empty() &&
+           !reported.contains(entry.first);
+  });
+  if (current != reported) context.propose(ReportConditions{std::move(current)});
+}
+
+}  // namespace clusterd

@@ -1,0 +1,50 @@
+// ConditionMonitor collects the faults of this node from all sources, applies the hysteresis, and
+// reports the result as the node's conditions (R36).
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/engine/kernel/step_context.h"
+#include "clusterd/engine/vm/readiness/readiness_monitor.h"
+
+namespace clusterd {
+
+class ConditionMonitor {
+ public:
+  void on(const FaultsObserved& event);
+  void on(const ResourcesChecked& event);
+  // Proposes ReportConditions while the conditions differ from the state.
+  void reconcile(StepContext& context, const ReadinessMonitor& readiness);
+
+  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.tracks_);
+
+ private:
+  using Faults = std::map<ConditionKey, std::string>;
+  // The recent history of one fault.
+  struct Track {
+    bool present = false;
+    Instant changed;              // when `present` last changed
+    std::vector<Instant> onsets;  // within kFlapWindow, the oldest first
+    bool raised = false;
+    bool flapping = false;
+    std::string detail;
+
+    void observe(const std::string* fault, Instant now);
+    // Applies the timeouts that have passed, and requests a step for the next one.
+    void advance(StepContext& context);
+
+    CLUSTERD_FIELDS(s.present, s.changed, s.onsets, s.raised, s.flapping, s.detail);
+  };
+
+  [[nodiscard]] Faults current_faults(const StepContext& context,
+                                      const ReadinessMonitor& readiness);
+
+  Faults observed_;
+  std::map<Digest, std::string> lost_uplinks_;  // by need
+  std::map<ConditionKey, Track> tracks_;
+};
+
+}  // namespace clusterd

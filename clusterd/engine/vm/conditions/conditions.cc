@@ -1,0 +1,99 @@
+#include "clusterd/engine/vm/conditions/conditions.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/conditions.h"
+
+namespace clusterd {
+namespace {
+
+bool uses_network(const ClusterState& state, const VmState& vm, const std::string& name) {
+  const DomainFacts* domain = effective_domain(state, vm);
+  if (domain == nullptr) return false;
+  const auto is_that_network = [&](const Need& need) {
+    return need.name == name && (need.kind == NeedKind::bridge || need.kind == NeedKind::network ||
+                                 need.kind == NeedKind::host_interface);
+  };
+  return std::ranges::any_of(domain->needs, is_that_network) ||
+         std::ranges::any_of(domain->devices, [&](const auto& device) {
+           return std::ranges::any_of(device.second.needs, is_that_network);
+         });
+}
+
+// Returns whether the cluster responds to the condition with at least `least` for this VM.
+bool responds(const ClusterState& state, const ConditionKey& key, const VmState& vm,
+              ConditionPolicy least) {
+  if (key.kind == ConditionKind::storage || key.kind == ConditionKind::libvirt) return false;
+  return policy_of(state.config.cluster.conditions, key) >= least && affects(state, key, vm) &&
+         !is_widespread(state, key);
+}
+
+}  // namespace
+
+ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey& key) {
+  const auto or_overridden = [&](ConditionPolicy policy) {
+    const auto own = settings.subjects.find(key.subject);
+    return own == settings.subjects.end() ? policy : own->second;
+  };
+  switch (key.kind) {
+    case ConditionKind::guest_network:
+      return or_overridden(settings.guest_network);
+    case ConditionKind::cluster_link:
+      return or_overridden(settings.cluster_link);
+    case ConditionKind::sensor:
+      return or_overridden(settings.sensor);
+    case ConditionKind::external:
+      return or_overridden(settings.external);
+    case ConditionKind::storage:
+    case ConditionKind::libvirt:
+      break;
+  }
+  return ConditionPolicy::avoid;
+}
+
+bool is_widespread(const ClusterState& state, const ConditionKey& key) {
+  std::size_t members = 0;
+  std::size_t affected = 0;
+  for (const auto& [id, member] : state.view.members) {
+    if (member.phase != MemberPhase::synced) continue;
+    ++members;
+    affected += state.nodes.at(id).conditions.count(key);
+  }
+  return affected >= 2 && 2 * affected > members;
+}
+
+bool affects(const ClusterState& state, const ConditionKey& key, const VmState& vm) {
+  if (key.kind == ConditionKind::guest_network) return uses_network(state, vm, key.subject);
+  if (key.kind != ConditionKind::storage) return true;
+  const auto rules = resolved(state, vm);
+  return rules && rules->requires_.contains(key.subject);
+}
+
+std::optional<ConditionKey> condition_to_avoid(const ClusterState& state, const VmState& vm,
+                                               NodeId node) {
+  for (const auto& [key, condition] : state.nodes.at(node).conditions) {
+    if (responds(state, key, vm, ConditionPolicy::avoid)) return key;
+  }
+  return std::nullopt;
+}
+
+std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state, const VmState& vm,
+                                                 NodeId node) {
+  std::optional<ConditionPolicy> strongest;
+  for (const auto& [key, condition] : state.nodes.at(node).conditions) {
+    if (condition.phase == ConditionPhase::recovering) continue;
+    if (!responds(state, key, vm, ConditionPolicy::evacuate)) continue;
+    const std::optional policy = policy_of(state.config.cluster.conditions, key);
+    strongest = std::max(strongest, policy);
+  }
+  return strongest;
+}
+
+Notice describe(const ConditionKey& key, const NodeCondition& condition) {
+  const std::string& detail = condition.detail;
+  return notice::condition(std::string(yaml_value(key.kind)), key.subject, detail);
+}
+
+}  // namespace clusterd

@@ -1,0 +1,32 @@
+// Queries on node conditions (R36). None of them can fail, and none depends on the time.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the configured policy. That of `storage` and `libvirt` is always `avoid`.
+[[nodiscard]] ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey& key);
+
+// Returns whether at least two synced members have the condition, and more than half of them. The
+// cause is then probably not in the nodes, so the condition only raises an alarm.
+[[nodiscard]] bool is_widespread(const ClusterState& state, const ConditionKey& key);
+
+// Returns whether the VM would depend on the subject of the condition if it ran on that node.
+[[nodiscard]] bool affects(const ClusterState& state, const ConditionKey& key, const VmState& vm);
+
+// Returns a condition because of which the VM avoids the node, or nullopt. It never returns one of
+// the kinds `storage` and `libvirt`: while those faults last, the node is excluded altogether.
+[[nodiscard]] std::optional<ConditionKey> condition_to_avoid(const ClusterState& state,
+                                                             const VmState& vm, NodeId node);
+
+// Returns the strongest policy by which the VM is to leave the node, or nullopt if it may stay.
+[[nodiscard]] std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state,
+                                                               const VmState& vm, NodeId node);
+
+[[nodiscard]] Notice describe(const ConditionKey& key, const NodeCondition& condition);
+
+}  // namespace clusterd
