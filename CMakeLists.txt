@@ -85,7 +85,7 @@ clusterd_layer(adapters_qb clusterd/adapters/qb DEPENDS ${edge} LIBS PkgConfig::
 clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS Threads::Threads)
 clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} os
   LIBS PkgConfig::libcpg PkgConfig::libquorum PkgConfig::libvotequorum PkgConfig::libcmap
-       PkgConfig::libcfg PkgConfig::libcorosync_common)
+       PkgConfig::libcfg PkgConfig::libcorosync_common PkgConfig::gnutls)
 clusterd_layer(adapters_history clusterd/adapters/history DEPENDS ${edge}
   LIBS PkgConfig::sqlite3)
 clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} os

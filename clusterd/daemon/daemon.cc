@@ -28,6 +28,7 @@
 #include "clusterd/daemon/host_queries.h"
 #include "clusterd/daemon/http_listener.h"
 #include "clusterd/daemon/identity.h"
+#include "clusterd/daemon/link_guard.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/stopwatch.h"
@@ -127,6 +128,7 @@ class Daemon {
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<CorosyncLink> corosync_;
+  std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0
   std::unique_ptr<WebFrontend> web_;  // null if web_listen is `none`
 };
 
@@ -197,6 +199,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
     local.alarms.push_back(notice::alarm_libvirt_unresponsive());
   }
   local.alarms.insert(local.alarms.end(), link_alarms_.begin(), link_alarms_.end());
+  if (link_guard_) link_guard_->add_alarms(local.alarms);
   for (const HttpListener* listener :
        {&metrics_server_->listener(), web_ ? &web_->listener() : nullptr}) {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
@@ -418,12 +421,17 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   options.on_statistics = [this](RingSnapshot ring) {
     detection_ = Duration(std::lround(ring.ring_change * 1000));
     adapters_->watchdog().set_ring(detection_);
+    if (link_guard_) link_guard_->complete(ring);
     link_alarms_ = link_alarms(ring);
     metrics_->publish(std::move(ring));
   };
   corosync_ = std::make_unique<CorosyncLink>(
       loop_, self.node, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
+  if (settings_.link_probe_port == 0) return ok_status();
+  link_guard_ = std::make_unique<LinkGuard>(
+      loop_, driver_->controller(), corosync_->ring(), settings_.link_probe_port,
+      LinkGuard::Hooks{[this](Event event) { consume(std::move(event)); }, on_listener_change()});
   return ok_status();
 }
 

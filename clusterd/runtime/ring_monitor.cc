@@ -22,13 +22,16 @@ constexpr std::size_t kSmallProbeSize = kProbeTimeAt + sizeof(std::int64_t);
 // A large message that a link drops holds up all later messages, including the pings that renew the
 // watchdog leases (R20). A large probe would turn that fault into a reset of every host.
 std::size_t probe_size(const ClusterState& state) {
-  const bool self_fencing = std::ranges::any_of(state.nodes, [](const auto& node) {
-    return node.second.watchdog && node.second.watchdog->armed;
-  });
-  return self_fencing ? kSmallProbeSize : RingMonitor::kProbeSize;
+  return has_armed_watchdog(state) ? kSmallProbeSize : RingMonitor::kProbeSize;
 }
 
 }  // namespace
+
+bool has_armed_watchdog(const ClusterState& state) {
+  return std::ranges::any_of(state.nodes, [](const auto& node) {
+    return node.second.watchdog && node.second.watchdog->armed;
+  });
+}
 
 std::string RingMonitor::probe(const ClusterState& state, Instant now) const {
   const std::size_t size = probe_size(state);
@@ -68,6 +71,12 @@ void RingMonitor::on_view(const ViewChanged& view) {
   }
 }
 
+FlatSet<NodeId> RingMonitor::group() const {
+  FlatSet<NodeId> nodes;
+  for (const auto& [node, missed] : missed_) nodes.insert(node);
+  return nodes;
+}
+
 FlatSet<NodeId> RingMonitor::unconfirmed(Instant now) const {
   FlatSet<NodeId> nodes;
   for (const auto& [node, missed] : missed_) {
@@ -91,6 +100,7 @@ std::vector<Notice> link_alarms(const RingSnapshot& ring) {
     const auto works = [&](const auto& other) {
       return other.node == link.node && other.connected;
     };
+    if (link.quality && link.quality->blocked) continue;
     if (link.connected || std::ranges::none_of(ring.links, works)) continue;
     alarms.push_back(notice::alarm_link_down(std::to_string(link.link), link.node));
   }

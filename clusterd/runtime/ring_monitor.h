@@ -39,6 +39,12 @@ class RingMonitor {
 
   // Returns whether this node lacks recent proof that the ring delivers.
   [[nodiscard]] bool is_stalled(Instant now) const { return now - proven_at_ >= kTimeout; }
+  // Returns whether a probe has been on its way for two seconds, or could not be sent.
+  [[nodiscard]] bool is_late(Instant now) const {
+    return now - proven_at_ >= kInterval + Duration(2000);
+  }
+  // Returns the other nodes of the latest view.
+  [[nodiscard]] FlatSet<NodeId> group() const;
   // Returns the members that do not confirm delivery. It is empty while the ring is stalled.
   [[nodiscard]] FlatSet<NodeId> unconfirmed(Instant now) const;
   // Adds the findings to `local`. A stalled ring makes the replica count as outdated.
@@ -50,8 +56,11 @@ class RingMonitor {
   FlatMap<NodeId, int> missed_;  // for each other member
 };
 
+// Returns whether a stalled ring would reset hosts (R20).
+[[nodiscard]] bool has_armed_watchdog(const ClusterState& state);
+
 // Returns an alarm for each link that is down while another link to the same node works. A node
-// without any link is lost, which has its own alarm. Cannot fail.
+// without any link is lost, and a blocked link is degraded; each has its own alarm. Cannot fail.
 [[nodiscard]] std::vector<Notice> link_alarms(const RingSnapshot& ring);
 
 }  // namespace clusterd

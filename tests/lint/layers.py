@@ -72,7 +72,7 @@ LAYERS = {
     "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),
     "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),
     "clusterd/adapters/control": Layer(EDGE + HEADER_ONLY, system=True),
-    "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/os"], ["corosync/"],
+    "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/os"], ["corosync/", "gnutls/"],
                                         system=True),
     "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
     "clusterd/adapters/host": Layer(EDGE + ["clusterd/os"], ["gnutls/"], system=True),

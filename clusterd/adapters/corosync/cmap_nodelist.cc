@@ -29,10 +29,18 @@ Result<std::map<unsigned, bool>> positions(cmap_handle_t cmap) {
   return found;
 }
 
+constexpr std::uint8_t kMaxLinks = 8;  // KNET_MAX_LINK
 // How long votequorum waits for the device's vote before it completes a membership change, in ms.
 constexpr std::uint32_t kDefaultSyncTimeout = 30'000;
 
 }  // namespace
+
+Cmap::Cmap(cmap_map_t map)
+    : code_(connect_if_trusted("cmap", [&] { return cmap_initialize_map(&handle_, map); })) {}
+
+Cmap::~Cmap() {
+  if (code_ == CS_OK) cmap_finalize(handle_);
+}
 
 std::string string_at(cmap_handle_t cmap, const std::string& key) {
   struct Free {
@@ -48,6 +56,12 @@ std::uint32_t number_at(cmap_handle_t cmap, const std::string& key, std::uint32_
   std::uint32_t number = otherwise;
   if (cmap_get_uint32(cmap, key.c_str(), &number) != CS_OK) return otherwise;
   return number;
+}
+
+// `secauth: on` only changes the default of crypto_hash from none to sha256: corosync.conf(5).
+bool is_authenticated(cmap_handle_t cmap) {
+  const std::string hash = string_at(cmap, "totem.crypto_hash");
+  return hash.empty() ? string_at(cmap, "totem.secauth") == "on" : hash != "none";
 }
 
 Duration longest_ring_change(cmap_handle_t cmap) {
@@ -92,8 +106,14 @@ Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
     node.name = string_at(cmap, prefix + "name");
     if (node.name.empty()) node.name = string_at(cmap, prefix + "ring0_addr");
     node.votes = number_at(cmap, prefix + "quorum_votes", 1);
+    for (std::uint8_t link = 0; link < kMaxLinks; ++link) {
+      std::string address = string_at(cmap, fmt::format("{}ring{}_addr", prefix, link));
+      if (!address.empty()) node.addresses[link] = std::move(address);
+    }
     list.nodes.emplace(id, std::move(node));
   }
+  // string_at cannot distinguish a missing key from a lost connection, so test the connection last.
+  if (const auto still = positions(cmap); !still) return still.error();
   if (list.nodes.empty()) return Error{"corosync.conf has no nodelist; clusterd needs one"};
   if (!string_at(cmap, "quorum.device.model").empty()) {
     list.device_sync_timeout =
@@ -103,36 +123,21 @@ Result<Nodelist> read_nodelist(cmap_handle_t cmap) {
 }
 
 Result<std::set<std::string>> read_link_addresses() {
-  constexpr int kMaxLinks = 8;  // KNET_MAX_LINK
-  cmap_handle_t cmap{};
-  const cs_error_t rc = connect_if_trusted("cmap", [&] { return cmap_initialize(&cmap); });
-  if (rc != CS_OK) return corosync_error("libcmap: cannot connect to Corosync", rc);
-  const auto nodes = positions(cmap);
+  const auto list = read_nodelist();
+  if (!list) return list.error();
   std::set<std::string> addresses;
-  if (nodes) {
-    for (const auto& [position, present] : nodes.value()) {
-      const std::string prefix = "nodelist.node." + std::to_string(position) + ".ring";
-      for (int link = 0; link < kMaxLinks; ++link) {
-        addresses.insert(string_at(cmap, prefix + std::to_string(link) + "_addr"));
-      }
-    }
+  for (const auto& [id, node] : list.value().nodes) {
+    for (const auto& [link, address] : node.addresses) addresses.insert(address);
   }
-  // string_at cannot distinguish a missing key from a lost connection, so test the connection last.
-  const auto still = positions(cmap);
-  cmap_finalize(cmap);
-  if (!nodes) return nodes.error();
-  if (!still) return still.error();
-  if (still.value().empty()) return Error{"corosync.conf has no nodelist; clusterd needs one"};
-  addresses.erase("");
   return addresses;
 }
 
 Result<Nodelist> read_nodelist() {
-  cmap_handle_t cmap{};
-  const cs_error_t rc = connect_if_trusted("cmap", [&] { return cmap_initialize(&cmap); });
-  if (rc != CS_OK) return corosync_error("libcmap: cannot connect to Corosync", rc);
-  Result<Nodelist> list = read_nodelist(cmap);
-  cmap_finalize(cmap);
+  const Cmap cmap;
+  if (cmap.code() != CS_OK) {
+    return corosync_error("libcmap: cannot connect to Corosync", cmap.code());
+  }
+  Result<Nodelist> list = read_nodelist(cmap.get());
   if (list && list.value().self.value == 0) {
     return Error{
         "Corosync does not report this node's id. Check that its quorum provider is "

@@ -13,9 +13,27 @@
 
 namespace clusterd::corosync {
 
+// A connection to one of Corosync's maps. The constructor blocks.
+class Cmap {
+ public:
+  explicit Cmap(cmap_map_t map = CMAP_MAP_ICMAP);
+  ~Cmap();
+  Cmap(const Cmap&) = delete;
+  Cmap& operator=(const Cmap&) = delete;
+
+  // Returns CS_OK if it is connected. Otherwise, all calls with get() fail.
+  [[nodiscard]] cs_error_t code() const { return code_; }
+  [[nodiscard]] cmap_handle_t get() const { return handle_; }
+
+ private:
+  cmap_handle_t handle_ = 0;
+  cs_error_t code_;
+};
+
 struct ConfiguredNode {
   std::string name;  // the node's `name`, or its ring0_addr if it has none
   std::uint32_t votes = 1;
+  std::map<std::uint8_t, std::string> addresses{};  // or host names, by link
 };
 
 struct Nodelist {
@@ -40,6 +58,9 @@ struct Nodelist {
 [[nodiscard]] std::string string_at(cmap_handle_t cmap, const std::string& key);
 [[nodiscard]] std::uint32_t number_at(cmap_handle_t cmap, const std::string& key,
                                       std::uint32_t otherwise);
+
+// Returns whether Corosync authenticates its packets.
+[[nodiscard]] bool is_authenticated(cmap_handle_t cmap);
 
 // Returns the longest time from the failure of a node until messages are delivered again. This is
 // `token` plus `consensus`, or the quorum device's detection time if that is longer, because

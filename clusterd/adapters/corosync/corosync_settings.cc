@@ -16,44 +16,6 @@
 namespace clusterd::corosync {
 namespace {
 
-class Cmap {
- public:
-  Cmap() {
-    code_ = connect_if_trusted("cmap", [this] { return cmap_initialize(&handle_); });
-  }
-  ~Cmap() {
-    if (code_ == CS_OK) cmap_finalize(handle_);
-  }
-  Cmap(const Cmap&) = delete;
-  Cmap& operator=(const Cmap&) = delete;
-
-  [[nodiscard]] cs_error_t code() const { return code_; }
-  [[nodiscard]] cmap_handle_t get() const { return handle_; }
-
- private:
-  cmap_handle_t handle_ = 0;
-  cs_error_t code_;
-};
-
-// Returns the smallest number of links (nodelist.node.K.ringN_addr) that any node has.
-std::size_t fewest_links(cmap_handle_t cmap) {
-  std::map<unsigned, std::size_t> links;
-  cmap_iter_handle_t iterator{};
-  if (cmap_iter_init(cmap, "nodelist.node.", &iterator) != CS_OK) return 0;
-  char key[CMAP_KEYNAME_MAXLEN + 1] = {};
-  while (cmap_iter_next(cmap, iterator, key, nullptr, nullptr) == CS_OK) {
-    unsigned node = 0;
-    unsigned link = 0;
-    int end = 0;
-    const int read = std::sscanf(key, "nodelist.node.%u.ring%u_addr%n", &node, &link, &end);
-    if (read >= 1) links[node] += end > 0 ? 1 : 0;
-  }
-  cmap_iter_finalize(cmap, iterator);
-  const auto less = [](const auto& a, const auto& b) { return a.second < b.second; };
-  const auto fewest = std::min_element(links.begin(), links.end(), less);
-  return fewest == links.end() ? 0 : fewest->second;
-}
-
 Status read_quorum(CorosyncSettings& settings) {
   votequorum_handle_t quorum{};
   cs_error_t rc =
@@ -175,15 +137,16 @@ Result<CorosyncSettings> read_corosync_settings() {
   CorosyncSettings settings;
   settings.self = list.value().self;
   settings.nodes = list.value().nodes.size();
-  settings.links = fewest_links(cmap.get());
+  settings.links = SIZE_MAX;
+  for (const auto& [id, node] : list.value().nodes) {
+    settings.links = std::min(settings.links, node.addresses.size());
+  }
   const auto text = [&](const char* key) { return string_at(cmap.get(), key); };
   const auto span = [&](const char* key) { return Duration(number_at(cmap.get(), key, 0)); };
   if (const std::string transport = text("totem.transport"); !transport.empty()) {
     settings.transport = transport;
   }
-  // `secauth: on` only changes the default of crypto_hash from none to sha256: corosync.conf(5).
-  const std::string hash = text("totem.crypto_hash");
-  settings.authenticated = hash.empty() ? text("totem.secauth") == "on" : hash != "none";
+  settings.authenticated = is_authenticated(cmap.get());
   settings.key_file = text("totem.keyfile");
   settings.token = span("runtime.config.totem.token");
   settings.consensus = span("runtime.config.totem.consensus");

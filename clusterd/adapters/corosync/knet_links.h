@@ -1,0 +1,50 @@
+// Reads the knet links of the running Corosync, and changes how Corosync uses them. Every function
+// blocks, and must run on a Worker.
+#pragma once
+
+#include <sys/socket.h>
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/adapters/corosync/link_table.h"
+#include "clusterd/base/result.h"
+
+namespace clusterd::corosync {
+
+struct LinkEndpoint {
+  std::string address;     // numeric, IPv4 or IPv6
+  std::uint16_t port = 0;  // of knet
+  std::uint32_t mtu = 0;   // of the route to the address
+};
+
+struct KnetLinks {
+  std::map<LinkPath, LinkEndpoint> endpoints;  // also of this node; none for other transports
+  std::set<LinkPath> connected;                // as knet reports it
+  FlatMap<NodeId, std::string> names;
+  FlatMap<NodeId, std::uint32_t> votes;
+  std::string key;  // Corosync's secret; empty if it does not authenticate
+};
+
+// Returns nullopt if Corosync is not running. Fails if its key cannot be read, or if a link has an
+// address that cannot be resolved.
+[[nodiscard]] Result<std::optional<KnetLinks>> read_knet_links();
+
+// Makes knet send IP packets of at most `mtu` bytes, or restores the configured value. Fails if
+// Corosync is not running, or is older than 3.1.7 and so lacks `knet_mtu`.
+[[nodiscard]] Status limit_knet_mtu(std::optional<std::uint32_t> mtu);
+
+// The kernel removes a block after this time, so that none outlasts a daemon that has died.
+inline constexpr Duration kBlockLifetime{20000};
+
+// Makes the kernel drop knet's packets from exactly these links, which knet then considers down at
+// both ends. Fails if nft fails, and then changes nothing.
+[[nodiscard]] Status block_links(const KnetLinks& links, const std::set<LinkPath>& blocked);
+
+// Returns the socket address for a numeric `address`. Its family is AF_UNSPEC for any other text.
+[[nodiscard]] sockaddr_storage socket_address(const std::string& address, std::uint16_t port);
+
+}  // namespace clusterd::corosync

@@ -1,0 +1,186 @@
+#include "clusterd/adapters/corosync/link_table.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace clusterd::corosync {
+namespace {
+
+using Reports = std::map<NodeId, Reachability>;
+
+constexpr Duration kRejoinDelay{5000};
+constexpr int kCalmDivisor = 4;  // a ring that is disturbed for over a fifth of the time counts
+
+bool is_better(const PathQuality& a, const PathQuality& b) {
+  constexpr int kLossFactor = 4;  // well above the error of the measurement
+  if (a.grade() != b.grade()) return a.grade() < b.grade();
+  return b.lossy && a.size_limit != 0U && kLossFactor * a.loss < b.loss;
+}
+
+// Returns the node with the most unusable connections among `nodes`, or nullopt if none has any. Of
+// two nodes that only lack each other, all nodes choose the same one.
+std::optional<NodeId> worst_node(const Reports& nodes) {
+  std::pair<std::ptrdiff_t, NodeId> worst{0, NodeId{}};
+  for (const auto& node : nodes) {
+    const auto faults = std::ranges::count_if(nodes, [&](const auto& other) {
+      return node.second.unusable.contains(other.first) ||
+             other.second.unusable.contains(node.first);
+    });
+    worst = std::max(worst, {faults, node.first});
+  }
+  return worst.first == 0 ? std::nullopt : std::optional(worst.second);
+}
+
+bool are_all_connected(const Reports& nodes) {
+  return std::ranges::all_of(nodes, [&](const auto& node) {
+    return std::ranges::all_of(nodes, [&](const auto& other) {
+      return other.first == node.first || node.second.usable.contains(other.first);
+    });
+  });
+}
+
+// The nodes must be a majority by themselves, because a quorum device may decide otherwise.
+bool has_quorum(const Reports& nodes, const RingFacts& ring) {
+  std::uint64_t all = 0;
+  std::uint64_t present = 0;
+  for (const auto& [node, votes] : ring.votes) {
+    all += votes;
+    if (nodes.contains(node)) present += votes;
+  }
+  return 2 * present > all && present + ring.device_votes >= ring.quorum;
+}
+
+}  // namespace
+
+void LinkTable::set_paths(const std::map<LinkPath, std::uint32_t>& mtus) {
+  std::erase_if(paths_, [&](const auto& path) { return !mtus.contains(path.first); });
+  for (const auto& [path, mtu] : mtus) {
+    paths_.try_emplace(path, Path{PathMeter(session_)}).first->second.mtu = mtu;
+  }
+}
+
+std::vector<LinkProbe> LinkTable::next_round(const RingFacts& ring, Duration elapsed) {
+  const auto responding = best_grades();
+  std::erase_if(reports_, [&](const auto& report) { return !responding.contains(report.first); });
+  choose_links();
+  decide_to_leave(ring, elapsed);
+  Reachability own = own_reachability();
+  own.votes = ring.corosync_runs;
+  std::vector<LinkProbe> probes;
+  for (auto& [id, path] : paths_) {
+    for (LinkProbe& probe : path.meter.next_round(path.mtu)) {
+      probe.from = self_;
+      probe.to = id.node;
+      probe.link = id.link;
+      if (probe.size == 0) probe.reachability = own;
+      probes.push_back(std::move(probe));
+    }
+  }
+  return probes;
+}
+
+void LinkTable::receive(const LinkProbe& probe) {
+  const auto path = paths_.find({probe.from, probe.link});
+  if (probe.to != self_ || path == paths_.end()) return;
+  if (path->second.meter.receive(probe)) reports_[probe.from] = probe.reachability;
+}
+
+void LinkTable::excuse_gaps() {
+  for (auto& [id, path] : paths_) path.meter.excuse_gap();
+}
+
+std::map<LinkPath, PathQuality> LinkTable::measured() const {
+  std::map<LinkPath, PathQuality> results;
+  for (const auto& [id, path] : paths_) {
+    if (path.meter.responds()) results.emplace(id, path.meter.quality());
+  }
+  return results;
+}
+
+FlatMap<NodeId, PathGrade> LinkTable::best_grades() const {
+  FlatMap<NodeId, PathGrade> best;
+  for (const auto& [id, path] : paths_) {
+    if (!path.meter.responds()) continue;
+    PathGrade& grade = best.try_emplace(id.node, PathGrade::unusable).first->second;
+    grade = std::min(grade, path.meter.quality().grade());
+  }
+  return best;
+}
+
+Reachability LinkTable::own_reachability() const {
+  Reachability own;
+  for (const auto& [node, grade] : best_grades()) {
+    (grade == PathGrade::unusable ? own.unusable : own.usable).insert(node);
+  }
+  return own;
+}
+
+bool LinkTable::lacks_sound_links() const {
+  const auto grades = best_grades();
+  const auto impaired = std::ranges::count_if(
+      grades, [](const auto& node) { return node.second != PathGrade::sound; });
+  return impaired >= 2 && 2 * impaired > std::ssize(grades);
+}
+
+bool LinkTable::knows_of_faults() const {
+  return !own_reachability().unusable.empty() || std::ranges::any_of(reports_, [](const auto& one) {
+    return !one.second.unusable.empty();
+  });
+}
+
+void LinkTable::choose_links() {
+  remedy_.replaced.clear();
+  remedy_.mtu.reset();
+  for (const auto& [id, path] : paths_) {
+    const PathQuality quality = path.meter.quality();
+    if (quality.grade() == PathGrade::sound) continue;
+    for (auto other = paths_.lower_bound({id.node, 0});
+         other != paths_.end() && other->first.node == id.node; ++other) {
+      const PathMeter& meter = other->second.meter;
+      if (meter.responds() && is_better(meter.quality(), quality)) {
+        remedy_.replaced.try_emplace(id, other->first.link);
+      }
+    }
+    // The limit also holds while the other daemon is down, because its Corosync may still run.
+    if (remedy_.replaced.contains(id) || quality.size_limit.value_or(0) == 0) continue;
+    remedy_.mtu = std::min(*quality.size_limit, remedy_.mtu.value_or(UINT32_MAX));
+  }
+}
+
+std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& ring) const {
+  if (!knows_of_faults()) return std::nullopt;
+  Reports nodes = reports_;
+  std::erase_if(nodes, [](const auto& node) { return !node.second.votes; });
+  nodes[self_] = own_reachability();
+  while (const auto worst = worst_node(nodes)) nodes.erase(*worst);
+  if (nodes.contains(self_) || !are_all_connected(nodes) || !has_quorum(nodes, ring)) {
+    return std::nullopt;
+  }
+  FlatSet<NodeId> others;
+  for (const auto& [node, report] : nodes) others.insert(node);
+  return others;
+}
+
+void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
+  const auto others = ring.may_leave ? ring_without_self(ring) : std::nullopt;
+  if (remedy_.leave) {
+    unneeded_ = others ? Duration(0) : unneeded_ + elapsed;
+    remedy_.leave = unneeded_ < kRejoinDelay;
+    return;
+  }
+  const bool is_disturbed = others && (ring.late || !std::ranges::includes(ring.group, *others));
+  if (!is_disturbed) {
+    disturbed_ = std::max(disturbed_ - elapsed / kCalmDivisor, Duration(0));
+    return;
+  }
+  disturbed_ += elapsed;
+  // After a repair, the links stay unusable for a while, but cannot be the cause of a disturbance.
+  const bool is_failing = std::ranges::any_of(measured(), [&](const auto& path) {
+    return path.second.is_failing() && !remedy_.replaced.contains(path.first);
+  });
+  if (disturbed_ <= ring.patience || !is_failing) return;
+  remedy_.leave = true;
+  disturbed_ = unneeded_ = Duration(0);
+}
+
+}  // namespace clusterd::corosync

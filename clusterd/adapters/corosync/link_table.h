@@ -1,0 +1,91 @@
+// LinkTable holds the measurements of all links of this node, and decides how Corosync should use
+// them (protocol rule R37). It does no I/O and reads no clock.
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "clusterd/adapters/corosync/path_meter.h"
+#include "clusterd/base/time.h"
+
+namespace clusterd::corosync {
+
+// One link to one other node.
+struct LinkPath {
+  NodeId node;
+  std::uint8_t link = 0;
+
+  friend auto operator<=>(const LinkPath&, const LinkPath&) = default;
+};
+
+struct LinkRemedy {
+  // Maps each link that Corosync should not use to the better link that replaces it.
+  std::map<LinkPath, std::uint8_t> replaced;
+  std::optional<std::uint32_t> mtu;  // the largest IP packet that Corosync should send
+  bool leave = false;                // Corosync should use no link at all
+
+  friend bool operator==(const LinkRemedy&, const LinkRemedy&) = default;
+};
+
+// What this node knows about the ring.
+struct RingFacts {
+  FlatMap<NodeId, std::uint32_t> votes;  // of all nodes
+  std::uint32_t device_votes = 0;        // that a quorum device casts
+  std::uint32_t quorum = 0;              // the votes that quorum needs; 0 if unknown
+  bool corosync_runs = true;
+  FlatSet<NodeId> group;   // the daemons in this node's ring
+  bool late = false;       // this node's messages take unusually long
+  bool may_leave = false;  // by the configuration, and the cluster is armed
+  Duration patience{0};    // how long the ring may be disturbed before this node leaves it
+};
+
+class LinkTable {
+ public:
+  // `session` is a random number other than 0.
+  LinkTable(NodeId self, std::uint64_t session) : self_(self), session_(session) {}
+
+  // Sets the links to measure, each with its MTU. The results for the remaining ones are kept.
+  void set_paths(const std::map<LinkPath, std::uint32_t>& mtus);
+  // Updates remedy(), and returns the probes to send. `elapsed` is the length of a round.
+  [[nodiscard]] std::vector<LinkProbe> next_round(const RingFacts& ring, Duration elapsed);
+  // Takes an authenticated probe. Ignores one that is not for a link of this node.
+  void receive(const LinkProbe& probe);
+  // Call this if this host itself has dropped incoming probes.
+  void excuse_gaps();
+
+  [[nodiscard]] const LinkRemedy& remedy() const { return remedy_; }
+  // Returns the results of the links that respond.
+  [[nodiscard]] std::map<LinkPath, PathQuality> measured() const;
+  // Returns whether this node has no sound link to at least two of the nodes that respond, and to
+  // more than half of them.
+  [[nodiscard]] bool lacks_sound_links() const;
+  // Returns whether any node that responds has an unusable link to another one.
+  [[nodiscard]] bool knows_of_faults() const;
+
+ private:
+  struct Path {
+    PathMeter meter;
+    std::uint32_t mtu = 0;
+  };
+
+  // Returns the grade of the best link to each node that responds.
+  [[nodiscard]] FlatMap<NodeId, PathGrade> best_grades() const;
+  [[nodiscard]] Reachability own_reachability() const;
+  void choose_links();
+  // Returns the other nodes if this node is at fault, and they would form a sound ring with quorum.
+  [[nodiscard]] std::optional<FlatSet<NodeId>> ring_without_self(const RingFacts& ring) const;
+  void decide_to_leave(const RingFacts& ring, Duration elapsed);
+
+  NodeId self_;
+  std::uint64_t session_;
+  std::map<LinkPath, Path> paths_;
+  std::map<NodeId, Reachability> reports_;  // of the nodes that respond
+  LinkRemedy remedy_;
+  Duration disturbed_{0};  // how long the ring has been disturbed, less a share of the calm time
+  Duration unneeded_{0};   // how long there has been no reason to stay out of the ring
+};
+
+}  // namespace clusterd::corosync

@@ -1,0 +1,111 @@
+#include "clusterd/adapters/corosync/path_meter.h"
+
+#include <algorithm>
+#include <numeric>
+
+namespace clusterd::corosync {
+namespace {
+
+// With 30 % loss, this many probes in a row are lost once in two million rounds.
+constexpr std::uint64_t kSilentRounds = 12;
+// A link is lossy with this many gaps in kLossWindow probes. Gaps count, and not packets, so that
+// one outage is no loss but a flapping link is. 30 % loss is found after about 20 rounds.
+constexpr std::ptrdiff_t kLossyGaps = 4;
+constexpr std::size_t kLossWindow = 64;
+constexpr std::size_t kRecoveryRounds = 128;
+constexpr std::uint64_t kRoundsPerLargeProbe = 4;
+constexpr std::size_t kSizeWindow = 8;  // rounds
+// The sizes that are tried below the MTU: common MTUs of jumbo frames, tunnels and IPv6.
+constexpr std::uint32_t kProbeSizes[] = {4000, 1500, 1400, 1280, 1000, 800, kSmallestPacket};
+
+}  // namespace
+
+PathGrade PathQuality::grade() const {
+  if (lossy || size_limit == 0U) return PathGrade::unusable;
+  return size_limit ? PathGrade::narrow : PathGrade::sound;
+}
+
+bool PathQuality::is_failing() const {
+  return (lossy && losing) || size_limit == 0U;
+}
+
+std::vector<LinkProbe> PathMeter::next_round(std::uint32_t mtu) {
+  mtu_ = mtu;
+  LinkProbe probe{.from = {}, .to = {}, .session = session_, .round = ++round_};
+  probe.echo_session = their_session_;
+  probe.echo_round = their_round_;
+  probe.quality = own_;
+  erase_if(sizes_, [&](const auto& size) { return size.second + kSizeWindow <= their_round_; });
+  for (const auto& [size, round] : sizes_) probe.echo_size = size;
+  std::vector<LinkProbe> probes;
+  const auto add = [&](std::uint32_t size) { probes.emplace_back(probe).size = size; };
+  add(0);
+  const bool searches = !small_echoes_.empty() && responds();
+  if (searches || round_ % kRoundsPerLargeProbe == 1) add(mtu);
+  for (const std::uint32_t size : kProbeSizes) {
+    if (searches && size < mtu) add(size);
+  }
+  return probes;
+}
+
+bool PathMeter::receive(const LinkProbe& probe) {
+  if (probe.session != their_session_) {
+    their_session_ = probe.session;
+    their_round_ = probe.round - 1;
+    sizes_.clear();
+  }
+  if (probe.size != 0) {
+    sizes_[probe.size] = std::max(sizes_[probe.size], probe.round);
+    return false;
+  }
+  if (probe.round <= their_round_) return false;
+  const std::uint64_t lost = probe.round - their_round_ - 1;
+  their_round_ = probe.round;
+  if (probe.echo_session != session_ || probe.echo_round + 2 * kSilentRounds < round_) return false;
+  responded_in_ = round_;
+  count_gap(round_ < excused_until_ ? 0 : lost);
+  theirs_ = probe.quality;
+  take_echo(probe.echo_size);
+  return true;
+}
+
+void PathMeter::count_gap(std::uint64_t lost) {
+  gaps_.push_front(static_cast<std::uint8_t>(std::min(lost, kSilentRounds)));
+  if (gaps_.size() > kRecoveryRounds) gaps_.pop_back();
+  const auto gaps_in = [&](std::size_t newest) {
+    const auto end = gaps_.begin() + static_cast<std::ptrdiff_t>(std::min(newest, gaps_.size()));
+    return std::count_if(gaps_.begin(), end, [](std::uint8_t gap) { return gap != 0; });
+  };
+  const std::size_t missing = std::accumulate(gaps_.begin(), gaps_.end(), std::size_t{0});
+  own_.loss = static_cast<std::uint8_t>(100 * missing / (missing + gaps_.size()));
+  own_.lossy = own_.lossy ? missing != 0 : gaps_in(kLossWindow) >= kLossyGaps;
+  own_.losing = gaps_in(kSilentRounds) != 0;
+}
+
+void PathMeter::take_echo(std::uint32_t size) {
+  if (size >= mtu_) {
+    small_echoes_.clear();
+    if (++full_echoes_ >= kRecoveryRounds) own_.size_limit.reset();
+    return;
+  }
+  small_echoes_.push_back(size);
+  if (small_echoes_.size() > kSizeWindow) small_echoes_.pop_front();
+  if (small_echoes_.size() < kSizeWindow) return;
+  own_.size_limit = std::ranges::max(small_echoes_);
+  full_echoes_ = 0;
+}
+
+bool PathMeter::responds() const {
+  return responded_in_ && round_ - *responded_in_ < kSilentRounds;
+}
+
+PathQuality PathMeter::quality() const {
+  PathQuality worst{std::max(own_.loss, theirs_.loss), own_.lossy || theirs_.lossy,
+                    own_.losing || theirs_.losing, own_.size_limit};
+  if (theirs_.size_limit) {
+    worst.size_limit = std::min(*theirs_.size_limit, own_.size_limit.value_or(UINT32_MAX));
+  }
+  return worst;
+}
+
+}  // namespace clusterd::corosync

@@ -1,0 +1,109 @@
+// PathMeter measures the loss and the usable packet size of one Corosync link to one other node
+// (decision 0095). The two daemons send each other a probe in every round, and each probe reports
+// what its sender has received. The meter counts rounds, and reads no clock.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <vector>
+
+#include "clusterd/base/fields.h"
+#include "clusterd/base/flat_map.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd::corosync {
+
+// Every IPv4 host must accept a packet of this size (RFC 791).
+inline constexpr std::uint32_t kSmallestPacket = 576;
+
+// From the best to the worst.
+enum class PathGrade : std::uint8_t {
+  sound,
+  narrow,    // it drops large packets, but works with a lower MTU
+  unusable,  // it loses packets, or drops even those of kSmallestPacket bytes
+};
+
+struct PathQuality {
+  std::uint8_t loss = 0;  // percent
+  bool lossy = false;     // stays set until the link has lost nothing for 128 rounds
+  bool losing = false;    // it has lost a packet just now
+  // Set if packets of the interface's MTU are dropped: the largest size that arrives, or 0.
+  std::optional<std::uint32_t> size_limit{};
+
+  [[nodiscard]] PathGrade grade() const;
+  // Returns whether the link is unusable at this moment, and not only by its history.
+  [[nodiscard]] bool is_failing() const;
+  CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
+};
+
+// What a node has measured to the others. A node that does not respond is in neither set.
+struct Reachability {
+  FlatSet<NodeId> usable;    // by at least one link
+  FlatSet<NodeId> unusable;  // by all links on which it responds
+  bool votes = false;        // the node's Corosync is running
+
+  CLUSTERD_FIELDS(s.usable, s.unusable, s.votes);
+};
+
+struct LinkProbe {
+  NodeId from;
+  NodeId to;
+  std::uint8_t link = 0;
+  std::uint64_t session = 0;  // random; identifies one run of the sender's daemon
+  std::uint64_t round = 0;
+  std::uint32_t size = 0;  // if not 0, the probe is padded to an IP packet of this many bytes
+  // The newest probe that the sender has received, and the largest of the recent ones.
+  std::uint64_t echo_session = 0;
+  std::uint64_t echo_round = 0;
+  std::uint32_t echo_size = 0;
+  PathQuality quality{};  // as far as the sender has measured it
+  Reachability reachability{};
+
+  CLUSTERD_FIELDS(s.from, s.to, s.link, s.session, s.round, s.size, s.echo_session, s.echo_round,
+                  s.echo_size, s.quality, s.reachability);
+};
+
+class PathMeter {
+ public:
+  // `session` is not 0.
+  explicit PathMeter(std::uint64_t session) : session_(session) {}
+
+  // Begins a round, and returns its probes without the addresses and the reachability. `mtu` is the
+  // size of the largest IP packet that the link should carry.
+  [[nodiscard]] std::vector<LinkProbe> next_round(std::uint32_t mtu);
+  // Takes an authenticated probe of the other node. Returns true if it is the newest one, and
+  // echoes a recent probe of this daemon. Anything else may be a replay.
+  bool receive(const LinkProbe& probe);
+  // Call this if this host itself has dropped packets. The next gap then does not count as loss.
+  void excuse_gap() { excused_until_ = round_ + 2; }
+
+  // Returns whether probes have recently passed in both directions.
+  [[nodiscard]] bool responds() const;
+  // Returns the worse of both directions. While the link does not respond, the last result remains.
+  [[nodiscard]] PathQuality quality() const;
+
+ private:
+  void count_gap(std::uint64_t lost);
+  void take_echo(std::uint32_t size);
+
+  std::uint64_t session_;
+  std::uint64_t round_ = 0;
+  std::uint32_t mtu_ = 0;
+  std::optional<std::uint64_t> responded_in_;  // the round
+  std::uint64_t excused_until_ = 0;
+  PathQuality own_;  // the loss of incoming packets, and the size of outgoing ones
+  PathQuality theirs_;
+
+  // What has arrived.
+  std::uint64_t their_session_ = 0;
+  std::uint64_t their_round_ = 0;
+  std::deque<std::uint8_t> gaps_;                // lost before each probe, the newest first
+  FlatMap<std::uint32_t, std::uint64_t> sizes_;  // the last round in which each size arrived
+
+  // What the other node has received.
+  std::deque<std::uint32_t> small_echoes_;  // the latest consecutive ones below mtu_
+  std::uint32_t full_echoes_ = 0;           // consecutive
+};
+
+}  // namespace clusterd::corosync

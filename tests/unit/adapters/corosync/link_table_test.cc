@@ -1,0 +1,230 @@
+#include "clusterd/adapters/corosync/link_table.h"
+
+#include <deque>
+#include <functional>
+
+#include "clusterd/adapters/corosync/probe_sockets.h"
+#include "clusterd/base/prng.h"
+#include "tests/support/catch.h"
+
+namespace clusterd::link_table_test {
+namespace {
+
+using namespace clusterd::corosync;
+
+constexpr Duration kRound{250};
+
+// Nodes with two links, on a network that drops the probes for which `drops` returns true.
+struct Mesh {
+  std::deque<LinkTable> tables;
+  RingFacts ring;
+  std::function<bool(const LinkProbe&)> drops = [](const LinkProbe&) { return false; };
+  FlatSet<NodeId> without_corosync;
+  Prng prng{GENERATE(1U, 2U, 3U)};
+
+  explicit Mesh(std::uint32_t nodes) {
+    ring.may_leave = true;
+    for (std::uint32_t self = 1; self <= nodes; ++self) {
+      ring.votes[NodeId(self)] = 1;
+      ring.group.insert(NodeId(self));
+      std::map<LinkPath, std::uint32_t> paths;
+      for (std::uint32_t other = 1; other <= nodes; ++other) {
+        if (other != self) paths[{NodeId(other), 0}] = paths[{NodeId(other), 1}] = 1500;
+      }
+      tables.emplace_back(NodeId(self), self).set_paths(paths);
+    }
+    run(5);
+  }
+  LinkTable& node(std::uint32_t number) { return tables.at(number - 1); }
+  void run(int seconds) {
+    for (int round = 0; round < 4 * seconds; ++round) {
+      for (std::uint32_t number = 1; number <= tables.size(); ++number) {
+        ring.corosync_runs = !without_corosync.contains(NodeId(number));
+        for (const LinkProbe& probe : node(number).next_round(ring, kRound)) {
+          if (!drops(probe)) node(probe.to.value).receive(probe);
+        }
+      }
+    }
+  }
+  void lose_packets_of(std::uint32_t number) {
+    drops = [this, number](const LinkProbe& p) { return touches(p, number) && prng.chance(300); };
+  }
+  void repair() {
+    drops = [](const LinkProbe&) { return false; };
+  }
+  std::vector<std::uint32_t> leavers() {
+    std::vector<std::uint32_t> found;
+    for (std::uint32_t number = 1; number <= tables.size(); ++number) {
+      if (node(number).remedy().leave) found.push_back(number);
+    }
+    return found;
+  }
+  static bool touches(const LinkProbe& probe, std::uint32_t number) {
+    return probe.from.value == number || probe.to.value == number;
+  }
+};
+
+using Numbers = std::vector<std::uint32_t>;
+using Replaced = std::map<LinkPath, std::uint8_t>;
+
+TEST_CASE("links: one outage and a restarted daemon are no fault") {
+  Mesh mesh(3);
+  mesh.ring.late = true;
+  mesh.drops = [](const LinkProbe& probe) { return Mesh::touches(probe, 3); };
+  mesh.run(20);
+  CHECK(mesh.node(1).measured().size() == 2);
+  mesh.repair();
+  mesh.node(2) = LinkTable(NodeId(2), 22);
+  mesh.node(2).set_paths({{{NodeId(1), 0}, 1500}, {{NodeId(1), 1}, 1500}});
+  for (int second = 0; second < 10; ++second) {
+    mesh.run(1);
+    for (const LinkTable& table : mesh.tables) CHECK(table.remedy() == LinkRemedy{});
+  }
+  CHECK(mesh.node(1).measured().size() == 4);
+}
+
+TEST_CASE("links: both ends give up a bad link while a sound one responds") {
+  Mesh mesh(3);
+  mesh.ring.late = true;
+  const int fault = GENERATE(0, 1, 2);
+  const auto is_dropped = [&](const LinkProbe& probe) {
+    if (probe.link != 0 || probe.from.value != 3) return false;  // in one direction only
+    if (fault == 0) return mesh.prng.chance(300);
+    return fault == 1 ? probe.size > 1000 : probe.round / 6 % 2 == 0;
+  };
+  mesh.drops = is_dropped;
+  mesh.run(15);
+  CHECK(mesh.node(1).remedy() == LinkRemedy{{{{NodeId(3), 0}, 1}}, {}});
+  CHECK(mesh.node(3).remedy().replaced == Replaced{{{NodeId(1), 0}, 1}, {{NodeId(2), 0}, 1}});
+  CHECK_FALSE(mesh.node(3).lacks_sound_links());
+
+  mesh.ring.late = false;
+  mesh.drops = [&](const LinkProbe& probe) { return probe.link == 1 || is_dropped(probe); };
+  mesh.run(4);
+  CHECK(mesh.node(1).remedy().replaced.empty());
+  mesh.repair();
+  mesh.run(10);
+  CHECK_FALSE(mesh.node(1).remedy().replaced.empty());
+  mesh.run(25);
+  CHECK(mesh.node(1).remedy() == LinkRemedy{});
+}
+
+TEST_CASE("links: if all links drop large packets, the MTU is lowered and no node leaves") {
+  Mesh mesh(5);
+  mesh.ring.late = true;
+  mesh.drops = [](const LinkProbe& probe) { return Mesh::touches(probe, 4) && probe.size > 986; };
+  mesh.run(5);
+  for (const LinkTable& table : mesh.tables) CHECK(table.remedy() == LinkRemedy{{}, 800});
+  CHECK(mesh.node(4).lacks_sound_links());
+  CHECK_FALSE(mesh.node(1).lacks_sound_links());
+}
+
+TEST_CASE("links: loss is measured, and is not mistaken for a size limit") {
+  Mesh mesh(3);
+  mesh.lose_packets_of(3);
+  mesh.run(300);
+  const PathQuality quality = mesh.node(1).measured().at({NodeId(3), 0});
+  CHECK((quality.loss > 20 && quality.loss < 45));
+  CHECK_FALSE(quality.size_limit);
+  CHECK(mesh.leavers().empty());  // the ring is not disturbed
+}
+
+TEST_CASE("links: the node at fault leaves a disturbed ring, and rejoins after the repair") {
+  Mesh mesh(5);
+  mesh.ring.patience = Duration(7000);
+  mesh.lose_packets_of(2);
+  mesh.run(20);
+  if (GENERATE(false, true)) {
+    mesh.ring.late = true;
+  } else {
+    mesh.ring.group.erase(NodeId(3));
+  }
+  mesh.run(6);
+  CHECK(mesh.leavers().empty());
+  mesh.run(3);
+  CHECK(mesh.leavers() == Numbers{2});
+  mesh.run(120);
+  CHECK(mesh.leavers() == Numbers{2});
+  mesh.repair();
+  mesh.run(40);
+  CHECK(mesh.leavers().empty());
+}
+
+TEST_CASE("links: a node stays unless the others are sound and would have quorum") {
+  Mesh mesh(3);
+  mesh.ring.late = true;
+  mesh.lose_packets_of(3);
+  const auto lossy = mesh.drops;
+  SECTION("another node is down") {
+    mesh.drops = [&](const LinkProbe& probe) { return Mesh::touches(probe, 1) || lossy(probe); };
+  }
+  SECTION("the others do not reach each other") {
+    mesh.drops = [&](const LinkProbe& probe) { return !Mesh::touches(probe, 3) || lossy(probe); };
+  }
+  SECTION("the whole network loses packets") {
+    mesh.ring.late = false;
+    mesh.drops = [&](const LinkProbe&) { return mesh.prng.chance(300); };
+    mesh.run(20);
+    mesh.ring.late = true;
+  }
+  SECTION("another node runs no Corosync") {
+    mesh.without_corosync = {NodeId(1)};
+  }
+  SECTION("the quorum device does not vote") {
+    mesh.ring.quorum = 3;
+  }
+  SECTION("leaving is disabled") {
+    mesh.ring.may_leave = false;
+  }
+  SECTION("its links have just been repaired") {
+    mesh.ring.late = false;
+    mesh.run(20);
+    mesh.repair();
+    mesh.run(4);
+    mesh.ring.late = true;
+  }
+  for (int second = 0; second < 60; ++second) {
+    mesh.run(1);
+    REQUIRE(mesh.leavers().empty());
+  }
+}
+
+TEST_CASE("links: of two nodes that only lack each other, one leaves") {
+  Mesh mesh(5);
+  mesh.drops = [&](const LinkProbe& probe) {
+    return Mesh::touches(probe, 1) && Mesh::touches(probe, 2) && mesh.prng.chance(300);
+  };
+  mesh.run(20);
+  mesh.ring.late = true;
+  mesh.run(20);
+  CHECK(mesh.leavers() == Numbers{2});
+}
+
+TEST_CASE("links: a replayed probe is no evidence") {
+  Mesh mesh(2);
+  std::vector<LinkProbe> recorded;
+  mesh.drops = [&](const LinkProbe& probe) {
+    if (probe.to.value == 1) recorded.push_back(probe);
+    return probe.to.value == 1;
+  };
+  mesh.run(5);
+  mesh.drops = [](const LinkProbe&) { return true; };
+  mesh.run(10);
+  for (const LinkProbe& probe : recorded) mesh.node(1).receive(probe);
+  CHECK(mesh.node(1).measured().empty());
+}
+
+TEST_CASE("links: a probe is accepted only unchanged and with the right key") {
+  const std::string sealed = seal_probe({.from = NodeId(1), .to = NodeId(2), .round = 7}, "key");
+  CHECK(open_probe(sealed + std::string(100, '\0'), "key").value().round == 7);
+  CHECK_FALSE(open_probe(sealed, "another key"));
+  for (std::size_t at = 0; at < sealed.size(); ++at) {
+    std::string changed = sealed;
+    changed[at] ^= 1;
+    CHECK_FALSE(open_probe(changed, "key"));
+    CHECK_FALSE(open_probe(sealed.substr(0, at), "key"));
+  }
+}
+
+}  // namespace
+}  // namespace clusterd::link_table_test
