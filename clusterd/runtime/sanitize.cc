@@ -29,8 +29,9 @@ void sanitize(ExpiringCertificates& expiring) {
 void sanitize(FaultsObserved& event) {
   std::map<std::string, std::string> clean;
   for (const auto& [subject, detail] : event.faults) {
-    if (clean.size() == kMaxConditions) break;
-    clean.emplace(sanitize_line(subject, limits::kName), sanitize_line(detail, kConditionDetail));
+    if (clean.size() == kMaxConditions / 4) break;  // leaves room for the other kinds
+    const std::string name = sanitize_line(subject, limits::kName);
+    clean.emplace(name.empty() ? "unnamed" : name, sanitize_line(detail, kConditionDetail));
   }
   event.faults = std::move(clean);
 }

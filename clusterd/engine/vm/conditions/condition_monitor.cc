@@ -7,6 +7,11 @@
 #include "clusterd/engine/vm/conditions/conditions.h"
 
 namespace clusterd {
+namespace {
+
+constexpr Duration kSteadyFault{120000};
+
+}  // namespace
 
 void ConditionMonitor::on(const FaultsObserved& event) {
   std::erase_if(observed_, [&](const auto& fault) { return fault.first.kind == event.kind; });
@@ -57,6 +62,11 @@ void ConditionMonitor::Track::observe(const std::string* fault, Instant now) {
 }
 
 void ConditionMonitor::Track::advance(StepContext& context) {
+  if (present && flapping) {
+    // A fault that has become permanent is active, and flaps again with its next onset.
+    flapping = context.now() < changed + kSteadyFault;
+    if (flapping) context.wake_at(changed + kSteadyFault);
+  }
   if (present == raised) return;
   const ConditionSettings& settings = context.state().config.cluster.conditions;
   const Duration hold =
