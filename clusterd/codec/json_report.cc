@@ -102,6 +102,16 @@ static void describe(JsonObject& out, const NodeReport::Storage& storage) {
   out("missing_heartbeats", storage.missing_heartbeats);
 }
 
+static void describe(JsonObject& out, const ConditionReport& condition) {
+  out("kind", condition.kind);
+  out("subject", condition.subject, "The name of what has failed, such as a bridge or a sensor.");
+  out("phase", condition.phase);
+  out("detail", condition.detail);
+  out("policy", condition.policy, "The configured response.");
+  out("widespread", condition.widespread, "Most nodes have it, so it only raises an alarm.");
+  out("vms", condition.vms, "The active VMs on the node that it affects.");
+}
+
 static void describe(JsonObject& out, const NodeReport& node) {
   out.component("Node");
   out("name", node.name);
@@ -132,6 +142,7 @@ static void describe(JsonObject& out, const NodeReport& node) {
   out("feature_level", or_null(node.feature_level),
       "The highest level that the daemon supports. Null if it is absent.");
   out("restart_blocked_by", node.restart_blocked_by);
+  out("conditions", node.conditions, "Empty unless the node is a synced member.");
 }
 
 // VMs.

@@ -114,9 +114,11 @@ class Object {
   std::optional<Enum> choice(const char* key) const {
     const std::string name = text(key);
     if (name.empty()) return std::nullopt;
-    if (const auto value = value_named<Enum>(name)) return value;
     std::string names;
-    for (const Enum value : all_values<Enum>()) add_to_list(names, name_of(value));
+    for (const Enum value : all_values<Enum>()) {
+      if (public_name(value) == name) return value;
+      add_to_list(names, public_name(value));
+    }
     fail(key, "must be one of " + names);
     return std::nullopt;
   }
@@ -204,6 +206,15 @@ class StatusReader {
     node.memory_used = object.number("memory_used", limits::kMemory * 100);
     node.vcpus_total = object.number("vcpus_total", limits::kVcpus * 100ULL);
     node.vcpus_used = object.number("vcpus_used", limits::kVcpus * 100ULL);
+    for (const Object& one : object.objects("conditions")) {
+      ConditionReport& condition = node.conditions.emplace_back();
+      one.require("kind");
+      condition.kind = one.choice<ConditionKind>("kind").value_or(condition.kind);
+      one.require("subject");
+      condition.subject = one.text("subject");
+      condition.phase = one.choice<ConditionPhase>("phase").value_or(condition.phase);
+      condition.detail = one.text("detail", kConditionDetail);
+    }
     if (!names_.insert(node.name).second) object.fail("name", "duplicate name " + node.name);
     if (node.id.value != 0 && !ids_.insert(node.id).second) object.fail("id", "duplicate id");
     report.nodes.push_back(std::move(node));

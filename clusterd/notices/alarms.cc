@@ -39,6 +39,17 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_libvirt_unresponsive", warning, "LibvirtUnresponsive", "Run on this node",
      "clusterctl doctor"},
     {"alarm_link_down", warning, "LinkDown", "Run on this node", "corosync-cfgtool -s"},
+    {"alarm_link_degraded", warning, "LinkDown", "Run on both nodes", "ip -statistics link"},
+    {"alarm_link_unmeasured", warning, "LinkDown", "Run on both nodes", "nft list ruleset"},
+    {"alarm_link_control_failed", warning, "LinkDown", "Run on this node",
+     "journalctl -u clusterd -n 100"},
+    {"alarm_left_ring", critical, "RingStalled", "Run on this node", "ip -statistics link"},
+    {"alarm_node_condition", warning, "NodeCondition", "Find the cause",
+     "clusterctl history --node {node}"},
+    {"alarm_condition_flapping", warning, "NodeCondition", "Find the cause",
+     "clusterctl history --node {node}"},
+    {"alarm_condition_widespread", warning, "NodeCondition", "List the conditions",
+     "clusterctl status"},
     {"alarm_node_overloaded", warning, "NodeOverloaded", "Review the recommended migrations",
      "clusterctl rebalance --dry-run"},
     {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
@@ -106,6 +117,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_vm_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
     {"alarm_vm_unknown_process", critical, "VmDown", "Run on the affected node",
      "pgrep -af {uuid}"},
+    {"alarm_vm_network_down", critical, "VmNetworkDown", "If the VM is not being evacuated",
+     "clusterctl explain vm {vm}"},
     {"alarm_vm_unhealthy", warning, "VmUnhealthy", "If the guest does not recover",
      "clusterctl vm restart {vm}"},
     {"alarm_vm_health_unknown", warning, "VmHealthUnknown", "Find the cause",
@@ -218,9 +231,9 @@ constexpr AlarmType kAlarms[] = {
 
 // The arguments that become labels if they are text. They must not change while an alarm lasts,
 // because that restarts the delay of its alert.
-constexpr std::string_view kLabels[] = {"cause", "device",  "kind",  "label",      "limit",
-                                        "link",  "node",    "plan",  "repository", "resource",
-                                        "site",  "storage", "value", "vm"};
+constexpr std::string_view kLabels[] = {"cause", "device",  "kind",    "label",      "limit",
+                                        "link",  "node",    "plan",    "repository", "resource",
+                                        "site",  "storage", "subject", "value",      "vm"};
 
 }  // namespace alarm_rows
 }  // namespace

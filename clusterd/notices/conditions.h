@@ -11,6 +11,8 @@ CLUSTERD_NOTICE(condition, (kind, subject, detail), "{kind} condition {subject} 
 CLUSTERD_NOTICE(condition_raised, (node, condition), "{node} has the {condition}");
 CLUSTERD_NOTICE(condition_flaps, (node, condition), "The {condition} of {node} is flapping");
 CLUSTERD_NOTICE(condition_cleared, (node, condition), "{node} no longer has the {condition}");
+CLUSTERD_NOTICE(evacuation_started, (vm, source, target),
+                "{vm} is migrating from {source} to {target} because of a condition of {source}");
 
 // Commands.
 CLUSTERD_NOTICE(command_set_condition, (node, name), "The condition {name} of {node} was set");

@@ -207,6 +207,7 @@ Json node_view(const Json& status, const std::string& name) {
     const Json alarms = alarms_about(status, "node", name);
     node["alarms"] = alarms_view(alarms);
     node["has_storages"] = !node.at("storages").empty();
+    node["has_conditions"] = !node.at("conditions").empty();
     return std::move(node);
   }
   return nullptr;

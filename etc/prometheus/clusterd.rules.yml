@@ -23,7 +23,7 @@ groups:
       - record: clusterd:alarm
         expr: >
           max by (cluster, scope, code, severity, runbook, cause, device, kind, label, limit, link,
-          node, plan, repository, resource, site, storage, value, vm)
+          node, plan, repository, resource, site, storage, subject, value, vm)
           (clusterd_alarm{scope="cluster"} and on (instance) clusterd:authoritative)
           or clusterd_alarm{scope="daemon"}
 
@@ -33,7 +33,7 @@ groups:
       - alert: ClusterdRingStalled
         expr: clusterd:alarm{runbook="RingStalled"}
         annotations:
-          summary: "clusterd on {{ $labels.instance }} has no proof that Corosync delivers messages"
+          summary: "clusterd on {{ $labels.instance }} has no proof that Corosync delivers messages ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRingStalled.html
 
       - alert: ClusterdMetricsAbsent
@@ -148,8 +148,22 @@ groups:
         expr: clusterd:alarm{runbook="LinkDown"}
         for: 30s
         annotations:
-          summary: "Corosync link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
+          summary: "A Corosync link of {{ $labels.instance }}{{ with $labels.node }} to {{ . }}{{ end }} has a problem ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdLinkDown.html
+
+      - alert: ClusterdNodeCondition
+        expr: clusterd:alarm{runbook="NodeCondition"}
+        for: 30s
+        annotations:
+          summary: "The {{ $labels.kind }} condition {{ $labels.subject }} affects {{ or $labels.node \"most nodes\" }} ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeCondition.html
+
+      - alert: ClusterdVmNetworkDown
+        expr: clusterd:alarm{runbook="VmNetworkDown"}
+        for: 30s
+        annotations:
+          summary: "VM {{ $labels.vm }} is unreachable through {{ $labels.subject }} on {{ $labels.node }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmNetworkDown.html
 
       - alert: ClusterdFenceDeviceBroken
         expr: clusterd:alarm{runbook="FenceDeviceBroken"}

@@ -225,6 +225,11 @@ RandomCluster::Submission RandomCluster::plan_entry() {
   const NodeId sender = prng_.chance(900) ? any_synced() : any_node();
   if (prng_.chance(150)) return watchdog_entry(sender);
   if (prng_.chance(50)) return submit(sender, storage_report());
+  if (prng_.chance(30)) {
+    ReportConditions report;
+    if (prng_.chance(500)) report.conditions[{ConditionKind::cluster_link, "links"}] = {};
+    return submit(sender, std::move(report));
+  }
   const auto cause = RandomValue(prng_, 0).make<Cause>();
   const auto vm = any_vm();
   if (vm && prng_.chance(250)) return migration_entry(sender, *vm);

@@ -203,6 +203,29 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
       static_cast<double>(now.last_failover->ms) / 1000.0);
 }
 
+void add_link_quality(Page& page, const RingSnapshot& ring) {
+  const auto by_link = [&](const char* name, const char* help, auto member) {
+    MetricFamily each = gauge(name, help);
+    for (const auto& link : ring.links) {
+      if (!link.quality) continue;
+      const std::string number = std::to_string(link.link);
+      add_gauge(each, {{"node", link.node}, {"link", number}},
+                static_cast<double>((*link.quality).*member));
+    }
+    page.push_back(std::move(each));
+  };
+  using Quality = RingSnapshot::Link::Quality;
+  by_link("clusterd_corosync_link_loss_ratio",
+          "Share of the probes that the link to the node loses, in the worse direction.",
+          &Quality::loss);
+  by_link("clusterd_corosync_link_max_packet_bytes",
+          "Size of the largest IP packet that the link to the node delivers.", &Quality::max_size);
+  by_link("clusterd_corosync_link_sound",
+          "1 if the link to the node loses neither many packets nor large ones.", &Quality::sound);
+  by_link("clusterd_corosync_link_blocked",
+          "1 if this node keeps Corosync from using the link to the node.", &Quality::blocked);
+}
+
 void add_ring(Page& page, const RingSnapshot& ring) {
   if (ring.token == 0) return;  // Corosync has not reported statistics yet
   const auto add = [&](const char* name, const char* help, double value) {
@@ -235,6 +258,7 @@ void add_ring(Page& page, const RingSnapshot& ring) {
   for (MetricFamily* each : {&gatherings, &up, &latency, &losses}) {
     page.push_back(std::move(*each));
   }
+  add_link_quality(page, ring);
 }
 
 struct CounterDefinition {

@@ -66,6 +66,19 @@ std::string format_load(const StatusReport& status) {
   return table.empty() ? "" : "\n" + table.str();
 }
 
+// Returns a table with a leading empty line, or nothing if no node has a condition.
+std::string format_node_conditions(const StatusReport& status) {
+  Table table({"NODE", "CONDITION", "SUBJECT", "PHASE", "POLICY", "VMS", "DETAIL"});
+  for (const NodeReport& node : status.nodes) {
+    for (const ConditionReport& one : node.conditions) {
+      table.add({node.name, text_of(one.kind), one.subject, text_of(one.phase),
+                 text_of(one.policy) + (one.widespread ? " (suspended: widespread)" : ""),
+                 std::to_string(one.vms.size()), one.detail});
+    }
+  }
+  return table.empty() ? "" : "\n" + table.str();
+}
+
 std::string format_nodes(const StatusReport& status, bool with_cpu) {
   std::vector<std::string> header{"NODE", "STATE", "ROLE", "VMS", "MEMORY", "FENCING"};
   if (with_cpu) header.emplace_back("CPU POOL");
@@ -81,7 +94,7 @@ std::string format_nodes(const StatusReport& status, bool with_cpu) {
     row.push_back(render(node.reason));
     table.add(std::move(row));
   }
-  return table.str();
+  return table.str() + format_node_conditions(status);
 }
 
 // Returns a table with a leading empty line, or nothing if no resource is declared.

@@ -31,6 +31,11 @@
 namespace clusterd {
 namespace {
 
+// Such a relocation yields to starts, and does not result from the drain of a node.
+bool is_automatic_repair(Cause cause) {
+  return cause == Cause::placement_rule || cause == Cause::evacuation;
+}
+
 // A copy of the state in which every planned action succeeds.
 class Projection {
  public:
@@ -116,7 +121,7 @@ class Projection {
     result.migrations = std::move(migrations_);
     result.violations = report_violations(state_, plan_);
     result.staying = std::move(plan_.relocations);  // only the impossible ones are left
-    std::erase_if(result.staying, [](auto& one) { return one.cause == Cause::placement_rule; });
+    std::erase_if(result.staying, [](auto& one) { return is_automatic_repair(one.cause); });
     collect_drain_problems(result);
     const Capacity capacity(state_);
     for (const auto& [id, node] : state_.nodes) {
@@ -217,7 +222,7 @@ class Projection {
     // The relocations were planned without these starts, which may have taken their targets.
     const bool started = !actions_.empty() && done && actions_.back().kind == ActionKind::start;
     for (const Relocation& relocation : plan_.relocations) {
-      if (started && relocation.cause == Cause::placement_rule) continue;
+      if (started && is_automatic_repair(relocation.cause)) continue;
       const auto node = direct_node(relocation.result);
       if (!relocation.live || !node) continue;
       if (relocation.room_for) claim_room(state_, state_.vms.at(*relocation.room_for));

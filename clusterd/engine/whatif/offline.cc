@@ -208,7 +208,11 @@ class Offline {
       if (state == fenced_but_alive || state == replaced) {
         node.dead[node.boot].detail = notice::death_assumed();
       }
-      if (state != online || saved == nullptr) return;
+      if (saved == nullptr) return;
+      for (const ConditionReport& one : saved->conditions) {
+        node.conditions[{one.kind, one.subject}] = {one.phase, one.detail};
+      }
+      if (state != online) return;
       if (saved->quarantined) node.unclean_exits.assign(kUncleanExits, out_.state.time);
       // read_status() returns every problem of a node in this form.
       if (saved->reason == notice::external_message) {

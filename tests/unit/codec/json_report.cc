@@ -97,6 +97,7 @@ TEST_CASE("json: a status has the documented shape") {
   report.nodes[0].fence_devices.push_back({"bmc", Power::on, true});
   report.nodes[0].watchdog = WatchdogReport{};
   report.nodes[0].storages.emplace_back();
+  report.nodes[0].conditions.emplace_back();
   report.vms.resize(1);
   report.vms[0].downtime = DowntimeReport{};
   report.vms[0].migration_progress = MigrationProgressReport{};

@@ -57,6 +57,7 @@ std::vector<Event> sample_events() {
       LoadSampled{Duration(9000), Duration(70), Duration(5), {{vm, {Duration(800), 4096}}}},
       WallClockRead{ClusterTime{9000}, Instant(Duration(70))},
       CertificatesRead{{{"/etc/pki/CA/cacert.pem", std::nullopt}}},
+      FaultsObserved{ConditionKind::sensor, {{"PSU 2", "no input"}}},
       BackupJobProgressed{op, {1ULL << 29, 1ULL << 30}},
       DisksRead{op},
       GuestThawed{vm, false, "timeout"},

@@ -108,6 +108,8 @@ inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op)
               ReportSiteTask{"shop", op, ReplicationTaskKind::activate, vm, Generation(3), "EIO"}),
           sample_of(AdvancePlan{"shop"}),
           sample_of(ReportCalendar{-7000, {{"/etc/pki/CA/cacert.pem", ClusterTime{9000}}}}),
+          sample_of(ReportConditions{
+              {{{ConditionKind::sensor, "PSU 2"}, {ConditionPhase::flapping, "no input"}}}}),
           sample_of(
               SiteCommandEntry{{"shop", SiteOpKind::failover, "north"}, ClusterTime{9000}, 4, 10})};
 }

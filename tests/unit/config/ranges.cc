@@ -37,6 +37,7 @@ class BoundsWalk {
   // The declarations contain every section, and an element in every container.
   BoundsWalk() {
     all_.cluster.emplace().storage_heartbeats = {{"san", "/dev/san"}};
+    all_.cluster->conditions.subjects = {{"PSU 2", ConditionPolicy::evacuate}};
     all_.fence_devices["bmc"] = {"fence_x", {{"ip", "a"}}, {{"password", "/p"}}};
     NodeDeclaration& node = all_.nodes["n1"];
     node.provides = {"san"};

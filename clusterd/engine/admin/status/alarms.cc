@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "clusterd/engine/admin/status/condition_status.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
@@ -201,6 +202,7 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   if (auto shut_down = shutdown_notice(state)) alarms.push_back(std::move(*shut_down));
   for (const NodeReport& node : report.nodes) add_node_alarms(state, node, now, alarms);
   for (Notice& alarm : ReadyNodes(state, now).uplink_alarms()) alarms.push_back(std::move(alarm));
+  report_condition_alarms(state, report);
   report_storage_alarms(state, report);
   report_definition_alarms(report);
   report_disk_alarms(report);

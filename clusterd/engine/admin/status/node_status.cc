@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/admin/status/condition_status.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
@@ -16,7 +17,7 @@
 namespace clusterd {
 namespace {
 
-struct NodeCondition {
+struct StatusWithReason {
   NodeStatus state = NodeStatus::unknown;
   std::optional<Notice> reason;
 };
@@ -33,8 +34,8 @@ Notice drain_progress(const ClusterState& state, NodeId id) {
   return notice::node_drained_and_empty();
 }
 
-NodeCondition member_condition(const ClusterState& state, NodeId id, const Member& member,
-                               ClusterTime now) {
+StatusWithReason member_condition(const ClusterState& state, NodeId id, const Member& member,
+                                  ClusterTime now) {
   using enum NodeStatus;
   const NodeState& node = state.nodes.at(id);
   if (node.dead.contains(member.boot)) {
@@ -58,7 +59,7 @@ NodeCondition member_condition(const ClusterState& state, NodeId id, const Membe
   return {online, problem ? problem : quarantine_notice(node, now)};
 }
 
-NodeCondition non_member_condition(const ClusterState& state, NodeId id, ClusterTime now) {
+StatusWithReason non_member_condition(const ClusterState& state, NodeId id, ClusterTime now) {
   using enum NodeStatus;
   const NodeState& node = state.nodes.at(id);
   const auto death = node.dead.find(node.boot);
@@ -141,8 +142,8 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
                        ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
   const Member* member = member_of(state, id);
-  NodeCondition condition = member != nullptr ? member_condition(state, id, *member, now)
-                                              : non_member_condition(state, id, now);
+  StatusWithReason condition = member != nullptr ? member_condition(state, id, *member, now)
+                                                 : non_member_condition(state, id, now);
   const NodeCapacity room = capacity.of(id);
   NodeReport report;
   report.id = id;
@@ -170,6 +171,7 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   report.version = node.facts.version;
   if (member != nullptr) report.feature_level = member->feature_level;
   report.restart_blocked_by = daemon_restart_blocker(state, id);
+  report.conditions = report_conditions(state, id);
   const NodeDeclaration* declaration = node_declaration(state, id);
   if (declaration == nullptr) return report;
   report.declared = true;

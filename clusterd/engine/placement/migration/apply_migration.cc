@@ -14,6 +14,7 @@
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/room.h"
 #include "clusterd/notices/vm.h"
@@ -234,7 +235,9 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   open_task(state, TaskKind::migration, vm.name, body.vm);
   const bool balances = body.cause == Cause::balance;
   if (balances) vm.migration.cooldown_until = cooldown_end(state);
-  const auto& started = balances ? notice::balance_migration_started : notice::migration_started;
+  const auto& started = balances                          ? notice::balance_migration_started
+                        : body.cause == Cause::evacuation ? notice::evacuation_started
+                                                          : notice::migration_started;
   HistoryEvent& event = record(state, EventKind::migration_started, body.from.node, body.vm,
                                body.room_for ? record_room_migration(state, body)
                                              : started(vm.name, node_name(state, body.from.node),

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/needs.h"
@@ -13,12 +14,29 @@
 namespace clusterd {
 namespace {
 
-Readiness best_of(const VmState& vm, const std::vector<NodeId>& nodes) {
+// Returns a condition because of which the VM would be unreachable on the node. With any other
+// condition the VM would still be recovered there, so only the reserve counts those.
+const NodeConditions::value_type* network_fault(const ClusterState& state, const VmState& vm,
+                                                NodeId node) {
+  for (const auto& entry : state.nodes.at(node).conditions) {
+    const auto& [key, condition] = entry;
+    if (key.kind != ConditionKind::guest_network || condition.phase != ConditionPhase::active) {
+      continue;
+    }
+    const bool avoided = policy_of(state.config.cluster.conditions, key) >= ConditionPolicy::avoid;
+    if (avoided && affects(state, key, vm) && !is_widespread(state, key)) return &entry;
+  }
+  return nullptr;
+}
+
+Readiness best_of(const ClusterState& state, const VmState& vm, const std::vector<NodeId>& nodes) {
   const auto host = active_on(vm);
   std::optional<Readiness> best;
   for (const NodeId node : nodes) {
     if (host && host->node == node) continue;
-    best = std::min(readiness_on(vm, node), best.value_or(Readiness::different_storage));
+    Readiness here = readiness_on(vm, node);
+    if (network_fault(state, vm, node) != nullptr) here = std::max(here, Readiness::failed);
+    best = std::min(here, best.value_or(Readiness::different_storage));
   }
   return best.value_or(Readiness::failed);
 }
@@ -55,14 +73,14 @@ Readiness ReadyNodes::best(const VmState& vm) const {
           return host_exclusion(id, vm, node, state_.nodes.at(node), Detail::omit).has_value();
         });
   }
-  return restricted ? best_of(vm, candidates(vm)) : Readiness::ready;
+  return restricted ? best_of(state_, vm, candidates(vm)) : Readiness::ready;
 }
 
 std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm) const {
   if (vm.readiness.needs == Digest{}) return std::nullopt;
   const std::vector<NodeId> nodes = candidates(vm);
   const Needs needs = vm.readiness.unready.empty() ? Needs{} : needs_of(state_, vm);
-  ReadinessReport report{best_of(vm, nodes)};
+  ReadinessReport report{best_of(state_, vm, nodes)};
   for (const NodeId id : nodes) {
     const std::string& name = state_.nodes.at(id).name;
     const auto problems = vm.readiness.unready.find(id);
@@ -75,6 +93,10 @@ std::optional<ReadinessReport> ReadyNodes::report(const VmState& vm) const {
         added.kind = yaml_value(need->second.kind);
         added.resource = need->second.name;
       }
+    } else if (const auto* fault = network_fault(state_, vm, id)) {
+      const auto& [key, condition] = *fault;
+      report.problems.push_back({name, CheckCause::no_uplink, std::string(yaml_value(key.kind)),
+                                 key.subject, describe(key, condition)});
     } else if (is_check_pending(vm, id)) {
       report.problems.push_back(
           {name, CheckCause::undetermined, {}, {}, notice::need_not_checked()});

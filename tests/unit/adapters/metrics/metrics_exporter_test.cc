@@ -166,7 +166,8 @@ std::string full_page(const Served& metrics) {
   metrics->observe(Timed::reserve_check, "", 20);
   metrics->observe(Timed::heartbeat, "san-a", 0.003);
   metrics->publish(std::map<std::string, std::size_t>{{"events", 5}});
-  metrics->publish(RingSnapshot{1, 1.2, 0.05, 3, 0, {{"n2", 1, true, 0.00025, 7}}});
+  const RingSnapshot::Link::Quality quality{0.25, 1000, false, true};
+  metrics->publish(RingSnapshot{1, 1.2, 0.05, 3, 0, {{"n2", 1, true, 0.00025, 7, quality}}});
   metrics->observe_failover("last_active", Duration(4200));
   return scrape(metrics);
 }
@@ -247,6 +248,10 @@ TEST_CASE("metrics: a scrape with every metric passes promtool") {
            "clusterd_corosync_token_timeout_seconds 1",
            "clusterd_corosync_link_connected{node=\"n2\",link=\"1\"} 1",
            "clusterd_corosync_link_down_total{node=\"n2\",link=\"1\"} 7",
+           "clusterd_corosync_link_loss_ratio{node=\"n2\",link=\"1\"} 0.25",
+           "clusterd_corosync_link_max_packet_bytes{node=\"n2\",link=\"1\"} 1000",
+           "clusterd_corosync_link_sound{node=\"n2\",link=\"1\"} 0",
+           "clusterd_corosync_link_blocked{node=\"n2\",link=\"1\"} 1",
            "clusterd_queue_length{queue=\"events\"} 5",
            "clusterd_libvirt_errors_total{call=\"virDomainCreateXML\"} 1",
            "clusterd_libvirt_call_duration_seconds_sum{call=\"virDomainCreateXML\"} 0.7",

@@ -1,0 +1,21 @@
+// Notices about the quality of the Corosync links. Each daemon raises these alarms for itself.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+CLUSTERD_NOTICE(alarm_link_degraded, (link, node, problem),
+                "Corosync link {link} to {node} {problem}. Check the cables and the switch ports");
+CLUSTERD_NOTICE(link_loses_packets, (percent), "loses {percent}% of its packets");
+CLUSTERD_NOTICE(link_drops_large_packets, (size), "drops packets of more than {size} bytes");
+CLUSTERD_NOTICE(alarm_left_ring, (),
+                "This node has left the cluster, because its faulty links disturbed the other "
+                "nodes. It rejoins when a link has been repaired");
+CLUSTERD_NOTICE(alarm_link_control_failed, (error),
+                "This node cannot move Corosync's traffic off a faulty link: {error}");
+CLUSTERD_NOTICE(alarm_link_unmeasured, (node, port),
+                "The links to {node} cannot be measured, because it does not reply to probes. "
+                "Allow UDP port {port} in the firewalls");
+
+}  // namespace clusterd::notice
