@@ -7,6 +7,7 @@
 # metrics_listen: 127.0.0.1:9465
 # web_listen: 127.0.0.1:9466       # the read-only web page; none disables it
 # site_listen: "[::]:7443"         # for paired sites; nothing listens until a site is paired
+# link_probe_port: 5404            # UDP, the same on all nodes; 0 disables the link probes
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id

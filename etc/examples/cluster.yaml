@@ -11,6 +11,9 @@ cluster:
   migration: { transport: tls, bandwidth: 800, auto_converge: true, timeout: 10m } # bandwidth in MiB/s
   balance: { mode: manual, stabilization_window: 10m } # auto: migrate VMs automatically
   storage_heartbeats: { san-a: /dev/disk/by-id/scsi-36001405abcdef-part9 } # 1 MiB, initially zeros
+  conditions:                       # the response to partial failures of a node
+    guest_network: evacuate
+    sensor: avoid
   fencing:
     min_healthy: 50%
     startup_wait: 3m
