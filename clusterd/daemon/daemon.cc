@@ -31,6 +31,7 @@
 #include "clusterd/daemon/link_guard.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
+#include "clusterd/daemon/sensor_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
 #include "clusterd/model/cluster/node_name.h"
@@ -127,6 +128,7 @@ class Daemon {
   std::unique_ptr<Recorder> recorder_;
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
+  std::unique_ptr<SensorWatch> sensors_;
   std::unique_ptr<CorosyncLink> corosync_;
   std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0
   std::unique_ptr<WebFrontend> web_;  // null if web_listen is `none`
@@ -195,6 +197,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
   corosync_->ring().report(local, watchdog::boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
+  if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     local.alarms.push_back(notice::alarm_libvirt_unresponsive());
   }
@@ -417,6 +420,12 @@ Status Daemon::make_driver(const NodeIdentity& self) {
                                      watchdog::boottime());
   host_queries_ =
       std::make_unique<HostQueries>(loop_, node.hypervisor(), driver_->controller(), *control_);
+  sensors_ = std::make_unique<SensorWatch>(
+      loop_, driver_->controller(), [this](Event event) { consume(std::move(event)); },
+      [this] {
+        if (sensors_->alarm()) log(qb::LogLevel::warning, render(sensors_->alarm()));
+        wake();  // the next run of the driver publishes the change
+      });
   corosync::CorosyncGroup::Options options;
   options.on_statistics = [this](RingSnapshot ring) {
     detection_ = Duration(std::lround(ring.ring_change * 1000));

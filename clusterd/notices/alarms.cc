@@ -53,6 +53,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_node_overloaded", warning, "NodeOverloaded", "Review the recommended migrations",
      "clusterctl rebalance --dry-run"},
     {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
+    {"alarm_sensors_unreadable", warning, "SensorsUnreadable", "Run on this node",
+     "ipmitool sdr elist"},
     {"alarm_watchdog_not_armed", warning, "WatchdogNotArmed", "Run on the affected node",
      "clusterctl doctor"},
     {"alarm_no_fence_device", warning, "NodeUnfenceable", "Declare a fence device",

@@ -58,6 +58,7 @@ struct Registration {
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/scripting.h"
+#include "clusterd/notices/sensors.h"
 #include "clusterd/notices/setup.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"

@@ -138,6 +138,13 @@ groups:
           summary: "A certificate of {{ $labels.node }} expires soon, has expired or cannot be read"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdCertificateExpiring.html
 
+      - alert: ClusterdSensorsUnreadable
+        expr: clusterd:alarm{runbook="SensorsUnreadable"}
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the sensors of its BMC"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSensorsUnreadable.html
+
       - alert: ClusterdPacemakerRunning
         expr: clusterd:alarm{runbook="PacemakerRunning"}
         annotations:

@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 
-from . import configs, network
+from . import bmc_sensors, configs, network
 from .system import LabError, load_process, run, save_process, spawn_detached, write_file
 from .wait import wait_until
 
@@ -33,6 +33,8 @@ class Bmc:
         """Clears all faults, starts the BMC if necessary, and waits until it responds."""
         self.set_lying(False)
         self.set_delay(0)
+        for sensor in bmc_sensors.SENSORS:
+            self.set_sensor_failed(sensor, False)
         if self.running:
             return
         script = os.path.join(os.path.dirname(__file__), "power_switch.py")
@@ -41,7 +43,7 @@ class Bmc:
         lan, commands = os.path.join(self.directory, "lan.conf"), self._file("emu.cmds")
         settings = configs.ipmi_lan(self._topology, self._plan, self._address, command)
         write_file(lan, settings, mode=0o600)
-        write_file(commands, configs.IPMI_COMMANDS)
+        write_file(commands, configs.IPMI_COMMANDS + bmc_sensors.emulator_commands(self.directory))
         state = self._file("state")
         os.makedirs(state, exist_ok=True)
         network.set_switch_address(self._topology, self._address, present=True)
@@ -69,6 +71,10 @@ class Bmc:
     def set_delay(self, seconds):
         """Delays every query and command."""
         self._set_flag("delay", f"{seconds:g}" if seconds else None)
+
+    def set_sensor_failed(self, sensor, failed):
+        """Fails or repairs one of bmc_sensors.SENSORS. The BMC reports it within a second."""
+        bmc_sensors.set_failed(self.directory, sensor, failed)
 
     def command(self, *words, timeout=30.0):
         """Runs ipmitool and returns its output, as in command("chassis", "power", "off")."""

@@ -38,6 +38,9 @@ def mount_all(binds):
     """Mounts the node's file systems. `binds` are [source, target] pairs."""
     mount("tmpfs", "/run", "tmpfs", data="mode=0755")
     mount("tmpfs", "/dev/shm", "tmpfs", data="mode=1777")
+    if os.path.exists("/dev/ipmi0"):  # the node must read its emulated BMC, not the machine's
+        write_file("/run/no-ipmi", "")
+        mount("/run/no-ipmi", "/dev/ipmi0", None, MS_BIND)
     for source, target in binds:
         if os.path.isdir(source):
             os.makedirs(target, exist_ok=True)

@@ -1,0 +1,32 @@
+// Reads the power supplies, fans and temperatures of a BMC with ipmitool.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd::agent {
+
+// Maps the name of each readable sensor to the description of its fault, or to nullopt if it has
+// none. Sensors with the same name count as one.
+using SensorReadings = std::map<std::string, std::optional<std::string>>;
+
+// Parses the output of `ipmitool sdr type`. Lines that describe no sensor are ignored.
+[[nodiscard]] SensorReadings parse_sensors(std::string_view output);
+
+// Returns the first IPMI device in the fencing levels of `node`, or nullopt if there is none.
+[[nodiscard]] std::optional<FenceDevice> ipmi_device_of(const Configuration& config,
+                                                        const std::string& node);
+
+// Reads the BMC that `device` addresses, in one session, or this host's in-band interface if
+// `device` is nullopt. Blocks for up to `timeout` and a few seconds. Fails if the device is
+// invalid, if ipmitool fails, or if no sensor is readable; the error contains no secret.
+// `search_path` is that of prepare_call().
+[[nodiscard]] Result<SensorReadings> read_sensors(const std::optional<FenceDevice>& device,
+                                                  const std::string& search_path, Duration timeout);
+
+}  // namespace clusterd::agent
