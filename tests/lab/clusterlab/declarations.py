@@ -28,7 +28,7 @@ def plan_guests(topology, workers, vms_per_node, migratable=False):
 def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fence="stay_off",
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
-          pdus=False, fence_options="", min_healthy="50%", sections=""):
+          pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -47,6 +47,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     keys           {VM: additional YAML for that VM}.
     timers         The YAML of cluster.timers.
     migration      The YAML of cluster.migration. It also gives the VMs migratable disks.
+    migration_link The link of each node's `address`. By default, VMs migrate over link c.
     settings       Additional YAML for the cluster section.
     sections       Additional top-level YAML, such as `repositories`. It may have several lines.
     storage        {name: path} of heartbeat storage that all nodes provide and all VMs require.
@@ -64,12 +65,13 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
-                     storage or {}, pdus, fence_options, min_healthy) + sections)
+                     storage or {}, pdus, fence_options, min_healthy, migration_link) + sections)
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
-          keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy):
+          keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy,
+          migration_link):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -105,6 +107,8 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
         lines.append(f"  {node.name}:")
         if node.name == backup:
             lines.append("    role: backup")
+        if migration_link:
+            lines.append(f"    address: {node.address(migration_link)}")
         lines += [
             f"    provides: {json.dumps(list(storage))}",
             f"    host_reserved: {{ memory: {HOST_RESERVED_MIB}MiB, vcpus: 1 }}",

@@ -1,21 +1,29 @@
 """The lab's network: a namespace for each node, and one for the switch with a bridge per link.
 
 Faults are injected in the switch, so that packets are dropped without an error on the nodes. The
-BMC addresses belong to the switch, so a partition between nodes does not affect them.
+BMC addresses belong to the switch, so a partition between nodes does not affect them. Each fault
+has its own nftables chain, so faults of different kinds, or on different ports, add up.
 """
 
+import contextlib
 import itertools
 import json
 import os
 import re
+import subprocess
+import tempfile
+import time
 
 from .system import LabError, run
 from .topology import QNETD_ADDRESS, LINKS
+from .wait import wait_until
 
 NAMESPACE_ROOT = "/run/netns"
 GUEST_BRIDGE = "vmbr0"  # in each node, connects the guests to link c
 FAULT_TABLE = "clusterlab"
 MAX_NODES_WITH_ARP = 8
+FLAP_CYCLES = 100
+DELAY_PROGRAMS = {"vde_switch": "vde-switch", "wirefilter": "vde-wirefilter"}
 
 
 def enter(namespace):
@@ -70,7 +78,9 @@ def attach_taps(topology, node):
 
 
 def plug(topology, node):
-    """Brings up both ends of all links of a node."""
+    """Brings up both ends of all links of a node that boots. Removes the firewall rules of its
+    last boot, such as a link that clusterd has blocked, because the namespace outlives the boot."""
+    run([*enter(topology.namespace(node.name)), "nft", "flush", "ruleset"])
     batch(topology.switch_namespace, [f"link set {node.port(link)} up" for link in LINKS])
     inside = [f"link set {node.interface(link)} up" for link in LINKS]
     batch(topology.namespace(node.name),
@@ -121,29 +131,86 @@ def cut_links(topology, triples):
     rules = []
     for first, second, link in triples:
         source, target = topology.plan(first).port(link), topology.plan(second).port(link)
-        rules.append(f'  iifname "{source}" oifname "{target}" drop')
-    _replace_faults(topology, rules)
+        rules.append(f'iifname "{source}*" oifname "{target}*" drop')
+    _set_fault(topology, "cuts", rules)
 
 
 def drop_large_frames(topology, name, link, size):
-    """Drops frames above `size` bytes to and from a node on one link, replacing earlier cuts."""
+    """Drops frames above `size` bytes to and from a node on one link."""
+    _drop_on_port(topology, "size", name, link, f"meta length > {size}")
+
+
+def lose_frames(topology, name, link, percent):
+    """Drops a random `percent` (below 100) of the frames in each direction of a node's link."""
+    _drop_on_port(topology, "loss", name, link, f"numgen random mod 100 < {percent}")
+
+
+def flap(topology, name, link, seconds):
+    """Makes a node's link drop all frames for whole `seconds` and then pass them for as long,
+    FLAP_CYCLES times. The link keeps its carrier."""
+    begins = (int(time.time()) + 2 * seconds * cycle for cycle in range(FLAP_CYCLES))
+    periods = ", ".join(f"{begin}-{begin + seconds}" for begin in begins)
+    _drop_on_port(topology, "flap", name, link, f"meta time {{ {periods} }}")
+
+
+@contextlib.contextmanager
+def delayed(topology, name, link, milliseconds):
+    """Delays each direction of a node's link until the block ends; `heal` does not end it. Needs
+    DELAY_PROGRAMS, because not every kernel has netem. Raises LabError if the link has a delay.
+
+    The frames pass through two taps with wirefilter between them. The name of the tap on the
+    link's bridge begins with that of the port, so that the other faults still apply."""
+    switch, port = topology.switch_namespace, topology.plan(name).port(link)
+    bridge, near, far = f"delay-{port}", f"tap-{port}", f"{port}-delayed"
+
+    def start(*argv):
+        process = stack.enter_context(subprocess.Popen(
+            [*enter(switch), *argv], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL))
+        stack.callback(process.kill)
+
+    def attached(tap):
+        return "NO-CARRIER" not in run(["ip", "-n", switch, "link", "show", tap]).stdout
+    with contextlib.ExitStack() as stack:
+        batch(switch, [f"link add {bridge} up type bridge"])
+        stack.callback(batch, switch, [f"link set {port} master br{link}",
+                                       *(f"link delete {each}" for each in (bridge, near, far))])
+        batch(switch, [f"tuntap add {near} mode tap", f"link set {near} master {bridge} up",
+                       f"tuntap add {far} mode tap", f"link set {far} master br{link} up"])
+        hub = os.path.join(stack.enter_context(tempfile.TemporaryDirectory()), "hub")
+        start("vde_switch", "--hub", "--tap", near, "--sock", hub)
+        wait_until(lambda: os.path.exists(f"{hub}/ctl") and attached(near), 10.0, "the hub runs")
+        start("wirefilter", "-v", f"{hub}:tap://{far}", "-d", str(milliseconds))
+        wait_until(lambda: attached(far), 10.0, "wirefilter runs")
+        batch(switch, [f"link set {port} master {bridge}"])
+        yield
+
+
+def set_uplink(topology, name, up):
+    """Sets the carrier of the uplink of a node's guest bridge. `heal` does not restore it, but a
+    boot does. Without it, the node reaches no BMC either."""
+    port = topology.plan(name).port("c")
+    batch(topology.switch_namespace, [f"link set {port} {'up' if up else 'down'}"])
+
+
+def _drop_on_port(topology, kind, name, link, match):
     port = topology.plan(name).port(link)
-    _replace_faults(topology, [f'  {direction} "{port}" meta length > {size} drop'
-                               for direction in ("iifname", "oifname")])
+    # A delayed frame crosses two bridges, and must be matched only once.
+    _set_fault(topology, f"{kind}_{port}", [
+        f'{way} {{ "{port}", "{port}-delayed" }} {other} != "tap-{port}" {match} drop'
+        for way, other in (("iifname", "oifname"), ("oifname", "iifname"))])
 
 
-def _replace_faults(topology, rules):
-    table = [
-        f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}",
-        f"table bridge {FAULT_TABLE} {{",
-        " chain cuts { type filter hook forward priority 0; policy accept;",
-        *rules, " }", "}", "",
-    ]
-    _nft(topology, ["-f", "-"], "\n".join(table))
+def _set_fault(topology, name, rules):
+    """Replaces the rules of the fault `name` atomically, and keeps all other faults."""
+    chain = f"bridge {FAULT_TABLE} {name}"
+    lines = [f"add table bridge {FAULT_TABLE}",
+             f"add chain {chain} {{ type filter hook forward priority 0; }}",
+             f"flush chain {chain}", *(f"add rule {chain} {rule}" for rule in rules), ""]
+    _nft(topology, ["-f", "-"], "\n".join(lines))
 
 
 def heal(topology):
-    """Removes all cuts."""
+    """Removes all cuts, size limits, losses and flapping."""
     lines = [f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}", ""]
     _nft(topology, ["-f", "-"], "\n".join(lines))
 
@@ -153,8 +220,9 @@ def cuts(topology):
     listed = json.loads(_nft(topology, ["-j", "list", "ruleset"]).stdout)["nftables"]
     found = []
     for rule in (entry["rule"] for entry in listed if "rule" in entry):
-        ends = [part["match"]["right"] for part in rule["expr"] if "match" in part]
-        found.append(tuple(ends))
+        if rule["chain"] == "cuts":
+            found.append(tuple(part["match"]["right"].rstrip("*")
+                               for part in rule["expr"] if "match" in part))
     return sorted(found)
 
 

@@ -15,12 +15,15 @@ CONNECTION = {"name": "connection",
               "after": ["libvirtd"], "notifies": False, "log": "/var/log/connection.log"}
 
 
-def initialize(cluster, deadline):
-    """Starts the daemons of a lab with CONNECTION and `hold_clusterd`, and declares its nodes."""
+def initialize(cluster, deadline, node_settings=""):
+    """Starts the daemons of a lab with CONNECTION and `hold_clusterd`, and declares its nodes.
+
+    `node_settings` is additional YAML for clusterd.yaml.
+    """
     topology = cluster.topology
     for node in cluster.nodes.values():
         write_file(node.disk("/etc/clusterd/clusterd.yaml"),
-                   configs.CLUSTERD_YAML.replace("qemu:///system", URI))
+                   configs.CLUSTERD_YAML.replace("qemu:///system", URI) + node_settings)
         node.release_service("clusterd")
     wait_until(lambda: cluster.ctl_result("n1", "init", topology.prefix).returncode == 0,
                deadline, "`clusterctl init` succeeds", 0.5)

@@ -18,6 +18,7 @@ MAX_NODES = 32
 
 # Links a and b carry Corosync. Link c carries guests, migrations, BMCs and the quorum device.
 LINKS = ("a", "b", "c")
+RING_LINKS = LINKS[:2]  # in the order of Corosync's link numbers
 PREFIX_LENGTH = 24
 
 

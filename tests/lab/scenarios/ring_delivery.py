@@ -3,11 +3,11 @@
 """A daemon reports that Corosync does not deliver, and claims no state as reached.
 
 Corosync gives no notification in either case: the switch drops the large frames of one link while
-all nodes are up, and then Corosync hangs on the node that runs the VM.
+all nodes are up, and then Corosync hangs on the node that runs the VM. The link probes are off,
+because the daemons would otherwise repair the first fault (see partial_failures.py).
 """
 
 import os
-import re
 import signal
 import sys
 import time
@@ -17,6 +17,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import configs, network, synthetic  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
+from clusterlab.partial_failures import wait_large_frames  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import node_state, status, vms, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
@@ -30,7 +31,7 @@ CRITICAL = 2
 
 def body(scenario):
     cluster = scenario.cluster
-    synthetic.initialize(cluster, DEADLINE)
+    synthetic.initialize(cluster, DEADLINE, node_settings="link_probe_port: 0\n")
     started = time.monotonic()
     cluster.ctl("n1", "apply", "-f", synthetic.write_vms(cluster.topology, "vms", {1: "n3"}))
     wait_online(cluster)
@@ -45,9 +46,7 @@ def body(scenario):
 
 
 def large_frames_are_dropped(scenario, cluster):
-    # Until its path MTU discovery has finished, knet sends only small frames, which would arrive.
-    wait_until(lambda: all(knet_mtu(cluster, name) > 1000 for name in cluster.nodes), DEADLINE,
-               "knet uses large frames", 0.5)
+    wait_large_frames(cluster)
     scenario.step("the switch drops frames above 1,000 bytes on the first link of n2")
     network.drop_large_frames(cluster.topology, "n2", "a", 1000)
     waited = wait_until(lambda: all(has_alarm(cluster, name) for name in cluster.nodes),
@@ -83,12 +82,6 @@ def corosync_hangs(scenario, cluster):
         reply = cluster.ctl_json("n1", "--timeout", "1s", *words)
         expect(reply.returncode != 0, f"{words} does not succeed on n1: {reply}")
     cluster.node("n3").kill_service("corosync", signal.SIGCONT)
-
-
-def knet_mtu(cluster, name):
-    """Returns the size at which knet fragments messages. Corosync reports it only in its log."""
-    with open(cluster.node(name).disk("/var/log/corosync.log"), encoding="utf-8") as file:
-        return int([0, *re.findall(r"Global data MTU changed to: (\d+)", file.read())][-1])
 
 
 def has_alarm(cluster, name):
