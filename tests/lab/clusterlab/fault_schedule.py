@@ -43,7 +43,7 @@ class Round:
         return f"round {self.number}: {' '.join(map(str, self.steps))} hold={self.hold:g}"
 
 
-def generate(seed, faults, actions, vms, nodes, delays=DELAYS, lengths=LENGTHS):
+def generate(seed, faults, actions, vms, nodes, delays=DELAYS, lengths=LENGTHS, holds=HOLDS):
     """Yields Rounds without end. `faults` and `actions` are {kind: weight}. Each round has one of
     `lengths` steps and at least one fault. Most steps of a round concern one VM and its host."""
     draw = random.Random(seed)
@@ -59,7 +59,7 @@ def generate(seed, faults, actions, vms, nodes, delays=DELAYS, lengths=LENGTHS):
                            HOST if draw.random() < 0.5 else draw.choice(nodes),
                            draw.randrange(VARIANTS))
                       for index, kind in enumerate(kinds))
-        yield Round(number, steps, draw.choice(HOLDS))
+        yield Round(number, steps, draw.choice(holds))
 
 
 def parse(text):

@@ -14,7 +14,7 @@ from . import network
 from .guest_exec import in_guest
 from .notices import has
 from .system import LabError, ProcessId, write_file
-from .topology import LINKS
+from .topology import LINKS, RING_LINKS
 from .view import status
 
 SERVICES = ("clusterd", "corosync", "libvirtd")
@@ -23,6 +23,13 @@ FAULTS = {
     "power_cut": 8, "isolate": 3, "split": 1, "one_way": 1, "one_link": 2, "freeze": 3,
     **{f"{verb}:{service}": 1.5 for verb in ("kill", "stop", "hang") for service in SERVICES},
     "kill_qemu": 4, "hang_qemu": 1, "bmc_down": 1.5, "bmc_slow": 1, "clock_step": 1.5,
+    "loss": 1.5, "delay": 1, "size_limit": 1.5, "one_way_link": 1, "flap": 1, "uplink": 1.5,
+}
+# Mainly faults that leave a node half working, and the power cuts that make them matter.
+PARTIAL_FAULTS = {
+    "loss": 4, "delay": 3, "size_limit": 4, "one_way": 1, "one_way_link": 2, "flap": 3, "uplink": 3,
+    **{f"{verb}:{service}": 0.7 for verb in ("stop", "hang") for service in SERVICES},
+    "power_cut": 3,
 }
 ACTIONS = {
     "migrate": 6, "drain": 3, "vm_stop": 1.5, "vm_start": 1, "vm_restart": 2, "apply": 3,
@@ -46,9 +53,16 @@ class Target:
 
 class Injector:
     """Carries out the steps of one round, from any thread. A step that has no effect, such as a
-    command on a node that is off, raises LabError."""
+    command on a node that is off, raises LabError.
+
+    `faulty` has the names of the nodes with a fault that can justify a fence or a reset. `booted`
+    has those that the repair found powered off, and `stopped` the VMs that were stopped on purpose.
+    """
 
     def __init__(self, cluster, records, disks):
+        self.faulty = set()
+        self.booted = set()
+        self.stopped = set()
         self._cluster = cluster
         self._records = records
         self._disks = disks
@@ -56,7 +70,7 @@ class Injector:
         self._lock = threading.Lock()
         self._cuts = set()  # (source, destination, link)
         self._hung = []  # ProcessIds
-        self._stopped = set()  # VMs
+        self._repairs = contextlib.ExitStack()  # of the network
         self._defined = set()  # (node name, VM)
         self._jobs = set()  # VMs that may have a block job
 
@@ -67,10 +81,9 @@ class Injector:
     def repair_hosts(self):
         """Repairs the network, the BMCs, the nodes and their services. Call it repeatedly, because
         a fence that is in progress can still power a node off."""
-        if self._cuts:
+        with self._lock:
             self._cuts.clear()
-            self._disks.disturb()
-            self._cluster.heal()
+            self._repairs.close()
         while self._hung:
             self._hung.pop().signal(signal.SIGCONT)
         for name, node in self._cluster.nodes.items():
@@ -83,7 +96,8 @@ class Injector:
                 if (os.path.exists(node.control("held", service))
                         or services.get(service, {}).get("state") in ("ended", "backoff")):
                     node.release_service(service)
-            node.boot()
+            if node.boot():
+                self.booted.add(name)
 
     def undo_actions(self, via, report):
         """Undoes the administrator's actions, given the status `report` of the node `via`. Returns
@@ -91,7 +105,7 @@ class Injector:
         commands = [("node", "undrain", node["name"]) for node in report["nodes"]
                     if node["state"] == "maintenance"]
         commands += [("vm", "start", vm["name"], "--no-wait") for vm in report["vms"]
-                     if vm["name"] in self._stopped
+                     if vm["name"] in self.stopped
                      and "stopped" in (vm["desired"], vm["state"])]
         for name, vm in sorted(self._defined):
             node = self._cluster.node(name)
@@ -122,17 +136,17 @@ class Injector:
     # --- Faults ---
 
     def _power_cut(self, target):
-        self._disks.disturb()
+        self._disturb(target)
         _require(target.node.power_cut(), f"{target.node.name} is already off")
 
     def _freeze(self, target):
-        self._disks.disturb()
+        self._disturb(target)
         target.node.freeze()
 
     def _isolate(self, target, links=LINKS):
         others = self._others(target.node.name)
-        self._cut([pair for other in others
-                   for pair in ((target.node.name, other), (other, target.node.name))], links)
+        self._cut(target, [pair for other in others for pair
+                           in ((target.node.name, other), (other, target.node.name))], links)
 
     def _one_link(self, target):
         self._isolate(target, [LINKS[target.variant % len(LINKS)]])
@@ -140,11 +154,36 @@ class Injector:
     def _split(self, target):
         """Separates only two nodes, so that both still reach all others."""
         other = self._other(target.node.name, target)
-        self._cut([(target.node.name, other), (other, target.node.name)], LINKS)
+        self.faulty.add(other)
+        self._cut(target, [(target.node.name, other), (other, target.node.name)], LINKS)
 
-    def _one_way(self, target):
+    def _one_way(self, target, links=LINKS):
         pairs = [(target.node.name, other) for other in self._others(target.node.name)]
-        self._cut(pairs if target.variant % 2 else [pair[::-1] for pair in pairs], LINKS)
+        self._cut(target, pairs if target.variant % 2 else [pair[::-1] for pair in pairs], links)
+
+    def _one_way_link(self, target):
+        self._one_way(target, _ring_links(target))
+
+    def _loss(self, target):
+        self._degrade(target, network.lose_frames, (5, 15, 30, 60))
+
+    def _size_limit(self, target):
+        self._degrade(target, network.drop_large_frames, (400, 700, 1000, 1300))
+
+    def _flap(self, target):
+        self._degrade(target, network.flap, (1, 2, 3, 5))
+
+    def _delay(self, target):
+        self._degrade(target, lambda *fault: self._repairs.enter_context(network.delayed(*fault)),
+                      (20, 100, 300, 800))
+
+    def _uplink(self, target):
+        """The node stays sound as a member, so this fault justifies no fence."""
+        topology, node = self._cluster.topology, target.node
+        _require(node.powered, f"{node.name} is off")
+        with self._lock:
+            self._repairs.callback(network.set_uplink, topology, node.name, True)
+            network.set_uplink(topology, node.name, False)
 
     def _kill(self, target):
         self._service(target).signal(signal.SIGKILL)
@@ -160,6 +199,8 @@ class Injector:
         self._qemu(target).signal(signal.SIGKILL)
 
     def _hang_qemu(self, target):
+        self.faulty.update(process.node for process in self._cluster.qemu_processes()
+                           if process.name == target.vm)
         self._suspend(self._qemu(target))
 
     def _bmc_down(self, target):
@@ -182,7 +223,7 @@ class Injector:
         self._ctl(target, "node", "drain", target.host, "--no-wait")
 
     def _vm_stop(self, target):
-        self._stopped.add(target.vm)
+        self.stopped.add(target.vm)
         self._ctl(target, "vm", "stop", target.vm, "--no-wait")
 
     def _vm_start(self, target):
@@ -234,7 +275,7 @@ class Injector:
         node.run(["virsh", "create", self._xml(target.vm)], check=False, timeout=TIMEOUT)
 
     def _guest_poweroff(self, target):
-        self._stopped.add(target.vm)
+        self.stopped.add(target.vm)
         process = self._qemu(target)
         in_guest(self._cluster, target.vm, "poweroff -f", wait=False)
         _require(process.wait_gone(TIMEOUT), f"{target.vm} did not power off")
@@ -248,14 +289,33 @@ class Injector:
         others = self._others(name)
         return others[target.variant % len(others)]
 
-    def _cut(self, pairs, links):
+    def _disturb(self, target):
+        self.faulty.add(target.node.name)
         self._disks.disturb()
+
+    @contextlib.contextmanager
+    def _network_fault(self, target):
+        self._disturb(target)
         with self._lock:
+            self._repairs.callback(self._cluster.heal)
+            self._repairs.callback(self._disks.disturb)
+            yield
+
+    def _degrade(self, target, fault, amounts):
+        """Calls a function of network.py for the variant's links, with the variant's amount."""
+        _require(target.node.powered, f"{target.node.name} is off")
+        with self._network_fault(target):
+            for link in _ring_links(target):
+                fault(self._cluster.topology, target.node.name, link,
+                      amounts[target.variant % len(amounts)])
+
+    def _cut(self, target, pairs, links):
+        with self._network_fault(target):
             self._cuts.update((*pair, link) for pair in pairs for link in links)
             network.cut_links(self._cluster.topology, sorted(self._cuts))
 
     def _service(self, target):
-        self._disks.disturb()
+        self._disturb(target)
         pid = target.node.service_pid(target.service)
         return _require(pid and ProcessId.of(pid), f"{target.service} is not running")
 
@@ -280,6 +340,11 @@ class Injector:
 
     def _xml(self, vm):
         return os.path.join(self._folder, "domains", f"{vm}.xml")
+
+
+def _ring_links(target):
+    """Returns the first Corosync link, the second one, or both."""
+    return (RING_LINKS[:1], RING_LINKS[1:], RING_LINKS)[target.variant % 3]
 
 
 def _require(value, otherwise):

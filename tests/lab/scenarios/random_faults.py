@@ -4,11 +4,13 @@
 
     sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27
     sudo tests/lab/scenarios/random_faults.py --faults 300 --seed 27 --sites 2
+    sudo tests/lab/scenarios/random_faults.py --faults 200 --seed 27 --partial
 
 A round has two or three steps (clusterlab/faults.py). Everything is then repaired, and all nodes
 and VMs must return without further help. No VM may run twice, and no acknowledged write may be
 lost. The only exception is a write to a disk that the cluster had no time to record before the
-VM's host died (clusterlab/disk_switches.py). Such writes are counted separately.
+VM's host died (clusterlab/disk_switches.py). Such writes are counted separately. No sound node may
+be fenced or reset, and `health` must not be OK while a guest has been unreachable for 30 s.
 
 With two sites, a round has three to six steps, which include every kind of task
 (clusterlab/site_faults.py). Every task must end. A disk may go back only through a restore or a
@@ -29,10 +31,12 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, fault_schedule, site_faults  # noqa: E402
+from clusterlab import backups, fault_schedule, network, site_faults  # noqa: E402
+from clusterlab.client import UNREACHABLE, Client, HealthCheck  # noqa: E402
 from clusterlab.disk_switches import DiskSwitches  # noqa: E402
-from clusterlab.faults import ACTIONS, FAULTS, Injector  # noqa: E402
+from clusterlab.faults import ACTIONS, FAULTS, PARTIAL_FAULTS, Injector  # noqa: E402
 from clusterlab.notices import find  # noqa: E402
+from clusterlab.partial_failures import start_watchdogs  # noqa: E402
 from clusterlab.protected_vms import VMS, ProtectedVms  # noqa: E402
 from clusterlab.records import describe  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -94,7 +98,7 @@ class Runner:
                 node = host if step.node == fault_schedule.HOST else step.node
                 results.append(pool.submit(injector.inject, step.kind, step.vm, host, node,
                                            step.variant))
-            time.sleep(plan.hold)
+            self._hold(plan)
             injector.repair_hosts()  # a command may be waiting for the repair
             repaired = time.monotonic()
         for step, result in zip(plan.steps, results):
@@ -107,6 +111,10 @@ class Runner:
 
     def _before_step(self, injector, step):
         """Returns when the step may begin."""
+
+    def _hold(self, plan):
+        """Returns when the faults of the round are to be repaired."""
+        time.sleep(plan.hold)
 
     def _finish(self):
         """Makes the checks that follow the last round."""
@@ -146,8 +154,11 @@ class OneSiteRunner(Runner):
 
     faults, actions = FAULTS, ACTIONS
 
-    def __init__(self, scenario, witness, disks):
+    def __init__(self, scenario, witness, disks, health, watchdogs):
         super().__init__(scenario, witness)
+        self._health = health
+        self._watchdogs = watchdogs
+        self._injector = None  # of the current round
         self.lost = []
         self._excused = []
         self._forced = 0
@@ -161,7 +172,17 @@ class OneSiteRunner(Runner):
                                        list(self._cluster.nodes))
 
     def _begin_round(self, _):
-        return Injector(self._cluster, self._records, self._disks)
+        self._injector = Injector(self._cluster, self._records, self._disks)
+        self._health.stopped = self._injector.stopped
+        return self._injector
+
+    def _run(self, plan):
+        super()._run(plan)
+        faulty, booted = self._injector.faulty, self._injector.booted
+        # A sound node must reset itself if too few others are left for quorum (R20).
+        if not (self._watchdogs and 2 * len(faulty) >= len(self._cluster.nodes)):
+            expect(booted <= faulty, f"sound nodes were fenced or reset: {sorted(booted - faulty)}")
+        self._health.require_truthful()
 
     def _print_summary(self):
         super()._print_summary()
@@ -169,6 +190,8 @@ class OneSiteRunner(Runner):
         print(f"disk changes: {len(windows)}, of which"
               f" {sum(window.host_died is not None for window in windows)} lost their host within"
               f" the window; missed disks given up with `apply --force`: {self._forced}")
+        print(f"queries of `health` about an unreachable guest: {self._health.queries},"
+              f" of which {self._health.while_booting} were OK while the guest was booting")
         print(f"acknowledged writes: {sum(len(self._records.acks(vm)) for vm in HOMES)}")
         print(f"lost inside the window: {len(self._excused)} {describe(self._excused)}")
         print(f"lost outside the window: {len(self.lost)} {describe(self.lost)}", flush=True)
@@ -192,6 +215,7 @@ class OneSiteRunner(Runner):
             hosts = {process.name: process.node for process in processes}
             if (report["operations"] or len(processes) != len(HOMES) or set(hosts) != set(HOMES)
                     or not all(self._writes(process, repaired) for process in processes)
+                    or not all(self._health.client.last_reply(vm) > repaired for vm in HOMES)
                     or not all(is_settled(self._cluster, via, hosts)
                                for via in self._cluster.nodes)):
                 return False
@@ -219,6 +243,24 @@ class OneSiteRunner(Runner):
         for label, acks in (("lost inside the window", excused), ("DATA LOSS", others)):
             if acks:
                 self._scenario.step(f"    {label}: {describe(acks)}")
+
+
+class PartialRunner(OneSiteRunner):
+    """Draws no administrator actions, and holds the faults long enough for a response."""
+
+    faults, actions = PARTIAL_FAULTS, {}
+
+    def _schedule(self, seed):
+        # The daemons need about 6 s to find a bad link, and 5 s more to raise a condition.
+        return fault_schedule.generate(seed, self.faults, self.actions, list(HOMES),
+                                       list(self._cluster.nodes), lengths=(3, 4), holds=(4, 12, 20))
+
+    def _hold(self, plan):
+        """Also holds the faults while a guest is unreachable, until `health` was put to the test.
+        An earlier repair would hide an outage that the cluster neither ends nor reports."""
+        super()._hold(plan)
+        wait_until(lambda: not any(2.0 < self._health.client.silence(vm) < UNREACHABLE + 6.0
+                                   for vm in HOMES), 10 * UNREACHABLE, "the outages end or last")
 
 
 class TwoSiteRunner(Runner):
@@ -349,16 +391,20 @@ def one_site(scenario, options):
         node.set_wall_clock(0)
         node.release_service("clusterd")
     disks = DiskSwitches(cluster, BLOCK_VMS)
+    watchdog = start_watchdogs(cluster) if options.watchdogs else None
     with scenario.witness(data=False) as witness:
         initialize_and_wait(
             cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1, **CLUSTER,
+            migration_link="b", watchdog=watchdog, settings="conditions: { clear_after: 5s }",
             vm_capacity=dict.fromkeys(cluster.nodes, len(HOMES)),
             keys=dict.fromkeys(HOMES, "\n    ".join(POLICY)),
             hardware={vm: {"disk_xml": disks.new_disk_xml(vm, "vda")} for vm in HOMES})
         for vm in HOMES:
             witness.records.wait_write(vm, after=0)
-        runner = OneSiteRunner(scenario, witness, disks)
-        runner.run_all(options)
+        with Client(cluster, HOMES) as client, HealthCheck(cluster, client) as health:
+            kind = PartialRunner if options.partial else OneSiteRunner
+            runner = kind(scenario, witness, disks, health, options.watchdogs)
+            runner.run_all(options)
     scenario.require_no_duplicates(witness)
     expect(not runner.lost, f"acknowledged writes are lost: {describe(runner.lost)}")
 
@@ -371,19 +417,28 @@ def main():
                         help="number of faults, not counting actions and faults without an effect"
                         " (default: 20)")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule (default: 1)")
-    parser.add_argument("--nodes", type=int, default=3, choices=range(3, 8),
-                        help="number of nodes, at the home site if there are two (default: 3)")
+    parser.add_argument("--nodes", type=int, choices=range(3, 8),
+                        help="number of nodes, at the home site if there are two (default: 3, or 5"
+                        " with --partial)")
+    parser.add_argument("--partial", action="store_true",
+                        help="draw mainly degraded links and stopped services, and no actions")
+    parser.add_argument("--watchdogs", action="store_true",
+                        help="give the nodes watchdogs instead of fence devices")
     parser.add_argument("--sites", type=int, default=1, choices=(1, 2),
                         help="number of sites; 2 also adds backups and all tasks (default: 1)")
     parser.add_argument("--replay", type=argparse.FileType(encoding="utf-8"), metavar="FILE",
                         help="run the rounds in this output of an earlier run instead")
     options, sys.argv[1:] = parser.parse_known_args()
+    options.nodes = options.nodes or (5 if options.partial else 3)
     if options.sites == 2:
+        if options.partial or options.watchdogs:
+            parser.error("--partial and --watchdogs need --sites 1")
         run(lambda scenario: two_sites(scenario, options), node_count=options.nodes,
             recovery_nodes=2, programs={name: name for name in ("restic", "openssl", "nbdkit")})
     else:
         run(lambda scenario: one_site(scenario, options), node_count=options.nodes,
-            hold_clusterd=True, programs={"faketime": "faketime"})
+            token_ms=3000 if options.partial else 1000, hold_clusterd=True,
+            programs={"faketime": "faketime"} | network.DELAY_PROGRAMS)
 
 
 if __name__ == "__main__":
