@@ -24,6 +24,7 @@ struct MetricsSnapshot {
     NodeStatus state = NodeStatus::unknown;
     Resources total;  // available to VMs
     Resources used;
+    std::vector<ConditionReport> conditions{};
   };
   struct Vm {
     std::string name;

@@ -104,6 +104,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   }
   for (const NodeReport& node : report.nodes) {
     snapshot.nodes.push_back(gauges_of(node));
+    snapshot.nodes.back().conditions = node.conditions;
     // The status of fence devices is current only for a member.
     if (node.state == NodeStatus::unknown || member_of(state, node.id) == nullptr) continue;
     for (const NodeReport::Device& device : node.fence_devices) {

@@ -59,6 +59,18 @@ void add_nodes(Page& page, const MetricsSnapshot& now) {
           [](const Node& node) { return node.total.vcpus; });
   by_node("clusterd_node_vcpus_used", "Number of vCPUs allocated to the VMs on the node.",
           [](const Node& node) { return node.used.vcpus; });
+  MetricFamily conditions = gauge("clusterd_node_condition", "Condition of the node; always 1.");
+  for (const auto& node : now.nodes) {
+    for (const ConditionReport& one : node.conditions) {
+      add_gauge(conditions,
+                {{"node", node.name},
+                 {"kind", yaml_value(one.kind)},
+                 {"subject", one.subject},
+                 {"phase", yaml_value(one.phase)}},
+                1);
+    }
+  }
+  page.push_back(std::move(conditions));
   MetricFamily up =
       gauge("clusterd_fence_device_up", "1 if the fence device reports the running node as on.");
   MetricFamily monitor = gauge("clusterd_fence_device_monitor_seconds",

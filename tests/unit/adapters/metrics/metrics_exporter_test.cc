@@ -130,6 +130,7 @@ MetricsSnapshot snapshot() {
   now.reserve = MetricsSnapshot::Reserve{1, 2, 3, "fencing", "min_healthy", "n1"};
   now.nodes = {{"n1", NodeStatus::online, {64ULL << 30, 32}, {16ULL << 30, 8}},
                {"n2", NodeStatus::daemon_down}};
+  now.nodes[0].conditions = {{ConditionKind::sensor, "Fan 1"}};
   now.vms = {{"web1", VmStatus::running, Health::healthy, Duration(8500), "n1", Duration(60000),
               Duration(7250)},
              {"db1", VmStatus::pending, Health::none, {}}};
