@@ -314,6 +314,11 @@ class Validator {
   void rules(const NodeCommandEntry& o) {
     node(o.host.node);
     text(o.reason, limits::kDetail);
+    text(o.condition, limits::kName);
+  }
+  void rules(const NodeCommand& c) {
+    text(c.reason, limits::kDetail);
+    text(c.condition, limits::kName);
   }
   void rules(const AcceptState& a) { node(a.node); }
   void rules(const RestoreOrder& o) {

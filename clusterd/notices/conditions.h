@@ -18,7 +18,9 @@ CLUSTERD_NOTICE(evacuation_started, (vm, source, target),
 CLUSTERD_NOTICE(command_set_condition, (node, name), "The condition {name} of {node} was set");
 CLUSTERD_NOTICE(command_clear_condition, (node, name),
                 "The condition {name} of {node} was cleared");
-CLUSTERD_NOTICE(condition_needs_name, (), "The condition has no name");
+CLUSTERD_NOTICE(condition_needs_name, (),
+                "The name of a condition must have 1 to 63 letters, digits, '.', '_' and '-', "
+                "and begin with a letter or a digit");
 CLUSTERD_NOTICE(condition_limit, (node, limit),
                 "{node} already has {limit} external conditions. Clear one of them first");
 

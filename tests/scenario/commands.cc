@@ -508,6 +508,11 @@ void Player::ctl(const Words& words) {
                    named ? words[4] : "", group});
   } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
     send(NodeCommand{subject, kind->second, force, true, until_boot});
+  } else if (what == "set-condition" || what == "clear-condition") {
+    send(NodeCommand{.name = subject,
+                     .kind = what == "set-condition" ? NodeCommandKind::set_condition
+                                                     : NodeCommandKind::clear_condition,
+                     .condition = word(words, 4)});
   } else if (what == "accept") {
     send(RecoverCluster{subject});
   } else {

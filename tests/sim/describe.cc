@@ -53,7 +53,9 @@ const char* label(ClusterCommandKind value) {
   return label_from(std::array{"disarm", "arm", "shutdown", "start", "recheck"}, value);
 }
 const char* label(NodeCommandKind value) {
-  return label_from(std::array{"fence", "confirm-dead", "cancel-fence", "drain", "undrain"}, value);
+  return label_from(std::array{"fence", "confirm-dead", "cancel-fence", "drain", "undrain",
+                               "set-condition", "clear-condition"},
+                    value);
 }
 
 std::string because(const std::string& text) {

@@ -124,6 +124,30 @@ int confirm_node_dead(const Options& options, const NodeCommand& request,
   return run_command(options, request);
 }
 
+Command node_condition_command() {
+  static NodeCommand request;
+  const auto send = [](NodeCommandKind kind) {
+    return [kind](const Options& options) {
+      request.kind = kind;
+      return run_command(options, request);
+    };
+  };
+  const Argument name{"name", &request.name, "Name of the node", true};
+  const Argument subject{"condition", &request.condition, "Name of the condition", true};
+  const Commands condition{
+      {"set",
+       "Report a fault of a node, to which the policy for external conditions applies",
+       {name, subject, {"--reason", &request.reason, "Description of the fault"}},
+       send(NodeCommandKind::set_condition)},
+      {"clear",
+       "Report that the fault of an external condition has ended",
+       {name, subject},
+       send(NodeCommandKind::clear_condition)}};
+  return {.name = "condition",
+          .help = "Set or clear an external condition of a node",
+          .subcommands = condition};
+}
+
 }  // namespace
 
 Commands node_commands() {
@@ -193,6 +217,7 @@ Commands node_commands() {
          "Confirm even if there are signs that the node is still running"},
         reason},
        confirm_dead},
+      node_condition_command(),
       node_add_command(),
       node_remove_command()};
   return {{.name = "node", .help = "Add, remove, drain or fence a node", .subcommands = node}};

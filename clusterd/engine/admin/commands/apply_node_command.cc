@@ -187,7 +187,7 @@ std::optional<Notice> set_condition(ClusterState& state, const NodeCommandEntry&
   const NodeId id = body.host.node;
   auto& faults = state.nodes.at(id).external_faults;
   if (faults.contains(body.condition)) return std::nullopt;
-  if (body.condition.empty()) return notice::condition_needs_name();
+  if (!is_name(body.condition)) return notice::condition_needs_name();
   const std::string name = node_name(state, id);
   if (faults.size() >= kMaxExternalConditions) {
     return notice::condition_limit(name, kMaxExternalConditions);

@@ -298,10 +298,10 @@ void RequestTracker::request_node(StepContext& context, const ClientRequest& eve
   WaitCondition condition;
   if (request.wait && request.kind == NodeCommandKind::drain) condition = WaitForDrain{*node};
   const NodeBoot target{*node, state.nodes.at(*node).boot};
-  enqueue(
-      context, event,
-      NodeCommandEntry{target, request.kind, request.force, 0, request.until_boot, request.reason},
-      condition);
+  NodeCommandEntry entry{target, request.kind,       request.force,
+                         0,      request.until_boot, request.reason};
+  entry.condition = request.condition;
+  enqueue(context, event, std::move(entry), condition);
 }
 
 void RequestTracker::request_job(StepContext& context, const ClientRequest& event,

@@ -1,5 +1,6 @@
 // Replies to clients that wait for a command, tested with three complete controllers.
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/watchdog.h"
 #include "tests/unit/engine/controller/bench.h"
@@ -180,6 +181,40 @@ TEST_CASE("controller: a drain does not list VMs that remain on another node") {
   CHECK(mentions(bench.request(kDrain), notice::remains_no_target));
   CHECK(bench.request(NodeCommand{"n3", NodeCommandKind::drain, true, true}).notices.at(0) ==
         notice::reply_drain_done("n3"));
+}
+
+TEST_CASE_METHOD(ControllerBench,
+                 "controller: a condition is set and cleared once, on an absent node") {
+  form({n1, n3});
+  NodeCommand command{.name = "n2",
+                      .kind = NodeCommandKind::set_condition,
+                      .reason = "on battery",
+                      .condition = "Ups"};
+  const auto repeat_changes_nothing = [&] {
+    const auto history = state().history;
+    return request(command).code == ReplyCode::done && state().history == history;
+  };
+  CHECK(request(command).code == ReplyCode::done);
+  CHECK(state().nodes.at(n2).external_faults.at("Ups") == "on battery");
+  CHECK(repeat_changes_nothing());
+  command.kind = NodeCommandKind::clear_condition;
+  CHECK(request(command).code == ReplyCode::done);
+  CHECK(state().nodes.at(n2).external_faults.empty());
+  CHECK(repeat_changes_nothing());
+}
+
+TEST_CASE_METHOD(ControllerBench, "controller: external conditions have valid names, and a limit") {
+  const auto set = [&](const std::string& name) {
+    return request(
+        NodeCommand{.name = "n2", .kind = NodeCommandKind::set_condition, .condition = name});
+  };
+  CHECK(mentions(set(""), notice::condition_needs_name));
+  CHECK(mentions(set("two\nlines"), notice::condition_needs_name));
+  for (std::size_t i = 0; i < kMaxExternalConditions; ++i) {
+    CHECK(set("fault" + std::to_string(i)).code == ReplyCode::done);
+  }
+  CHECK(mentions(set("another"), notice::condition_limit));
+  CHECK(set("fault0").code == ReplyCode::done);
 }
 
 }  // namespace requests_test
