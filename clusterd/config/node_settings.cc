@@ -25,7 +25,10 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
       settings.web_access = load_web_config(*name, errors);
     }
   };
-  read_section(*root, settings, {{"virt_type", virt_type}, {"web_config", web_config}});
+  const auto token_file = [&](const YamlValue& v) { settings.alert_token = load_token(v); };
+  read_section(
+      *root, settings,
+      {{"virt_type", virt_type}, {"web_config", web_config}, {"alert_token_file", token_file}});
   if (!errors.empty()) return errors;
   return settings;
 }

@@ -31,9 +31,10 @@ struct NodeSettings {
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
   std::string site_listen;  // for other sites; empty: the default port on all addresses
   std::uint16_t link_probe_port = 5404;  // UDP, the same on all nodes; 0 disables the probes
-  // The keys of these two members have custom readers in node_settings.cc.
+  // The keys of these members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
+  std::string alert_token;        // from `alert_token_file`; empty disables the webhook
 
   CLUSTERD_KEYS(Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
                 Key("metrics_listen", s.metrics_listen, as::text(limits::kDetail)),

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <gnutls/gnutls.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -172,6 +173,30 @@ WebAccess load_web_config(const std::string& file, ConfigErrors& errors) {
   // As with the exporters, an empty file enables no protection.
   content.read(*root);
   return std::move(content.access);
+}
+
+std::string load_token(const YamlValue& value) {
+  constexpr std::size_t kMinToken = 32;
+  constexpr std::size_t kMaxTokenFile = 1024;
+  const auto file = value.text(schema::formats::text(limits::kDetail));
+  if (!file) return {};
+  struct stat info {};
+  if (::stat(file->c_str(), &info) == 0 &&
+      ((info.st_mode & 077) != 0 || (info.st_uid != 0 && info.st_uid != ::geteuid()))) {
+    value.error(fmt::format(
+        "other users can read or change this token. Run: chown root {0}; chmod 600 {0}", *file));
+  }
+  ConfigErrors problems;
+  const auto text = read_text_file(*file, kMaxTokenFile, problems);
+  for (const ConfigError& problem : problems) value.error(*file + ": " + problem.message);
+  std::string token = trimmed(text.value_or(""));
+  if (text && (token.size() < kMinToken || !is_plain_text(token, "-._~+/="))) {
+    value.error(
+        fmt::format("{}: expected a token of at least {} letters, digits and \"-._~+/=\". "
+                    "Create one with `openssl rand -hex 32`",
+                    *file, kMinToken));
+  }
+  return token;
 }
 
 }  // namespace clusterd::config

@@ -13,4 +13,10 @@ namespace clusterd::config {
 // `errors`. The result is valid only if there are none.
 [[nodiscard]] WebAccess load_web_config(const std::string& file, ConfigErrors& errors);
 
+class YamlValue;
+
+// Returns the bearer token in the file that `value` names. Reports an error at `value` if another
+// user has access to the file, or if it has no valid token. No error repeats the content.
+[[nodiscard]] std::string load_token(const YamlValue& value);
+
 }  // namespace clusterd::config

@@ -56,6 +56,7 @@ Status ControlService::start() {
 }
 
 void ControlService::reply(ClientId client, const ControlReply& reply) {
+  if (client >= kFirstWebhookClient) return hooks_.reply_to_webhook(client, reply);
   (client < kFirstPublicClient ? admin_ : public_).reply(client, reply);
 }
 

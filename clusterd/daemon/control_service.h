@@ -21,10 +21,14 @@ namespace clusterd::node_daemon {
 
 class ControlService final : public Control {
  public:
+  // The clients of both sockets have lower numbers.
+  static constexpr ClientId kFirstWebhookClient{3ULL << 61};
+
   struct Hooks {
     QueryWorker::MakeCache make_cache;   // called on a worker's thread
     std::function<void(Event)> consume;  // a ClientRequest or ClientGone, on the main loop
     std::function<void(const std::string& line)> warn;  // on the main loop
+    std::function<void(ClientId, const ControlReply&)> reply_to_webhook;  // on the main loop
   };
 
   // `loop` and `metrics` outlive the service, and the loop does not run after its destruction.

@@ -45,6 +45,7 @@
 #include "clusterd/runtime/log_limiter.h"
 #include "clusterd/runtime/metrics_collector.h"
 #include "clusterd/runtime/notifier.h"
+#include "clusterd/web/alert_webhook.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
@@ -131,6 +132,10 @@ class Daemon {
   std::unique_ptr<SensorWatch> sensors_;
   std::unique_ptr<CorosyncLink> corosync_;
   std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0
+  web::AlertWebhook alerts_{
+      loop_, ControlService::kFirstWebhookClient,
+      [this]() -> const ClusterState& { return driver_->controller().state(); },
+      [this](Event event) { consume(std::move(event)); }};
   std::unique_ptr<WebFrontend> web_;  // null if web_listen is `none`
 };
 
@@ -359,6 +364,7 @@ void Daemon::make_control() {
   hooks.make_cache = [this] { return make_cache(kLoopTimeout); };
   hooks.consume = [this](Event event) { consume(std::move(event)); };
   hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
+  hooks.reply_to_webhook = std::bind_front(&web::AlertWebhook::reply, &alerts_);
   control_ =
       std::make_unique<ControlService>(loop_, *metrics_, settings_.run_dir, std::move(hooks));
 }
@@ -449,6 +455,10 @@ void Daemon::make_web(const std::string& name) {
   http::HttpServerOptions options = http_options(settings_.web_listen, "web");
   options.names.insert(lower_ascii(name));
   for (const std::string& other : settings_.web_names) options.names.insert(lower_ascii(other));
+  if (!settings_.alert_token.empty()) {
+    options.webhook = http::Webhook{web::AlertWebhook::kPath, settings_.alert_token,
+                                    std::bind_front(&web::AlertWebhook::receive, &alerts_)};
+  }
   web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
                                        std::move(options), on_listener_change());
 }

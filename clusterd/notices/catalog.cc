@@ -69,6 +69,7 @@ struct Registration {
 #include "clusterd/notices/vm.h"
 #include "clusterd/notices/watchdog.h"
 #include "clusterd/notices/web.h"
+#include "clusterd/notices/webhook.h"
 #include "clusterd/notices/whatif.h"
 
 namespace clusterd {

@@ -25,3 +25,6 @@
 
 # TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml
+
+# The bearer token that enables the webhook for Alertmanager, in a file with the mode 0600:
+#   alert_token_file: /etc/clusterd/alert-token

@@ -6,6 +6,7 @@ global:
   evaluation_interval: 10s
 rule_files:
   - clusterd.rules.yml
+  # - hardware.rules.yml
 alerting:
   alertmanagers:
     - static_configs:

@@ -321,6 +321,7 @@ def main():
         found.append("there are no dashboards in etc/grafana")
     configuration = f"{ROOT}/etc/prometheus/prometheus.yml"
     found.append(promtool("check", "config", "--syntax-only", configuration))
+    found.append(promtool("test", "rules", f"{ROOT}/tests/alerts/hardware.yml"))
     written = subprocess.run([f"{ROOT}/etc/grafana/generate.py", "--check"], text=True,
                              capture_output=True, check=False)
     found.append(written.stdout + written.stderr)

@@ -80,6 +80,21 @@ Access AccessCheck::of(MHD_Connection* connection) {
   return check_password(user.get(), password.get(), source_of(connection));
 }
 
+Access AccessCheck::of_bearer(MHD_Connection* connection, const std::string& token) const {
+  if (access_.tls.certificates.empty() && source_of(connection) != "loopback") {
+    return Access::clear_text;
+  }
+  if (!access_.tls.client_ca.empty() && !has_valid_certificate(connection)) {
+    return Access::no_certificate;
+  }
+  const char* header = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Authorization");
+  const std::string_view given = header == nullptr ? "" : header;
+  const std::string expected = "Bearer " + token;
+  const bool equal = given.size() == expected.size() &&
+                     gnutls_memcmp(given.data(), expected.data(), given.size()) == 0;
+  return equal ? Access::granted : Access::wrong_token;
+}
+
 Access AccessCheck::check_password(const std::string& user, const std::string& password,
                                    const std::string& source) {
   Digest digest{};

@@ -15,10 +15,13 @@ namespace clusterd::http {
 
 enum class Access {
   granted,
+  foreign_host,    // see is_own_host(); AccessCheck does not check this
   no_certificate,  // none, or not signed by the client CA
   no_password,     // browsers try without one first
   wrong_password,
-  later,  // not checked, because of too many recent wrong passwords
+  later,        // not checked, because of too many recent wrong passwords
+  wrong_token,  // or none
+  clear_text,   // a token must not cross the network without TLS
 };
 
 // Checking a password with bcrypt takes 0.1 s or more, and one thread serves all clients. Each
@@ -32,6 +35,9 @@ class AccessCheck {
   explicit AccessCheck(const WebAccess& access);
 
   [[nodiscard]] Access of(MHD_Connection* connection);
+  // Like of(), but requires the bearer token instead of a password, and TLS unless the client is on
+  // the loopback interface. A token is too long to guess, so a wrong one starts no pause.
+  [[nodiscard]] Access of_bearer(MHD_Connection* connection, const std::string& token) const;
   // Checks the password of a client at the address `source`. Returns granted, wrong_password, or
   // later if the password was not checked because of a pause.
   [[nodiscard]] Access check_password(const std::string& user, const std::string& password,

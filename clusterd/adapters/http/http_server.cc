@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <charconv>
 #include <cstring>
 #include <exception>
 #include <utility>
@@ -82,21 +83,23 @@ struct HttpServer::Body {
 // These are called from C, so they must not throw.
 struct HttpServer::Callbacks {
   static MHD_Result request(void* self, MHD_Connection* connection, const char* url,
-                            const char* method, const char*, const char*, size_t*,
+                            const char* method, const char*, const char* data, size_t* size,
                             void** seen) noexcept {
     auto& server = *static_cast<HttpServer*>(self);
-    if (*seen == nullptr) {
-      *seen = &server;  // the first call has the headers, and the second the whole request
-      const bool reads = std::strcmp(method, "GET") == 0 || std::strcmp(method, "HEAD") == 0;
-      const bool body = text_or_nothing(header(connection, "Content-Length")) > "0" ||
-                        header(connection, "Transfer-Encoding") != nullptr;
-      if (reads && !body) return MHD_YES;
-      return server.reject(connection, 405, "not_permitted",
-                           "only GET and HEAD requests without a body are allowed")
-                 ? MHD_YES
-                 : MHD_NO;
+    Client& client = client_of(connection);
+    // The first call has the headers, further ones the parts of a body, and the last one nothing.
+    bool keep = true;
+    if (std::exchange(*seen, &server) == nullptr) {
+      keep = server.begin_request(connection, method, url);
+    } else if (!client.post) {
+      keep = server.respond(connection, url);
+    } else if (*size > 0) {
+      client.post->body.append(data, std::exchange(*size, 0));
+      keep = client.post->body.size() <= server.options_.webhook->max_body;
+    } else {
+      keep = server.finish_post(connection, client);
     }
-    return server.respond(connection, url) ? MHD_YES : MHD_NO;
+    return keep ? MHD_YES : MHD_NO;
   }
 
   static void connection(void* self, MHD_Connection* connection, void** context,
@@ -115,6 +118,7 @@ struct HttpServer::Callbacks {
   static void completed(void*, MHD_Connection* connection, void**, MHD_RequestTerminationCode) {
     Client& client = client_of(connection);
     client.responding = client.streaming = false;
+    client.post.reset();
     client.since = Clock::now();
   }
 
@@ -186,7 +190,8 @@ Status HttpServer::start() {
       1, MHD_OPTION_NOTIFY_CONNECTION, Callbacks::connection, this, MHD_OPTION_NOTIFY_COMPLETED,
       Callbacks::completed, this, MHD_OPTION_UNESCAPE_CALLBACK, Callbacks::leave_escaped, nullptr,
       MHD_OPTION_ARRAY, tls.data(), MHD_OPTION_END);
-  if (daemon_ == nullptr || wakeup_.fd() < 0) return Error{"cannot start libmicrohttpd"};
+  if (daemon_ == nullptr || wakeup_.fd() < 0 || responses_->fd() < 0)
+    return Error{"cannot start libmicrohttpd"};
   std::move(listening).value().socket.release();  // libmicrohttpd closes it
   thread_ = start_thread_without_signals([this] { run(); });
   return ok_status();
@@ -199,6 +204,9 @@ HttpServer::~HttpServer() {
   if (thread_.joinable()) thread_.join();
   for (Stream& stream : streams_) {
     if (std::exchange(stream.suspended, false)) MHD_resume_connection(stream.connection);
+  }
+  for (const Client& client : clients_) {
+    if (client.post && client.post->suspended) MHD_resume_connection(client.post->suspended);
   }
   if (daemon_ != nullptr) MHD_stop_daemon(daemon_);
 }
@@ -215,6 +223,7 @@ void HttpServer::run() {
     wait();
     wakeup_.clear();
     const auto now = Clock::now();
+    resume_posts();
     update_streams(now);
     close_slow_clients(now);
     // At its connection limit libmicrohttpd stops listening. After a connection has ended it needs
@@ -231,10 +240,11 @@ void HttpServer::run() {
 // occupy its slot until the next heartbeat.
 void HttpServer::wait() {
   const int events = MHD_get_daemon_info(daemon_, MHD_DAEMON_INFO_EPOLL_FD)->listen_fd;
-  std::vector<pollfd> inputs{{events, POLLIN, 0}, {wakeup_.fd(), POLLIN, 0}};
+  std::vector<pollfd> inputs{
+      {events, POLLIN, 0}, {wakeup_.fd(), POLLIN, 0}, {responses_->fd(), POLLIN, 0}};
   for (const Stream& stream : streams_) inputs.push_back({stream.client->fd, POLLRDHUP, 0});
   ::poll(inputs.data(), inputs.size(), poll_timeout());
-  auto input = inputs.begin() + 2;
+  auto input = inputs.begin() + 3;
   for (Stream& stream : streams_) {
     if ((input++)->revents == 0) continue;
     disconnect(*stream.client);
@@ -321,16 +331,77 @@ void HttpServer::clear_buffer(Stream& stream) {
   stream.sent = 0;
 }
 
-bool HttpServer::respond(MHD_Connection* to, const char* url) {
-  const char* host = header(to, "Host");
+Access HttpServer::access_of(MHD_Connection* connection) {
+  const char* host = header(connection, "Host");
   const bool host_allowed =
       options_.any_name || (host != nullptr && is_own_host(host, options_.names));
-  if (!host_allowed || is_foreign_fetch(to)) {
-    return reject(to, 403, "foreign_host",
-                  "use an IP address, localhost, or a host name that is listed in web_names in "
-                  "clusterd.yaml");
+  if (!host_allowed || is_foreign_fetch(connection)) return Access::foreign_host;
+  if (!Callbacks::client_of(connection).post) return check_.of(connection);
+  return check_.of_bearer(connection, options_.webhook->token);
+}
+
+bool HttpServer::begin_request(MHD_Connection* to, std::string_view method, const char* url) {
+  if (method == "POST" && options_.webhook && options_.webhook->path == url) return begin_post(to);
+  const bool body = text_or_nothing(header(to, "Content-Length")) > "0" ||
+                    header(to, "Transfer-Encoding") != nullptr;
+  if ((method == "GET" || method == "HEAD") && !body) return true;
+  return reject(to, 405, "not_permitted", "only GET and HEAD requests without a body are allowed");
+}
+
+// The body is read only after the client has authenticated. libmicrohttpd cannot respond in the
+// middle of a body, so its size must be known in advance.
+bool HttpServer::begin_post(MHD_Connection* to) {
+  Callbacks::client_of(to).post = Post{};
+  if (const Access access = access_of(to); access != Access::granted) {
+    return deny_access(to, access);
   }
-  if (const Access access = check_.of(to); access != Access::granted) {
+  const std::string length = text_or_nothing(header(to, "Content-Length"));
+  std::size_t size = 0;
+  const auto parsed = std::from_chars(length.data(), length.data() + length.size(), size);
+  if (parsed.ec != std::errc{} || header(to, "Transfer-Encoding") != nullptr) {
+    return reject(to, 411, "malformed", "a Content-Length header is required");
+  }
+  if (size <= options_.webhook->max_body) return true;
+  return reject(to, 413, "malformed", "the body is too large: send smaller groups of alerts");
+}
+
+// This is called when the body is complete, and again when the handler has responded.
+bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
+  Post& post = *client.post;
+  if (post.response) {
+    if (post.response->status / 100 == 4) options_.on_rejected("malformed");
+    return send(to, std::move(*post.response));
+  }
+  const auto waits = [](const Client& other) { return other.post && other.post->suspended; };
+  if (std::cmp_greater_equal(std::ranges::count_if(clients_, waits),
+                             options_.webhook->max_waiting)) {
+    return reject(to, 503, "too_many_clients", "the server is busy: try again later");
+  }
+  try {
+    options_.webhook->handle(post.body,
+                             [responses = responses_, waiting = &post](HttpResponse response) {
+                               responses->post({waiting, std::move(response)});
+                             });
+  } catch (const std::exception& error) {
+    options_.log(std::string("Cannot handle a request to the webhook: ") + error.what());
+    return reject(to, 500, "failed", "internal error: see the log of clusterd");
+  }
+  client.responding = true;
+  client.since = Clock::now();
+  post.suspended = to;
+  MHD_suspend_connection(to);
+  return true;
+}
+
+void HttpServer::resume_posts() {
+  for (auto& [post, response] : responses_->take()) {
+    post->response = std::move(response);
+    MHD_resume_connection(std::exchange(post->suspended, nullptr));
+  }
+}
+
+bool HttpServer::respond(MHD_Connection* to, const char* url) {
+  if (const Access access = access_of(to); access != Access::granted) {
     return deny_access(to, access);
   }
   HttpRequest request;
@@ -368,6 +439,16 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
 bool HttpServer::deny_access(MHD_Connection* to, Access why) {
   constexpr const char* kText = "text/plain; charset=utf-8";
   switch (why) {
+    case Access::foreign_host:
+      return reject(to, 403, "foreign_host",
+                    "use an IP address, localhost, or a host name that is listed in web_names in "
+                    "clusterd.yaml");
+    case Access::clear_text:
+      return reject(to, 403, "not_permitted",
+                    "the webhook requires TLS except on the loopback interface: set web_config in "
+                    "clusterd.yaml, and replace the token");
+    case Access::wrong_token:
+      return reject(to, 401, "wrong_password", "the bearer token is missing or incorrect");
     case Access::no_certificate:
       return reject(to, 403, "no_certificate",
                     "a client certificate signed by this server's client CA is required");
@@ -410,7 +491,8 @@ bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedResponse
   MHD_add_response_header(response, "Cache-Control", "no-cache");
   MHD_add_response_header(response, "ETag", tag.c_str());
   if (status == 401) {
-    MHD_add_response_header(response, "WWW-Authenticate", R"(Basic realm="clusterd")");
+    MHD_add_response_header(response, "WWW-Authenticate",
+                            Callbacks::client_of(to).post ? "Bearer" : R"(Basic realm="clusterd")");
   }
   if (status == 429) MHD_add_response_header(response, "Retry-After", "1");
   if (status == 405) MHD_add_response_header(response, "Allow", "GET, HEAD");

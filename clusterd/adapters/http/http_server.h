@@ -1,9 +1,9 @@
-// HttpServer: a read-only HTTP server for browsers and Prometheus, built on libmicrohttpd.
+// HttpServer: an HTTP server for browsers, Prometheus and Alertmanager, built on libmicrohttpd.
 //
 // One separate thread serves all connections, so clients cannot delay the main loop. The numbers of
 // connections and streams, the duration of requests and responses, the size of a request and the
-// memory for unsent responses are all bounded. Only GET and HEAD without a body are accepted.
-// A stream is a long-lived response that carries server-sent events.
+// memory for unsent responses are all bounded. Only GET and HEAD without a body are accepted,
+// and POST for the webhook. A stream is a long-lived response that carries server-sent events.
 #pragma once
 
 #include <atomic>
@@ -12,6 +12,7 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <thread>
@@ -30,11 +31,25 @@ struct MHD_Response;
 
 namespace clusterd::http {
 
+// A path that accepts POST requests from clients that have a bearer token.
+struct Webhook {
+  using Respond = std::function<void(HttpResponse)>;
+
+  std::string path;
+  std::string token;
+  // Called on the server's thread, and must not block. Unless it throws, `respond` must be called
+  // exactly once. Any thread may do so, also after the server's destruction.
+  std::function<void(const std::string& body, Respond respond)> handle;
+  std::size_t max_body = 256 * 1024;  // bytes
+  std::size_t max_waiting = 32;       // requests for which `respond` has not been called
+};
+
 struct HttpServerOptions {
   std::string listen = "127.0.0.1:9466";  // IP address and port; see listen_at()
   std::set<std::string> names;  // accepted in the Host header, besides localhost and IP addresses
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
+  std::optional<Webhook> webhook;
   std::size_t max_connections = 256;
   std::size_t max_streams = 64;               // a further stream replaces the oldest one
   std::size_t max_unsent = 64 * 1024 * 1024;  // bytes of all unsent responses
@@ -66,11 +81,19 @@ class HttpServer final {
 
  private:
   using Clock = std::chrono::steady_clock;
+  // A request to the webhook.
+  struct Post {
+    std::string body;
+    MHD_Connection* suspended = nullptr;  // until the handler responds; it cannot close meanwhile
+    std::optional<HttpResponse> response;
+  };
+  using Responses = Mailbox<std::pair<Post*, HttpResponse>>;
   struct Client {
     int fd = -1;
     bool responding = false;  // false while a request is being received
     bool streaming = false;
     Clock::time_point since;  // when the current phase began
+    std::optional<Post> post;
   };
   struct Stream {
     HttpServer* server = nullptr;
@@ -91,6 +114,8 @@ class HttpServer final {
   void wait();
   [[nodiscard]] int poll_timeout() const;
   [[nodiscard]] bool connections_are_scarce() const;
+  [[nodiscard]] Access access_of(MHD_Connection* connection);
+  void resume_posts();
   void close_slow_clients(Clock::time_point now);
   void update_streams(Clock::time_point now);
   void feed(Stream& stream, std::string_view text);
@@ -98,6 +123,9 @@ class HttpServer final {
   void disconnect(const Client& client);
 
   // These return false if the connection must be closed.
+  [[nodiscard]] bool begin_request(MHD_Connection* to, std::string_view method, const char* url);
+  [[nodiscard]] bool begin_post(MHD_Connection* to);
+  [[nodiscard]] bool finish_post(MHD_Connection* to, Client& client);
   [[nodiscard]] bool respond(MHD_Connection* to, const char* url);
   [[nodiscard]] bool deny_access(MHD_Connection* to, Access why);
   [[nodiscard]] bool reject(MHD_Connection* to, int status, const char* kind, const char* why);
@@ -112,6 +140,7 @@ class HttpServer final {
   ResponseCache cache_;
   int port_ = 0;
   Wakeup wakeup_;
+  const std::shared_ptr<Responses> responses_ = std::make_shared<Responses>();
   MHD_Daemon* daemon_ = nullptr;
   std::list<Client> clients_;
   std::list<Stream> streams_;

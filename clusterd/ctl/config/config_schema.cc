@@ -275,7 +275,9 @@ Json of(const T& value, const Format& format) {
 Json of_node_settings() {
   Json mapping = of_section(config::NodeSettings{});
   mapping["properties"]["virt_type"] = {{"enum", Json::array({"kvm", "qemu"})}, {"default", "kvm"}};
-  mapping["properties"]["web_config"] = of_text(schema::formats::text(limits::kDetail));
+  for (const char* file : {"web_config", "alert_token_file"}) {
+    mapping["properties"][file] = of_text(schema::formats::text(limits::kDetail));
+  }
   return mapping;
 }
 

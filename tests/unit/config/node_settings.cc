@@ -168,4 +168,20 @@ TEST_CASE("node settings: errors of the web-config file are reported with the ot
         std::vector<std::string>{"1:1", "2:1"});
 }
 
+TEST_CASE("node settings: the alert token is long, and its file is private") {
+  const WebFolder folder;
+  const std::string text = "alert_token_file: " + folder.path + "/token\n";
+  const std::string token(32, 'a');
+  CHECK(std::get<NodeSettings>(load_text("web_listen: none\n")).alert_token.empty());
+  CHECK(errors_of(text).size() == 1);
+  folder.write("token", token + "\n");
+  CHECK(std::get<NodeSettings>(load_text(text)).alert_token == token);
+  folder.write("token", token, 0640);
+  CHECK(errors_of(text).size() == 1);
+  for (const std::string& invalid : {std::string(), token.substr(1), token + "\n" + token}) {
+    folder.write("token", invalid);
+    CHECK(errors_of(text).size() == 1);
+  }
+}
+
 }  // namespace node_settings_test

@@ -158,7 +158,8 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
   const Json document = description();
   for (const auto& [path, item] : document.at("paths").items()) {
     INFO(path);
-    CHECK(item.size() == 1);  // only GET
+    CHECK(item.size() == 1);
+    if (path == "/api/v1/alerts") continue;  // the only POST, which AlertWebhook serves
     const auto query =
         path == "/api/v1/what-if" ? web::Parameters{{"down", "n2"}} : web::Parameters{};
     const HttpResponse serve_query = fixture.get(with_path_parameters(path), query);

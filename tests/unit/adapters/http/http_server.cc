@@ -7,6 +7,7 @@
 #include <sys/resource.h>
 #include <zlib.h>
 
+#include <future>
 #include <map>
 #include <mutex>
 
@@ -112,6 +113,19 @@ std::string https_get(int port, const std::string& ca, const Certified* own = nu
   const CURLcode result = ::curl_easy_perform(curl.get());
   UNSCOPED_INFO(::curl_easy_strerror(result));
   return result == CURLE_OK ? body : "";
+}
+
+const std::string kBearer = "Authorization: Bearer secret\r\n";
+
+std::string post_of(const std::string& body, const std::string& headers = kBearer) {
+  return "POST /hook HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" + headers +
+         "Content-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body;
+}
+
+HttpReply reply_to(int port, const std::string& request) {
+  const HttpClient client(port);
+  REQUIRE(client.write(request));
+  return parse_reply(client.read());
 }
 
 std::string unpacked(const std::string& packed, std::size_t max_size) {
@@ -419,6 +433,57 @@ TEST_CASE("http server: only IP addresses, localhost and configured names are it
                             "localhost:80:80", "localhost:x", "[::1]x", "10.0.0.1@evil.org"}) {
     INFO(other);
     CHECK_FALSE(is_own_host(other, names));
+  }
+}
+
+TEST_CASE("http: the webhook requires its token and a bounded body, and the token reads nothing") {
+  CHECK(reply_to(Served().port(), post_of("a")).status == 405);
+  std::atomic<int> handled = 0;
+  Served served([&](HttpServerOptions& options) {
+    options.access.users["alice"] = hash_of("secret");
+    const auto echo = [&](const std::string& body, const Webhook::Respond& respond) {
+      ++handled;
+      respond({200, "text/plain", body});
+    };
+    options.webhook = Webhook{"/hook", "secret", echo, 100};
+  });
+  for (const char* wrong : {"", "Authorization: Bearer secreT\r\n", "Authorization: Bearer s\r\n",
+                            "Authorization: Basic YWxpY2U6c2VjcmV0\r\n"}) {
+    CHECK(reply_to(served.port(), post_of("a", wrong)).status == 401);
+  }
+  CHECK(served.rejected("wrong_password") == 4);
+  CHECK(reply_to(served.port(), post_of(std::string(101, 'a'))).status == 413);
+  const std::string headers = "Host: localhost\r\n" + kBearer;
+  CHECK(
+      http_get(served.port(), "/hook", headers + "Transfer-Encoding: chunked\r\n", "POST").status ==
+      411);
+  CHECK(http_get(served.port(), "/other", headers, "POST").status == 405);
+  CHECK(http_get(served.port(), "/other", headers).status == 401);
+  CHECK(handled == 0);
+  CHECK(reply_to(served.port(), post_of(std::string(100, 'a'))).body == std::string(100, 'a'));
+}
+
+TEST_CASE("http: a request that waits for the webhook delays neither other clients nor the end") {
+  std::promise<Webhook::Respond> called;
+  Served served([&](HttpServerOptions& options) {
+    const auto keep = [&](const std::string&, const Webhook::Respond& respond) {
+      called.set_value(respond);
+    };
+    options.webhook = Webhook{"/hook", "secret", keep, 100, 1};
+  });
+  const HttpClient client(served.port());
+  REQUIRE(client.write(post_of("a")));
+  const Webhook::Respond respond = called.get_future().get();
+  CHECK(http_get(served.port(), "/page").status == 200);
+  CHECK(reply_to(served.port(), post_of("b")).status == 503);
+  SECTION("the handler responds") {
+    respond({200, "text/plain", "applied"});
+    CHECK(parse_reply(client.read()).body == "applied");
+  }
+  SECTION("the server stops first") {
+    served.server.reset();
+    respond({200, "text/plain", "applied"});
+    CHECK(parse_reply(client.read()).status == 0);
   }
 }
 
