@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 import urllib.parse
 
 from . import network
@@ -23,26 +24,21 @@ receivers: [ { name: lab } ]
 """
 
 
-class Monitoring:
-    """A context manager that starts and stops both programs."""
+class Alertmanager:
+    """A context manager that starts and stops Alertmanager. `files` maps the names of further
+    files, to which the configuration may refer, to their content."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, configuration=ALERTMANAGER_CONFIGURATION, files=None):
         self._topology = cluster.topology
         self._folder = os.path.join(self._topology.directory, "monitoring")
+        self._files = {"alertmanager.yml": configuration, **(files or {})}
         self._programs = []
 
     def __enter__(self):
-        write_file(f"{self._folder}/prometheus.yml", self._configuration())
-        write_file(f"{self._folder}/alertmanager.yml", ALERTMANAGER_CONFIGURATION)
-        shutil.copyfile(RULES, f"{self._folder}/clusterd.rules.yml")
+        for name, text in self._files.items():
+            write_file(f"{self._folder}/{name}", text)
         try:
-            self._start("prometheus", "--config.file", "--storage.tsdb.path",
-                        f"--web.listen-address={PROMETHEUS}")
-            self._start("prometheus-alertmanager", "--config.file", "--storage.path",
-                        f"--web.listen-address={ALERTMANAGER}", "--cluster.listen-address=")
-            wait_until(lambda: self.query("count(up == 1)") == len(self._topology.nodes),
-                       START_TIMEOUT, "Prometheus scrapes every node")
-            wait_until(lambda: self.alerts() is not None, START_TIMEOUT, "Alertmanager responds")
+            self._start_all()
         except BaseException:
             self.__exit__()
             raise
@@ -52,6 +48,56 @@ class Monitoring:
         for program in self._programs:
             program.kill()
             program.wait()
+
+    def send(self, labels, resolved=False):
+        """Adds an alert, as Prometheus would. It fires for an hour unless it is resolved."""
+        end = time.gmtime(time.time() + (0 if resolved else 3600))
+        run([*network.enter(self._topology.switch_namespace), "amtool", "alert", "add",
+             f"--alertmanager.url=http://{ALERTMANAGER}", time.strftime("--end=%FT%TZ", end),
+             "--start=2020-01-01T00:00:00Z",
+             *(f"{name}={value}" for name, value in labels.items())])
+
+    def alerts(self):
+        """Returns the active alerts as {(alert name, VM or node or "")}, or None if Alertmanager
+        does not respond."""
+        reply = self._get(f"http://{ALERTMANAGER}/api/v2/alerts")
+        if reply is None:
+            return None
+        return {(alert["labels"]["alertname"],
+                 alert["labels"].get("vm") or alert["labels"].get("node") or "")
+                for alert in reply if alert["status"]["state"] == "active"}
+
+    def _start_all(self):
+        self._start("prometheus-alertmanager", "--config.file", "--storage.path",
+                    f"--web.listen-address={ALERTMANAGER}", "--cluster.listen-address=")
+        wait_until(lambda: self.alerts() is not None, START_TIMEOUT, "Alertmanager responds")
+
+    def _start(self, program, configuration, storage, *options):
+        name = program.rpartition("-")[2]
+        with open(f"{self._folder}/{name}.log", "wb") as log:
+            self._programs.append(subprocess.Popen(
+                [*network.enter(self._topology.switch_namespace), program,
+                 f"{configuration}={self._folder}/{name}.yml", f"{storage}={self._folder}/{name}",
+                 *options], stdout=log, stderr=log, cwd=self._folder))
+
+    def _get(self, url):
+        with contextlib.suppress(LabError, ValueError):
+            return json.loads(run([*network.enter(self._topology.switch_namespace), "busybox",
+                                   "wget", "-q", "-O", "-", url], timeout=5).stdout)
+        return None
+
+
+class Monitoring(Alertmanager):
+    """A context manager that starts and stops both programs."""
+
+    def _start_all(self):
+        super()._start_all()
+        write_file(f"{self._folder}/prometheus.yml", self._configuration())
+        shutil.copyfile(RULES, f"{self._folder}/clusterd.rules.yml")
+        self._start("prometheus", "--config.file", "--storage.tsdb.path",
+                    f"--web.listen-address={PROMETHEUS}")
+        wait_until(lambda: self.query("count(up == 1)") == len(self._topology.nodes),
+                   START_TIMEOUT, "Prometheus scrapes every node")
 
     def query(self, expression):
         """Returns the value of an expression, or None unless it yields exactly one series."""
@@ -74,16 +120,6 @@ class Monitoring:
         return [(series["metric"], series["values"] if step else [series["value"]])
                 for series in reply["data"]["result"]]
 
-    def alerts(self):
-        """Returns the active alerts as {(alert name, VM or node or "")}, or None if Alertmanager
-        does not respond."""
-        reply = self._get(f"http://{ALERTMANAGER}/api/v2/alerts")
-        if reply is None:
-            return None
-        return {(alert["labels"]["alertname"],
-                 alert["labels"].get("vm") or alert["labels"].get("node") or "")
-                for alert in reply if alert["status"]["state"] == "active"}
-
     def fired(self):
         """Returns the names of all alerts that have fired in the last hour."""
         reply = self._get(f"http://{PROMETHEUS}/api/v1/query?query=" + urllib.parse.quote(
@@ -100,17 +136,3 @@ rule_files: [ clusterd.rules.yml ]
 alerting: {{ alertmanagers: [ {{ static_configs: [ {{ targets: ["{ALERTMANAGER}"] }} ] }} ] }}
 scrape_configs: [ {{ job_name: clusterd, static_configs: {targets} }} ]
 """
-
-    def _start(self, program, configuration, storage, *options):
-        name = program.rpartition("-")[2]
-        with open(f"{self._folder}/{name}.log", "wb") as log:
-            self._programs.append(subprocess.Popen(
-                [*network.enter(self._topology.switch_namespace), program,
-                 f"{configuration}={self._folder}/{name}.yml", f"{storage}={self._folder}/{name}",
-                 *options], stdout=log, stderr=log, cwd=self._folder))
-
-    def _get(self, url):
-        with contextlib.suppress(LabError, ValueError):
-            return json.loads(run([*network.enter(self._topology.switch_namespace), "busybox",
-                                   "wget", "-q", "-O", "-", url], timeout=5).stdout)
-        return None
