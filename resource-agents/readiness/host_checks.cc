@@ -15,6 +15,7 @@
 #include <filesystem>
 #include <fstream>
 #include <memory>
+#include <optional>
 #include <set>
 #include <sstream>
 #include <system_error>
@@ -103,20 +104,52 @@ bool leads_off_host(const std::string& device) {
   return ::access((device + "/device").c_str(), F_OK) == 0;
 }
 
+// Returns the names in a directory of sysfs, which vanishes together with its interface.
+std::set<std::string> sysfs_entries(const std::string& directory) {
+  std::set<std::string> names;
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
+       entry.increment(error)) {
+    names.insert(entry->path().filename());
+  }
+  return names;
+}
+
 // The taps of guests are never uplinks. A veth is one only if the bridge has no better candidate,
 // because it may lead to a container, whose working link would hide a failed network card.
 std::set<std::string> uplinks_of(const std::string& bridge, const std::string& devices) {
   std::set<std::string> external;
   std::set<std::string> others;
-  std::error_code error;
-  for (std::filesystem::directory_iterator port(devices + "/" + bridge + "/brif", error), end;
-       !error && port != end; port.increment(error)) {
-    const std::string name = port->path().filename();
+  for (const std::string& name : sysfs_entries(devices + "/" + bridge + "/brif")) {
     const std::string device = devices + "/" + name;
     if (::access((device + "/tun_flags").c_str(), F_OK) == 0) continue;
     (leads_off_host(device) ? external : others).insert(name);
   }
   return external.empty() ? others : external;
+}
+
+// Returns the interfaces that carry the frames of one that is not a bridge: the members of a bond,
+// the parent of a VLAN, or the bridge at the other end of a veth pair.
+std::set<std::string> carriers_of(const std::string& name, const std::string& devices) {
+  constexpr std::string_view kLower = "lower_";
+  std::set<std::string> carriers;
+  if (::access((devices + "/" + name + "/device").c_str(), F_OK) == 0) return carriers;  // a card
+  for (const std::string& entry : sysfs_entries(devices + "/" + name)) {
+    if (entry.starts_with(kLower)) carriers.insert(entry.substr(kLower.size()));
+  }
+  const std::string index = read_attribute(devices + "/" + name + "/ifindex");
+  const std::string peer = read_attribute(devices + "/" + name + "/iflink");
+  if (!carriers.empty() || peer == index) return carriers;
+  for (const std::string& other : sysfs_entries(devices)) {
+    const std::string device = devices + "/" + other;
+    // The index of a peer in another namespace may also be that of an unrelated interface here.
+    if (read_attribute(device + "/ifindex") != peer) continue;
+    if (read_attribute(device + "/iflink") != index) continue;
+    std::error_code not_a_port;
+    const auto bridge = std::filesystem::read_symlink(device + "/brport/bridge", not_a_port);
+    if (!not_a_port) carriers.insert(bridge.filename());
+  }
+  return carriers;
 }
 
 // The port of a container disappears when the container stops, which is no fault.
@@ -145,22 +178,39 @@ std::string track_uplinks(std::set<std::string> uplinks, const std::string& devi
   return {};
 }
 
-ResourceResult check_uplink(const Need& need, const std::string& devices,
-                            const std::string& records) {
-  const auto is_down = [&](const std::string& name) { return is_link_down(devices + "/" + name); };
-  const std::set<std::string> uplinks =
-      need.kind == NeedKind::bridge ? uplinks_of(need.name, devices) : std::set{need.name};
-  if (need.kind == NeedKind::bridge && need.name.find('/') == std::string::npos) {
-    const std::string lost = track_uplinks(uplinks, devices, records + "/" + need.name);
-    if (!lost.empty()) return {CheckCause::no_uplink, need.name + " has lost its port " + lost};
+// Follows an interface down to the network cards. Its own state is not enough: the taps of guests
+// keep a bridge and the VLANs on it up, and a bond without link monitoring is always up. Returns
+// nullopt if no path is meant to leave the host. `above` has the interfaces that led here.
+std::optional<ResourceResult> trace_uplink(const std::string& name, bool is_bridge,
+                                           const std::string& devices, const std::string& records,
+                                           std::set<std::string> above = {}) {
+  if (!above.insert(name).second) return std::nullopt;
+  const std::string device = devices + "/" + name;
+  is_bridge = is_bridge || ::access((device + "/brif").c_str(), F_OK) == 0;
+  const auto below = is_bridge ? uplinks_of(name, devices) : carriers_of(name, devices);
+  if (is_bridge && name.find('/') == std::string::npos) {
+    const std::string lost = track_uplinks(below, devices, records + "/" + name);
+    if (!lost.empty()) {
+      return ResourceResult{CheckCause::no_uplink, name + " has lost its port " + lost};
+    }
   }
-  if (uplinks.empty()) return {};
-  if (std::ranges::all_of(uplinks, is_down)) {
-    return {CheckCause::no_uplink, fmt::format("no link on {}", fmt::join(uplinks, ", "))};
+  bool connected = below.empty() && !is_bridge;
+  std::set<std::string> faults;
+  for (const std::string& lower : below) {
+    const auto result = trace_uplink(lower, false, devices, records, above);
+    if (result && result->cause == CheckCause::none) {
+      connected = true;
+    } else if (result) {
+      faults.insert(result->detail);
+    }
   }
-  // A bridge is also down if it is disabled, or if the spanning tree blocks all of its ports.
-  if (is_down(need.name)) return {CheckCause::no_uplink, need.name + " is down"};
-  return {};
+  if (connected) {
+    // A bridge is also down if it is disabled, or if the spanning tree blocks all of its ports.
+    if (!is_link_down(device)) return ResourceResult{};
+    faults = {"no link on " + name};
+  }
+  if (faults.empty()) return std::nullopt;
+  return ResourceResult{CheckCause::no_uplink, fmt::format("{}", fmt::join(faults, ", "))};
 }
 
 }  // namespace
@@ -174,8 +224,11 @@ ResourceResult check_exists(const std::string& path) {
 
 ResourceResult check_interface(const Need& need, const std::string& devices,
                                const std::string& records) {
-  if (::if_nametoindex(need.name.c_str()) != 0) return check_uplink(need, devices, records);
-  return path_failure(errno == ENODEV ? ENOENT : errno);
+  if (::if_nametoindex(need.name.c_str()) == 0) {
+    return path_failure(errno == ENODEV ? ENOENT : errno);
+  }
+  return trace_uplink(need.name, need.kind == NeedKind::bridge, devices, records)
+      .value_or(ResourceResult{});
 }
 
 ResourceResult check_any_interface(const std::vector<std::string>& names,

@@ -191,6 +191,60 @@ TEST_CASE("resource checks: a bridge fails only if all of its uplinks are down o
   CHECK(cause() == CheckCause::none);
 }
 
+TEST_CASE("resource checks: the uplink is followed through VLANs, bonds and other bridges") {
+  const test::TemporaryFolder devices;
+  const auto set = [&](const std::string& file, const char* value = "") {
+    fs::create_directories(fs::path(devices.path + "/" + file).parent_path());
+    std::ofstream(devices.path + "/" + file) << value << "\n";
+  };
+  const auto cause = [&] {
+    return check_interface({NeedKind::bridge, "lo"}, devices.path, devices.path + "/records").cause;
+  };
+  const auto join_with_veth = [&] {
+    for (const char* port : {"lo/brif/near", "br1/brif/far", "far/brport/state"}) set(port);
+    for (const char* file : {"near/ifindex", "far/iflink"}) set(file, "7");
+    for (const char* file : {"near/iflink", "far/ifindex"}) set(file, "8");
+    set("near/brport/state");
+    fs::create_directory_symlink("../../lo", devices.path + "/near/brport/bridge");
+    fs::create_directory_symlink("../../br1", devices.path + "/far/brport/bridge");
+  };
+  // Only the network cards ever report that they are down.
+  set("eth0/device");
+  set("eth1/device");
+  set("bond0/uevent", "DEVTYPE=bond");
+  set("bond0/lower_eth0");
+  set("bond0/lower_eth1");
+  set("vlan5/uevent", "DEVTYPE=vlan");
+  set("tap0/tun_flags");
+  set("br1/brif/tap0");
+
+  SECTION("a VLAN on a bond") {
+    set("lo/brif/vlan5");
+    set("vlan5/lower_bond0");
+  }
+  SECTION("a VLAN on a bridge") {
+    set("lo/brif/vlan5");
+    set("vlan5/lower_br1");
+    set("vlan5/operstate", "lowerlayerdown");
+    CHECK(cause() == CheckCause::none);  // br1 is a private network
+    set("vlan5/operstate", "up");
+    set("br1/brif/bond0");
+  }
+  SECTION("a veth pair to a bridge") {
+    join_with_veth();
+    CHECK(cause() == CheckCause::none);  // both are one private network
+    set("br1/brif/bond0");
+  }
+  set("eth0/operstate", "down");
+  CHECK(cause() == CheckCause::none);
+  set("eth1/operstate", "down");
+  CHECK(cause() == CheckCause::no_uplink);
+  set("eth0/operstate", "up");
+  CHECK(cause() == CheckCause::none);
+  set("bond0/operstate", "down");
+  CHECK(cause() == CheckCause::no_uplink);
+}
+
 TEST_CASE("resource checks: a network that forwards to interfaces needs one that works") {
   const test::TemporaryFolder devices;
   const std::vector<std::string> names{"absent0", "lo", "absent1"};
