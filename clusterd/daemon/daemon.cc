@@ -20,6 +20,7 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/adapters/store/file_recording.h"
 #include "clusterd/base/text.h"
+#include "clusterd/daemon/bridge_watch.h"
 #include "clusterd/daemon/calendar_watch.h"
 #include "clusterd/daemon/control_service.h"
 #include "clusterd/daemon/group_links.h"
@@ -476,6 +477,9 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   }
   watch_sleep();
   watch_pacemaker();
+  BridgeWatch bridges(loop_, driver_->controller(),
+                      {[this] { return with_daemon_facts(driver_->controller().local_view()); },
+                       [this](Event event) { consume(std::move(event)); }, warn_from_any_thread()});
   CalendarWatch calendar(loop_, driver_->controller(), settings_.web_access.tls,
                          [this](Event event) { consume(std::move(event)); });
   // WatchdogSec applies from here on, so loading a large state is not limited by it.

@@ -104,6 +104,8 @@ ResourceResult check_network(virConnect* libvirt, const Need& need) {
   }
   result = check_interface({NeedKind::bridge, bridge});
   if (result.cause == CheckCause::missing) result.detail = "the node lacks its bridge " + bridge;
+  // ConditionMonitor applies the result of the bridge's probe to the network.
+  if (result.cause == CheckCause::none) result.detail = bridge;
   return result;
 }
 

@@ -20,6 +20,10 @@ void ConditionMonitor::on(const FaultsObserved& event) {
 
 void ConditionMonitor::on(const ResourcesChecked& event) {
   for (const auto& [need, result] : event.results) {
+    if (result.cause == CheckCause::none) {
+      bridges_.erase(need);
+      if (!result.detail.empty()) bridges_[need] = result.detail;
+    }
     if (result.cause == CheckCause::no_uplink) {
       lost_uplinks_[need] = result.detail;
     } else if (result.cause != CheckCause::timeout) {
@@ -33,8 +37,15 @@ ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& con
   const ClusterState& state = context.state();
   const NodeState& node = state.nodes.at(context.self().node);
   Faults faults = observed_;
-  std::erase_if(lost_uplinks_, [&](const auto& lost) { return !readiness.watches(lost.first); });
-  for (const auto& [key, detail] : lost_uplinks_) {
+  const auto is_unused = [&](const auto& entry) { return !readiness.watches(entry.first); };
+  std::erase_if(lost_uplinks_, is_unused);
+  std::erase_if(bridges_, is_unused);
+  auto failed_needs = lost_uplinks_;
+  for (const auto& [key, bridge] : bridges_) {
+    const auto probed = observed_.find({ConditionKind::guest_network, bridge});
+    if (probed != observed_.end()) failed_needs.emplace(key, probed->second);
+  }
+  for (const auto& [key, detail] : failed_needs) {
     if (const auto need = readiness.need_of(state, key)) {
       faults[{ConditionKind::guest_network, sanitize_line(need->name, limits::kName)}] = detail;
     }

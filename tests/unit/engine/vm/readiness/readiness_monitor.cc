@@ -11,6 +11,7 @@
 #include "clusterd/engine/placement/protection/coverage.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/conditions/condition_monitor.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
@@ -18,6 +19,7 @@
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/offline.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/runtime/bridge_probe.h"
 #include "tests/support/component_bench.h"
 
 namespace readiness_monitor_test {
@@ -488,6 +490,34 @@ TEST_CASE_METHOD(Cluster, "readiness: a node without an uplink raises an alarm a
   builder.lose("n1").record_death("n1");
   const auto plan = plan_starts(state(), {{builder.vm_id("web"), Cause::node_lost}}, state().time);
   CHECK(std::holds_alternative<Chosen>(plan.at(0).result));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: a failed probe of a bridge affects its libvirt network") {
+  const Need lan{NeedKind::network, "lan"};
+  const Need other{NeedKind::network, "other"};
+  declare("web", {lan, other});
+  settle();
+  ConditionMonitor conditions;
+  conditions.on(ResourcesChecked{
+      {{key_of(lan), {CheckCause::none, "br0"}}, {key_of(other), {CheckCause::none, "br1"}}}});
+  conditions.on(FaultsObserved{ConditionKind::guest_network, {{"br0", "silent"}}});
+  Daemon& daemon = daemons.front();
+  conditions.reconcile(daemon, daemon.monitor);
+  daemon.next_step(state().config.cluster.conditions.raise_after);
+  conditions.reconcile(daemon, daemon.monitor);
+  const NodeConditions reported = daemon.only<ReportConditions>().conditions;
+  CHECK(reported.contains({ConditionKind::guest_network, "lan"}));
+  CHECK_FALSE(reported.contains({ConditionKind::guest_network, "other"}));
+}
+
+TEST_CASE_METHOD(Cluster, "readiness: no probe is expected from a node that is off the bridge") {
+  declare("web", {kBridge, kDisk});
+  set(n1, kDisk, {CheckCause::missing});
+  set(n2, kBridge, {CheckCause::missing});
+  set(n3, kBridge, {CheckCause::no_uplink});
+  settle();
+  CHECK(nodes_off_bridge(state(), "br0") == std::set{n2, n3});
+  CHECK(nodes_off_bridge(state(), "br1").empty());
 }
 
 TEST_CASE_METHOD(TwoDisks,
