@@ -27,6 +27,12 @@ def node_state(cluster, via, name):
     return states.get(name)
 
 
+def network_conditions(cluster, via):
+    """Returns {node: phase} for the nodes that have a condition of the kind guest_network."""
+    return {node["name"]: condition["phase"] for node in status(cluster, via)["nodes"]
+            for condition in node["conditions"] if condition["kind"] == "guest_network"}
+
+
 def wait_reserve(cluster, via, tolerated, limit, deadline=30.0):
     """Waits until `via` reports this number of recoverable failures and this limit code."""
     def reported():

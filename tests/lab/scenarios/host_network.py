@@ -3,7 +3,8 @@
 """Faults of a host's network and of libvirt's ports are reported, and do not stop a failover.
 
 The VM `silent` has no operating system and sends no packet, so the switch can learn its port only
-from clusterd's announcement. It uses the guests' bridge and a bridge that has no uplink.
+from clusterd's announcement. It uses the guests' bridge and a bridge that has no uplink. It has
+`migration: restart`, so the default policy for a lost uplink must leave it running.
 """
 
 import json
@@ -20,7 +21,7 @@ from clusterlab.notices import find, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import LINKS, REPOSITORY  # noqa: E402
 from clusterlab.view import (  # noqa: E402
-    doctor, events, last_event, status, vms, wait_online, wait_vms)
+    disruptions, doctor, events, last_event, network_conditions, status, vms, wait_online, wait_vms)
 from clusterlab.wait import wait_until  # noqa: E402
 
 MAC = "52:54:00:00:18:01"
@@ -36,7 +37,9 @@ DOMAIN = f"""<domain type='qemu'><name>silent</name>
 <interface type='bridge'><source bridge='isolated'/><mac address='52:54:00:00:18:02'/>
 <model type='virtio'/><rom enabled='no'/></interface>
 </devices></domain>"""
-DECLARATION = "vms:\n  silent: { domain: silent.xml, placement: { prefer: [n1, n2] } }\n"
+DECLARATION = """vms:
+  silent: { domain: silent.xml, migration: restart, placement: { prefer: [n1, n2] } }
+"""
 
 
 def body(scenario):
@@ -46,7 +49,7 @@ def body(scenario):
         node.run(["ip", "link", "add", "isolated", "up", "type", "bridge"])
     # Admission control would reject a `vm start` while no second node has an uplink.
     cluster.initialize(workers=["n1"], backup="n2", vms_per_node=0, vm_capacity={"n2": 1},
-                       settings="admission: warn")
+                       settings="admission: warn\n  conditions: { clear_after: 2s }")
     wait_online(cluster)
     folder = os.path.join(cluster.topology.directory, "declarations")
     system.write_file(f"{folder}/silent.xml", DOMAIN)
@@ -84,6 +87,8 @@ def cut_uplinks(cluster, names):
         f"link set {node.plan.port('c')} {'down' if name in names else 'up'}"
         for name, node in cluster.nodes.items()])
     wait_alarms(cluster, "alarm_uplink_down", names)
+    wait_until(lambda: sorted(network_conditions(cluster, "n3")) == names, 40.0,
+               f"{names} have a condition")
 
 
 def stop_and_start(cluster):
@@ -94,7 +99,10 @@ def stop_and_start(cluster):
 def check_uplinks(scenario):
     cluster = scenario.cluster
     scenario.step("the uplinks of the preferred nodes are down, so the VM starts on n3")
+    since = last_event(cluster, "n3")
+    cut_uplinks(cluster, ["n1"])
     cut_uplinks(cluster, ["n1", "n2"])
+    expect(not disruptions(cluster, "n3", since), "the evacuation does not stop the VM")
     expect(cluster.ctl_result("n3", "health").returncode != 0, "the cluster is not healthy")
     stop_and_start(cluster)
     wait_announced(scenario, "n3")
