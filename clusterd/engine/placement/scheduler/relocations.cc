@@ -378,11 +378,10 @@ class RelocationPlanner {
   // Lets the relocation begin, or wait for a slot or for the end of a delay.
   void schedule(Relocation& relocation, NodeId to) {
     const VmState& vm = state_.vms.at(relocation.vm);
-    const bool repairs =
-        relocation.cause == Cause::placement_rule || relocation.cause == Cause::evacuation;
+    const bool repairs = relocation.cause == Cause::placement_rule;
     auto wait = slot_blocker(relocation.from.node);
     if (!wait) wait = slot_blocker(to);
-    if (!wait && repairs) wait = recovery_blocker();
+    if (!wait && (repairs || relocation.cause == Cause::evacuation)) wait = recovery_blocker();
     // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
     const bool urgent =
         relocation.cause == Cause::io_error || (repairs && vm.migration.failed == 0);

@@ -1,6 +1,7 @@
 #include "clusterd/engine/vm/conditions/apply_conditions.h"
 
 #include <utility>
+#include <vector>
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
@@ -8,6 +9,19 @@
 #include "clusterd/notices/core.h"
 
 namespace clusterd {
+namespace {
+
+// If a whole switch fails, the other nodes report the same condition a moment later.
+void delay_evacuations(ClusterState& state, NodeId node) {
+  constexpr Duration kDelay{3000};
+  std::vector<VmId> leaving;
+  for (const auto& [id, vm] : state.vms.on(node)) {
+    if (vm.migration.failed == 0 && evacuation_policy(state, vm, node)) leaving.push_back(id);
+  }
+  for (const VmId& id : leaving) state.vms.at(id).migration.next = state.time + kDelay;
+}
+
+}  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const ReportConditions& body) {
   ClusterState& state = entry.state;
@@ -23,9 +37,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportConditions& body) {
     if (body.conditions.contains(key)) continue;
     add_event(notice::condition_cleared(name, describe(key, condition)));
   }
+  bool has_new = false;
   for (const auto& [key, condition] : body.conditions) {
     const auto last = before.find(key);
     const bool is_new = last == before.end();
+    has_new = has_new || is_new;
     if (condition.phase == ConditionPhase::flapping) {
       if (!is_new && last->second.phase == ConditionPhase::flapping) continue;
       add_event(notice::condition_flaps(name, describe(key, condition)));
@@ -33,6 +49,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportConditions& body) {
       add_event(notice::condition_raised(name, describe(key, condition)));
     }
   }
+  if (has_new) delay_evacuations(state, entry.sender);
   return std::nullopt;
 }
 
