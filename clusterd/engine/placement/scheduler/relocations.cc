@@ -125,7 +125,8 @@ FlatSet<NodeId> group_failback_nodes(const ClusterState& state, const VmId& id,
   return nodes;
 }
 
-// An affinity group leaves as a whole, so a member also leaves for the sake of the others.
+// An affinity group leaves as a whole, so a member also leaves for the sake of the others. That
+// includes those that have already left or stopped, which it would otherwise tie to the node.
 std::optional<ConditionPolicy> group_evacuation_policy(const ClusterState& state, const VmId& id,
                                                        const NodeBoot& host) {
   if (state.nodes.at(host.node).conditions.empty()) return std::nullopt;
@@ -133,7 +134,7 @@ std::optional<ConditionPolicy> group_evacuation_policy(const ClusterState& state
   const Relations relations(state.config);
   for (const VmId& other : relations.of(id).group) {
     const auto member = state.vms.find(other);
-    if (member == state.vms.end() || !member->second.holders.contains(host)) continue;
+    if (member == state.vms.end() || !should_run(member->second)) continue;
     strongest = std::max(strongest, evacuation_policy(state, member->second, host.node));
   }
   return strongest;
