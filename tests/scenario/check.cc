@@ -225,8 +225,18 @@ std::string Player::check_node(const Words& condition) const {
     }
     return "the status does not list it";
   }
+  if (what == "has") {  // n1 has sensor [flapping]
+    const auto kind = value_of<ConditionKind>(word(condition, 2));
+    const bool any_phase = condition.size() == 3;
+    const auto phase = any_phase ? ConditionPhase::active : value_of<ConditionPhase>(condition[3]);
+    if (newest() == nullptr) return "no daemon responds";
+    for (const auto& [key, one] : newest()->nodes.at(at.id()).conditions) {
+      if (key.kind == kind && (any_phase || one.phase == phase)) return "";
+    }
+    return "it has no such condition";
+  }
   if (what == "state" || what == "reason") return check_report(status().nodes, condition);
-  throw Failure("expected on, off, active, waiting, state, reason or runs, not '{}'", what);
+  throw Failure("expected on, off, active, waiting, state, reason, runs or has, not '{}'", what);
 }
 
 // starts 3 | stops 0 | fences 1 | exits 0: counts since `bootstrap` or the last `mark`.

@@ -88,6 +88,9 @@ void Player::add_network() {
   commands_["reform-ring"] = [this](const Words& w) {
     cluster().network().disturb(node(word(w, 1)).id());
   };
+  commands_["stall"] = [this](const Words& w) {
+    cluster().network().set_stalling(node(word(w, 1)).id(), either(word(w, 2), "begins", "ends"));
+  };
   commands_["flow"] = [this](const Words& w) {
     cluster().network().set_flow(node(word(w, 1)).id(), either(word(w, 2), "open", "closed"));
   };
@@ -241,10 +244,19 @@ void Player::add_world() {
   commands_["need"] = [this](const Words& w) {
     using enum sim::SimNeedFault;
     std::optional<sim::SimNeedFault> fault;
-    if (word(w, 3) != "ok")
+    if (word(w, 3) == "no-uplink") {
+      fault = no_uplink;
+    } else if (w[3] != "ok") {
       fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
+    }
     node(w[1]).checker().set_fault(
         either(w[2], "bridge", "disk") ? NeedKind::bridge : NeedKind::writable_file, fault);
+  };
+  // fault n1 sensor psu1 begins|ends
+  commands_["fault"] = [this](const Words& w) {
+    node(word(w, 1))
+        .set_fault({value_of<ConditionKind>(word(w, 2)), word(w, 3)},
+                   either(word(w, 4), "begins", "ends"));
   };
   add_libvirt();
   add_firmware();

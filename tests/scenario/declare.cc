@@ -311,6 +311,9 @@ void Player::add_declaring() {
   // failure-domains rack,room: sets reserve.failure_domains.
   commands_["failure-domains"] = keep;
   commands_["parallel-starts"] = keep;
+  commands_["parallel-migrations"] = keep;
+  // condition-policy sensor evacuate: sets the policy of a kind, or else of a subject.
+  commands_["condition-policy"] = keep;
   commands_["image"] = keep;
   commands_["repository"] = keep;
   commands_["policy"] = keep;
@@ -351,6 +354,15 @@ void Player::declare(Declarations& all, const Words& words) const {
     all.cluster.value().reserve_failure_domains = name_set(name);
   } else if (words[0] == "parallel-starts") {
     all.cluster.value().parallel_starts_per_node = count(name);
+  } else if (words[0] == "parallel-migrations") {
+    all.cluster.value().parallel_migrations_per_node = count(name);
+  } else if (words[0] == "condition-policy") {
+    ConditionSettings& settings = all.cluster.value().conditions;
+    (name == "guest_network"  ? settings.guest_network
+     : name == "cluster_link" ? settings.cluster_link
+     : name == "sensor"       ? settings.sensor
+     : name == "external"     ? settings.external
+                          : settings.subjects[name]) = value_of<ConditionPolicy>(word(words, 2));
   } else if (words[0] == "outlet") {
     all.fence_devices[name].agent = "fence_sim";
   } else if (words[0] == "device") {

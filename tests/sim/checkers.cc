@@ -170,6 +170,7 @@ void Checkers::on_stop(const SimHost& host, const DispatchStop& request) {
   check_armed(host, request.op, "stops " + name_of(request.vm));
   const bool for_health = request.cause == Cause::unhealthy || request.cause == Cause::io_error;
   if (for_health) check_had_fault(host, request.vm);
+  if (request.cause == Cause::evacuation) check_evacuation_stop(host, request.vm);
 }
 
 void Checkers::on_skip_shutdown(const SimHost& host, VmId vm) {
@@ -193,6 +194,12 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   check_constraints(env_.world.host(request.target), request.vm, request.op);
   check_current_rules(host, request.vm, request.target);
   check_cooldown(host, request.vm);
+  if (const DaemonView view = view_of_(host.id);
+      view.known && view.state->vms.contains(request.vm)) {
+    const auto& operation = view.state->vms.at(request.vm).operation;
+    if (operation && operation->cause == Cause::evacuation)
+      evacuations_.emplace(request.vm, host.id);
+  }
   check_capture_cancelled(host, request.vm, "migrates");
   if (env_.site != nullptr && env_.site->replication(host.id).captures(request.vm)) {
     fail("D7", name_of(host.id) + " " + what + " while it replicates the VM");
@@ -379,6 +386,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
     fail("S5", where() + " and another member of the same view have applied different entries");
   }
   check_watchdogs(node, state);
+  check_evacuation_targets(state);
   if (at.index.value % kDigestEvery != 0) return;
   if (!state.vms.is_consistent()) fail("S5", where() + " has wrong summaries of its VMs");
   const Digest digest = state_digest(state);

@@ -84,6 +84,10 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   [[nodiscard]] const std::optional<Violation>& violation() const { return first_->violation_; }
   [[nodiscard]] const Activity& activity() const { return activity_; }
   void fail(std::string rule, std::string detail);
+  // Returns how many live migrations have begun to evacuate the VM from the node.
+  [[nodiscard]] std::size_t evacuations(VmId vm, NodeId from) const {
+    return evacuations_.count({vm, from});
+  }
   void count_exit() { ++activity_.exits; }
   // Discards an expected violation, so that the run can continue.
   void clear_violation() { first_->violation_.reset(); }
@@ -135,6 +139,9 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_memory(const SimHost& host, const std::map<VmId, OpId>& starts, OpId op);
   // S4 for the rules that change during a run. Defined in rule_workload.cc.
   void check_current_rules(const SimHost& executor, VmId vm, NodeId target);
+  // R36. Defined in condition_workload.cc.
+  void check_evacuation_stop(const SimHost& host, VmId vm);
+  void check_evacuation_targets(const ClusterState& state);
   void check_resources(const SimHost& host, VmId vm);
   void check_firmware(const SimHost& host, VmId vm);  // R32, in firmware.cc
   void check_disks_current(const SimHost& host, const DispatchStart& request);
@@ -181,6 +188,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   std::set<VmId> started_;                        // VMs that have ever been started
   std::set<OpId> may_overcommit_;                 // the starts that may use degraded mode
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
+  std::multiset<std::pair<VmId, NodeId>> evacuations_;
   std::map<NodeId, Run> runs_;
   std::map<Digest, Digest> state_of_chain_;
   // Maps (epoch, index, sum of the members' ids and incarnations) to the chain digest.

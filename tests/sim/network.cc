@@ -59,6 +59,27 @@ void SimNetwork::partition(const std::map<NodeId, int>& sides) {
   topology_changed();
 }
 
+bool SimNetwork::is_stalled(const FlatSet<NodeId>& hosts) const {
+  return hosts.size() > 1 &&
+         std::ranges::any_of(stalling_, [&](NodeId node) { return hosts.contains(node); });
+}
+
+void SimNetwork::set_stalling(NodeId node, bool stalling) {
+  if (stalling == stalling_.contains(node)) return;
+  env_.trace.log(
+      [&] { return "net     " + name_of(node) + (stalling ? " stalls" : " no longer stalls"); });
+  if (stalling) {
+    stalling_.insert(node);
+    return;
+  }
+  stalling_.erase(node);
+  if (const RingPtr ring = endpoints_.at(node).ring) {
+    ring->formed_at = env_.queue.now();
+    pump(ring);
+  }
+  topology_changed();
+}
+
 void SimNetwork::set_qdevice_reachable(bool up) {
   qdevice_up_ = up;
   assign_device();
@@ -134,6 +155,7 @@ void SimNetwork::form(const FlatSet<NodeId>& hosts) {
   const auto parts = components();
   // If the topology has changed again, a later reform() is already scheduled.
   if (std::find(parts.begin(), parts.end(), hosts) == parts.end()) return;
+  if (is_stalled(hosts)) return;
   const RingPtr old = endpoints_.at(*hosts.begin()).ring;
   if (old && !old->broken && old->hosts == hosts) return;
   recover(hosts);
@@ -234,7 +256,7 @@ void SimNetwork::assign_device() {
 // ---- message ordering --------------------------------------------------------------------------
 
 void SimNetwork::pump(const RingPtr& ring) {
-  if (!ring || ring->broken || ring->token_due) return;
+  if (!ring || ring->broken || ring->token_due || is_stalled(ring->hosts)) return;
   if (std::ranges::all_of(ring->endpoints, [](Endpoint* one) { return one->outbox.empty(); }))
     return;
   ring->token_due = true;
@@ -443,7 +465,7 @@ SimTime SimNetwork::together_for(NodeId a, NodeId b) const {
   const Endpoint& one = endpoints_.at(a);
   const Endpoint& other = endpoints_.at(b);
   if (!one.ring || one.ring != other.ring || one.ring->broken) return SimTime(0);
-  if (!one.in_group || !other.in_group) return SimTime(0);
+  if (!one.in_group || !other.in_group || is_stalled(one.ring->hosts)) return SimTime(0);
   return env_.queue.now() - std::max({one.ring->formed_at, one.attached, other.attached});
 }
 

@@ -49,6 +49,9 @@ class SimNetwork {
   void heal() { partition({}); }
   // Makes the node's ring form again, as one-way packet loss does.
   void disturb(NodeId node);
+  // While set, a ring with this node and another one delivers nothing, and no such ring finishes
+  // forming, as when the node's links drop large packets. The daemons are not notified.
+  void set_stalling(NodeId node, bool stalling);
   // Sets whether the quorum device is reachable, for all nodes or for one.
   void set_qdevice_reachable(bool up);
   void set_qdevice_reachable(NodeId node, bool up);
@@ -76,7 +79,8 @@ class SimNetwork {
     SimTime since{0};
   };
   [[nodiscard]] ReportedQuorum reported(NodeId node) const { return endpoints_.at(node).reported; }
-  // Returns how long both daemons have been in one ring and group, or zero if they are not.
+  // Returns how long both daemons have been in one ring and group, or zero if they are not. A
+  // stalled ring does not count.
   [[nodiscard]] SimTime together_for(NodeId a, NodeId b) const;
   [[nodiscard]] bool is_up(NodeId node) const { return endpoints_.at(node).up; }
   [[nodiscard]] int side(NodeId node) const { return endpoints_.at(node).side; }
@@ -98,7 +102,7 @@ class SimNetwork {
     std::uint64_t base = 0;  // the number of entries trimmed from the log
     std::vector<GroupMember> members;
     std::uint32_t device_votes = 0;
-    SimTime formed_at{0};
+    SimTime formed_at{0};  // or when its last stall ended
     bool broken = false;
     bool token_due = false;
     std::size_t turn = 0;
@@ -135,6 +139,7 @@ class SimNetwork {
     return endpoint.up && !endpoint.host->frozen;
   }
   [[nodiscard]] std::vector<FlatSet<NodeId>> components() const;
+  [[nodiscard]] bool is_stalled(const FlatSet<NodeId>& hosts) const;
   void topology_changed();
   void report_links();
   void reform();
@@ -168,6 +173,7 @@ class SimNetwork {
   SimNetworkOptions options_;
   std::map<NodeId, Endpoint> endpoints_;
   FlatSet<NodeId> unlisted_;
+  FlatSet<NodeId> stalling_;
   std::map<NodeId, std::string> new_names_;
   bool qdevice_up_ = true;
 };

@@ -186,7 +186,21 @@ void SimNode::start_daemon() {
     process_.ready = env_.queue.now() + env_.between(SimTime(0), options_.startup);
   }
   network_.attach(id(), process_.id, *driver_, [this] { wake(); });
+  // The real sources need some time for their first reading.
+  if (!faults_.empty()) {
+    env_.on_host(host_, std::chrono::seconds(3), [this, sink] {
+      for (const auto& [kind, event] : faults_) sink(event);
+    });
+  }
   wake();
+}
+
+void SimNode::set_fault(const ConditionKey& key, bool present) {
+  FaultsObserved& event = faults_[key.kind];
+  event.kind = key.kind;
+  event.faults.erase(key.subject);
+  if (present) event.faults[key.subject] = "it has failed";
+  post(process_.id, event);
 }
 
 void SimNode::end_daemon() {

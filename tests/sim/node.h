@@ -133,6 +133,9 @@ class SimNode {
     hypervisor_.set_storage(reached);
     heartbeat_.set_lost(!reached);
   }
+  // Begins or ends a fault that a source outside the engine reports, such as a sensor. The fault
+  // persists across restarts of the daemon and the host.
+  void set_fault(const ConditionKey& key, bool present);
   // Returns the recordings of all daemons that have run on this host.
   [[nodiscard]] const SimRecording& recording() const { return recording_; }
 
@@ -175,6 +178,7 @@ class SimNode {
     std::optional<WallClockRead> clock;  // as last posted
   };
   DaemonProcess process_;
+  std::map<ConditionKind, FaultsObserved> faults_;
   SimTime thawed_{0};  // when the host or the daemon last thawed
   std::uint32_t installed_ = kFeatureLevel;
   SimClock clock_;

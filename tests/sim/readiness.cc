@@ -31,9 +31,9 @@ Readiness true_readiness(const SimEnv& env, NodeId node, const Needs& needs) {
       continue;
     }
     if (!fault) continue;
-    worst = std::max(worst, fault == SimNeedFault::hung      ? Readiness::unknown
-                            : fault == SimNeedFault::missing ? Readiness::failed
-                                                             : Readiness::different_storage);
+    worst = std::max(worst, fault == SimNeedFault::hung   ? Readiness::unknown
+                            : fault == SimNeedFault::copy ? Readiness::different_storage
+                                                          : Readiness::failed);
   }
   return worst;
 }
@@ -101,6 +101,7 @@ ResourceResult SimChecker::result_of(const Need& need) {
   const auto fault = need_fault_on(env_, host_.id, need.kind);
   if (fault == SimNeedFault::hung) return {CheckCause::timeout};
   if (fault == SimNeedFault::missing) return {CheckCause::missing};
+  if (fault == SimNeedFault::no_uplink) return {CheckCause::no_uplink, "no link on eth0"};
   if (!needs_same_storage(need)) return {};
   // A copy includes the marker, but the marker has another inode there.
   const NodeId owner = fault == SimNeedFault::copy ? host_.id : NodeId();

@@ -10,6 +10,7 @@
 #include "clusterd/model/config/merge.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/condition_workload.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/firmware.h"
 #include "tests/sim/nemesis.h"
@@ -221,6 +222,7 @@ SimOptions draw(const RunOptions& options) {
   draw_resources(sim, options.seed ^ 0x6f6366);
   draw_firmware(sim, options.seed ^ 0x75656669);
   draw_needs(sim);
+  draw_conditions(sim);
   draw_devices(sim, options.seed ^ 0x766461);
   draw_backups(sim, options.seed ^ 0x7661756c74);
   draw_racks(sim, options.seed ^ 0x7261636b);
@@ -302,6 +304,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   Workload workload(cluster, seeds.next());
   BackupWorkload backups(cluster, options.seed ^ 0x726573746963);
   RuleWorkload rules(cluster, options.seed ^ 0x72756c6573);
+  ConditionWorkload conditions(cluster);
   Schedule schedule;
   const SimTime begin = cluster.now();
   const SimTime end = begin + options.duration;
@@ -311,6 +314,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     workload.plan(schedule, begin, end);
     backups.plan(schedule, begin, end);
     rules.plan(schedule, begin, end);
+    conditions.plan(schedule, begin, end);
     schedule.start(cluster.env(), options.only);
   }
   run_with_faults(cluster, options.duration);
@@ -320,6 +324,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     workload.quiet();
     backups.quiet();
     rules.quiet();
+    conditions.quiet();
     // Converge twice. The second round follows a single daemon crash, so that no later view change
     // can hide the effects of that crash.
     for (const bool again : {false, true}) {
@@ -329,6 +334,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
         return;
       }
     }
+    conditions.await_end();
     check_start_retries(cluster, seeds);
     check_readiness(cluster, seeds);
     backups.check_backups();
@@ -336,6 +342,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     cluster.run_for(minutes(1));
     rules.check_changes();
     finish_repairs(cluster);
+    conditions.check_evacuations();
   }
   finish_balancing(cluster);
   check_idle(cluster);

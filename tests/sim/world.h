@@ -172,7 +172,8 @@ inline SimTime between(Prng& prng, SimTime low, SimTime high) {
 }
 
 // What is wrong with a resource of one host. With `copy`, the host has its own copy of the disks.
-enum class SimNeedFault : std::uint8_t { missing, hung, copy };
+// With `no_uplink`, a guest still starts on the bridge.
+enum class SimNeedFault : std::uint8_t { missing, hung, copy, no_uplink };
 
 // The state that all simulated components share.
 struct SimEnv {

@@ -52,6 +52,25 @@ struct Bench {
 
 }  // namespace
 
+TEST_CASE("checkers: R36 catches an evacuation that stops a VM") {
+  Bench bench;
+  bench.checkers.on_stop(
+      bench.host(1), {.op = {Epoch(1), LogIndex(1)}, .vm = vm_id(1), .cause = Cause::evacuation});
+  CHECK(bench.rule() == "R36");
+}
+
+TEST_CASE("checkers: R36 catches an evacuation to a node with a condition") {
+  Bench bench;
+  bench.state.position.index = LogIndex(1);
+  bench.state.nodes[NodeId(2)].conditions[{ConditionKind::cluster_link, "ring"}];
+  VmOperation& operation = bench.state.vms[vm_id(1)].operation.emplace();
+  operation.id = {bench.state.position.epoch, bench.state.position.index};
+  operation.cause = Cause::evacuation;
+  operation.migration.emplace().target.node = NodeId(2);
+  bench.checkers.on_applied(NodeId(1), 1, bench.state);
+  CHECK(bench.rule() == "R36");
+}
+
 TEST_CASE("checkers: S1 catches a VM that is active twice") {
   Bench bench;
   bench.env.world.domain_active(bench.host(1), vm_id(1), {});
