@@ -3,13 +3,13 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/os/file.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
 
-BridgeWatch::BridgeWatch(Loop& loop, const Controller& controller, Hooks hooks)
-    : loop_(loop), controller_(controller), hooks_(std::move(hooks)) {
+BridgeWatch::BridgeWatch(Loop& loop, const Controller& controller, Result<std::string> key,
+                         Hooks hooks)
+    : loop_(loop), controller_(controller), key_(std::move(key)), hooks_(std::move(hooks)) {
   poll();
 }
 
@@ -41,11 +41,10 @@ void BridgeWatch::follow_bridges() {
 }
 
 Status BridgeWatch::open(const std::string& name, unsigned index) {
-  const auto key = read_file("/etc/corosync/authkey");
-  if (!key) return key.error();
+  if (!key_) return key_.error();
   // With the name in the secret, a frame that leaks from another VLAN does not count.
-  auto socket = host::BridgeSocket::open(
-      index, to_bytes(key.value().value_or(""), controller_.state().cluster, name));
+  auto socket =
+      host::BridgeSocket::open(index, to_bytes(key_.value(), controller_.state().cluster, name));
   if (!socket) return socket.error();
   bridges_.emplace(
       name, Bridge{index, std::move(socket).value(), BridgeProbe(controller_.self().incarnation)});

@@ -22,8 +22,8 @@ class BridgeWatch {
     std::function<void(const std::string&)> warn;
   };
   // The references stay valid for as long as the loop runs, and the loop must not run after this
-  // object is destroyed.
-  BridgeWatch(Loop& loop, const Controller& controller, Hooks hooks);
+  // object is destroyed. `key` is Corosync's secret; without it, each listed bridge gets a warning.
+  BridgeWatch(Loop& loop, const Controller& controller, Result<std::string> key, Hooks hooks);
 
  private:
   struct Bridge {
@@ -41,6 +41,7 @@ class BridgeWatch {
 
   Loop& loop_;
   const Controller& controller_;
+  const Result<std::string> key_;
   Hooks hooks_;
   std::map<std::string, Bridge> bridges_;
   FaultsObserved posted_{ConditionKind::guest_network, {}};

@@ -477,7 +477,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   }
   watch_sleep();
   watch_pacemaker();
-  BridgeWatch bridges(loop_, driver_->controller(),
+  BridgeWatch bridges(loop_, driver_->controller(), corosync::read_corosync_key(),
                       {[this] { return with_daemon_facts(driver_->controller().local_view()); },
                        [this](Event event) { consume(std::move(event)); }, warn_from_any_thread()});
   CalendarWatch calendar(loop_, driver_->controller(), settings_.web_access.tls,

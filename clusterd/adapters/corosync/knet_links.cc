@@ -107,6 +107,12 @@ sockaddr_storage socket_address(const std::string& address, std::uint16_t port) 
   return result;
 }
 
+Result<std::string> read_corosync_key() {
+  const Cmap cmap;
+  if (cmap.code() != CS_OK) return corosync_error("libcmap: cannot connect", cmap.code());
+  return read_knet_key(cmap.get());
+}
+
 Result<std::optional<KnetLinks>> read_knet_links() {
   const std::optional<KnetLinks> not_running;
   const Cmap cmap;

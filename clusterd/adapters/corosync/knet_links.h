@@ -29,6 +29,9 @@ struct KnetLinks {
   std::string key;  // Corosync's secret; empty if it does not authenticate
 };
 
+// Returns KnetLinks::key. Fails if Corosync is not running, or if the key cannot be read.
+[[nodiscard]] Result<std::string> read_corosync_key();
+
 // Returns nullopt if Corosync is not running. Fails if its key cannot be read, or if a link has an
 // address that cannot be resolved.
 [[nodiscard]] Result<std::optional<KnetLinks>> read_knet_links();

@@ -56,10 +56,11 @@ ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey&
 bool is_widespread(const ClusterState& state, const ConditionKey& key) {
   std::size_t members = 0;
   std::size_t affected = 0;
-  for (const auto& [id, member] : state.view.members) {
-    if (member.phase != MemberPhase::synced) continue;
+  for (const auto& [id, node] : state.nodes) {
+    // The restart of a daemon must not change the result.
+    if (member_of(state, id) == nullptr && !state.view.daemon_down.contains(id)) continue;
     ++members;
-    affected += state.nodes.at(id).conditions.count(key);
+    affected += node.conditions.count(key);
   }
   return affected >= 2 && 2 * affected > members;
 }

@@ -11,8 +11,8 @@ namespace clusterd {
 // Returns the configured policy. That of `storage` and `libvirt` is always `avoid`.
 [[nodiscard]] ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey& key);
 
-// Returns whether at least two synced members have the condition, and more than half of them. The
-// cause is then probably not in the nodes, so the condition only raises an alarm.
+// Returns whether at least two nodes of the ring have the condition, and more than half of them.
+// The cause is then probably not in the nodes, so the condition only raises an alarm.
 [[nodiscard]] bool is_widespread(const ClusterState& state, const ConditionKey& key);
 
 // Returns whether the VM would depend on the subject of the condition if it ran on that node.
