@@ -30,6 +30,7 @@
 #include "clusterd/daemon/http_listener.h"
 #include "clusterd/daemon/identity.h"
 #include "clusterd/daemon/link_guard.h"
+#include "clusterd/daemon/libvirt_watch.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/sensor_watch.h"
@@ -476,6 +477,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
     if (!set) return set.error();
   }
   watch_sleep();
+  LibvirtWatch libvirt_watch(loop_, driver_->controller(), adapters_->hypervisor(),
+                             [this](const std::string& line) { log(qb::LogLevel::warning, line); });
   watch_pacemaker();
   BridgeWatch bridges(loop_, driver_->controller(), corosync::read_corosync_key(),
                       {[this] { return with_daemon_facts(driver_->controller().local_view()); },

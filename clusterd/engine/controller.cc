@@ -140,7 +140,10 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const StoreSynced& event) { replica.on(*this, event); }
   void on(const DomainChanged& event) { domains.on(*this, event); }
   void on(const DomainsListed& event) { domains.on(*this, event); }
-  void on(const HypervisorConnection& event) { domains.on(*this, event); }
+  void on(const HypervisorConnection& event) {
+    domains.on(*this, event);
+    vms.on(*this, event);
+  }
   void on(const StorageObserved& event) { heartbeats.on(*this, event); }
   void on(const ReportDisks& event) { disks.on(*this, event); }
   void on(const WallClockRead& event) { calendar.on(event); }

@@ -39,6 +39,7 @@ struct Registration {
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/host.h"
 #include "clusterd/notices/host_devices.h"
+#include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/import.h"
 #include "clusterd/notices/links.h"
 #include "clusterd/notices/membership.h"

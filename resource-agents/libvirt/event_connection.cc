@@ -111,6 +111,7 @@ struct EventConnection::State {
   std::mutex mutex;
   std::condition_variable changed;
   bool closed = false;
+  bool keepalive_expired = false;
   std::string close_reason;
   bool stopping = false;
   bool ended = false;
@@ -176,12 +177,13 @@ void EventConnection::run(const std::shared_ptr<State>& state) {
 void EventConnection::serve(const std::shared_ptr<State>& state, virConnectPtr connection) {
   {
     const std::lock_guard lock(state->mutex);
-    state->closed = false;
+    state->closed = state->keepalive_expired = false;
   }
   const auto on_close = [](virConnectPtr, int reason, void* opaque) {
     auto& s = *static_cast<State*>(opaque);
     const std::lock_guard lock(s.mutex);
     s.closed = true;
+    s.keepalive_expired = reason == VIR_CONNECT_CLOSE_REASON_KEEPALIVE;
     s.close_reason = reason_text(reason);
     s.changed.notify_all();
   };
@@ -221,6 +223,8 @@ void EventConnection::serve(const std::shared_ptr<State>& state, virConnectPtr c
       state->changed.wait(lock, over);
     }
     if (state->stopping) state->close_reason = "clusterd is stopping";
+    const auto& expired = state->handlers->keepalive_expired;
+    if (state->keepalive_expired && expired) expired();
   } else {
     state->close_reason = last_error("cannot register for libvirt events").message;
   }

@@ -19,6 +19,7 @@ struct EventHandlers {
   // connected, and events may have been missed; repeated once, 60 s later
   std::function<void()> up;
   std::function<void(const std::string& problem)> down;
+  std::function<void()> keepalive_expired;  // precedes `down`; may be empty
   std::function<void(VmId vm, int event, int detail)> lifecycle;
   std::function<void(VmId vm)> agent_connected;
   std::function<void(VmId vm)> migration_began;  // QEMU started to send the guest's memory

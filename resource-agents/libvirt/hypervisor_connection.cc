@@ -50,4 +50,10 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
   });
 }
 
+Result<std::optional<pid_t>> LibvirtHypervisor::kill_hung_daemon(Instant now) {
+  const std::lock_guard lock(core_->connection_mutex);
+  if (!core_->refusal) return std::optional<pid_t>();
+  return core_->killer.kill_if_hung(now);
+}
+
 }  // namespace clusterd::libvirt

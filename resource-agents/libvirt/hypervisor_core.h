@@ -7,6 +7,7 @@
 #include <type_traits>
 #include <utility>
 
+#include "resource-agents/libvirt/daemon_killer.h"
 #include "resource-agents/libvirt/diagnostics_store.h"
 #include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/firmware_watch.h"
@@ -126,6 +127,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   std::mutex connection_mutex;  // for the next two members, and for the order of their events
   bool receives_events = false;
   std::optional<std::string> refusal;  // why libvirt accepts no new connection
+  DaemonKiller killer;
   Outbox outbox;
   CallCounter calls;
   Grants grants;

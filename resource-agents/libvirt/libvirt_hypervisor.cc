@@ -40,11 +40,16 @@ void LibvirtHypervisor::Core::connect() {
   loop = std::make_unique<EventLoop>();
   EventHandlers handlers;
   handlers.up = [this] {
+    killer.on_connected();
     hook.on_reconnect();
     stops.all_may_have_changed();
     set_event_connection({true, ""});
   };
   handlers.down = [this](const std::string& problem) { set_event_connection({false, problem}); };
+  // The pid files belong to the system daemon of this host, which other URIs may not refer to.
+  if (options.uri == "qemu:///system") {
+    handlers.keepalive_expired = [this] { killer.on_keepalive_expired(); };
+  }
   handlers.lifecycle = [this](VmId vm, int event, int detail) { on_lifecycle(vm, event, detail); };
   handlers.migration_began = [this](VmId vm) { outbox.post(DomainChanged{vm, StopCause::none}); };
   handlers.agent_connected = [this](VmId vm) { submit_ping(vm); };

@@ -9,11 +9,14 @@
 // caller's thread never calls libvirt, and accesses only the files of guard_files.h.
 #pragma once
 
+#include <sys/types.h>
+
 #include <chrono>
 #include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -99,6 +102,10 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void list_diagnostics(VmId vm, std::function<void(std::vector<SavedDiagnostics>)> on_reply);
   void read_diagnostics(VmId vm, const std::string& set_name, const std::string& file,
                         std::function<void(Result<std::string>)> on_reply);
+
+  // Calls DaemonKiller::kill_if_hung() if libvirt also accepts no new connection. Otherwise returns
+  // nullopt. Does not block.
+  [[nodiscard]] Result<std::optional<pid_t>> kill_hung_daemon(Instant now);
 
   // Statistics. These may be called from any thread.
   [[nodiscard]] std::map<std::string, std::uint64_t> calls() const;  // by libvirt function

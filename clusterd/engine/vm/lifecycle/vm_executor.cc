@@ -79,6 +79,15 @@ void VmExecutor::on(StepContext& context, const VmOperationEnded& event) {
   domains_.invalidate(context, event.vm);
 }
 
+void VmExecutor::on(StepContext& context, const HypervisorConnection& event) {
+  if (!event.up) return;
+  for (auto& [op, local] : operations_) {
+    if (local.kind != VmOpKind::start || local.phase != LocalPhase::unresolved) continue;
+    local.next_query = context.now();
+    local.query_delay = kQueryRetryDelay;
+  }
+}
+
 bool VmExecutor::on(StepContext& context, const DomainQueried& event) {
   for (auto& [op, local] : operations_) {
     if (local.query != event.query_id) continue;

@@ -78,6 +78,8 @@ class VmExecutor {
 
   // Ignores an operation that is not in progress here.
   void on(StepContext& context, const VmOperationEnded& event);
+  // When libvirt is back, starts with an unknown outcome are queried without their back-off.
+  void on(StepContext& context, const HypervisorConnection& event);
   // Returns false if the event is not the reply to a query of the executor.
   [[nodiscard]] bool on(StepContext& context, const DomainQueried& event);
 
