@@ -13,4 +13,28 @@ CLUSTERD_NOTICE(libvirt_not_killed, (error),
                 "The libvirt daemon does not respond, and clusterd cannot restart it: {error}. "
                 "Restart libvirtd or virtqemud by hand");
 
+// The fence of a member on which a start is stuck.
+CLUSTERD_NOTICE(stuck_start_fence_due, (node, remaining),
+                "{node} will be fenced in {remaining} unless the start completes "
+                "(cluster.conditions.on_stuck_start)");
+CLUSTERD_NOTICE(stuck_start_fence_blocked, (node, reason), "{node} is not fenced: {reason}");
+CLUSTERD_NOTICE(fence_started_stuck_start, (node, executor),
+                "{executor} is fencing {node} because a start is stuck there "
+                "(cluster.conditions.on_stuck_start)");
+CLUSTERD_NOTICE(fence_too_early_for_start, (node), "The stuck start on {node} may still complete");
+CLUSTERD_NOTICE(cause_stuck_start, (node), "a start is stuck on {node}");
+
+// Why such a member is not fenced.
+CLUSTERD_NOTICE(stuck_start_domains_unknown, (), "it has not reported its domains");
+CLUSTERD_NOTICE(stuck_start_other_domain, (domain), "it also has the domain {domain}");
+CLUSTERD_NOTICE(stuck_start_backup_job, (), "it runs a backup job");
+CLUSTERD_NOTICE(stuck_start_receives_plan, (plan), "it receives the replicas of the plan {plan}");
+CLUSTERD_NOTICE(stuck_start_maintenance, (), "it is drained or shutting down");
+CLUSTERD_NOTICE(stuck_start_no_trusted_device, (), "no fence device could confirm its death");
+CLUSTERD_NOTICE(stuck_start_needed_for_quorum, (), "the other nodes would lack a majority");
+CLUSTERD_NOTICE(stuck_start_on_other_node, (other), "a start is also stuck on {other}");
+CLUSTERD_NOTICE(stuck_start_recent_deaths, (),
+                "two node failures were already confirmed within the last hour");
+CLUSTERD_NOTICE(stuck_start_no_other_node, (), "the VM would not start on another node");
+
 }  // namespace clusterd::notice

@@ -239,6 +239,9 @@ void check_operation(const Step& step, const VmId& id, const VmState& was, const
   VmOperation same = *was.operation;
   if (ours) same.unknown = is.operation->unknown;
   if (ours) same.detail = is.operation->detail;
+  if (same.kind == VmOpKind::start && (ours || step.did<InventoryDone>() != nullptr)) {
+    same.deadline = is.operation->deadline;  // the start became stuck, or ceased to be
+  }
   if (const auto* admit = step.did<AdmitVm>(); admit != nullptr && admit->op == same.id) {
     REQUIRE(step.sent_by(same.migration.value().target));
     same.migration->admitted = true;
@@ -431,8 +434,14 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
   }
   const bool alive = step.member(id) != nullptr && step.member(id)->boot == operate->target.boot;
   if (alive) {
-    // A live node is fenced only at an operator's request.
-    REQUIRE(was.fence_requested == operate->target.boot);
+    // A live node is fenced only at an operator's request, or for a stuck start.
+    bool stuck = false;
+    for (const auto& [vm_id, vm] : step.before.vms) {
+      const auto& open = vm.operation;
+      if (!open || open->kind != VmOpKind::start || open->executor != operate->target) continue;
+      stuck = stuck || open->unknown || !was.facts.problem.empty();
+    }
+    REQUIRE((was.fence_requested == operate->target.boot || (stuck && step.before.armed)));
     return;
   }
   REQUIRE((was.loss || was.fence_requested == operate->target.boot));

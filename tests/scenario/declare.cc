@@ -253,6 +253,11 @@ const ClusterSetters& cluster_setters() {
       {"link_status",
        [](auto& options, auto& v) { options.network.reports_links = count(v) != 0; }},
       {"fences_per_hour", [](auto& options, auto& v) { options.max_fences_per_hour = count(v); }},
+      {"on_stuck_start",
+       [](auto& options, auto& v) {
+         options.on_stuck_start =
+             either(v, "alert", "fence") ? OnStuckStart::alert : OnStuckStart::fence;
+       }},
       {"fence_without_daemon",
        [](auto& options, auto& v) {
          options.daemon_grace = std::chrono::duration_cast<Duration>(span(v));

@@ -175,6 +175,7 @@ Declarations SimCluster::declarations() const {
   settings.timers.failed_retry = Duration(60000);
   settings.timers.rejoin_timeout = options_.daemon_grace.value_or(Duration(60000));
   if (options_.daemon_grace) settings.on_daemon_death = OnDaemonDeath::fence;
+  settings.conditions.on_stuck_start = options_.on_stuck_start;
   settings.timers.restart_backoff_max = Duration(30000);
   settings.timers.start_after_timeout = Duration(30000);
   settings.overcommit.degraded_memory = options_.degraded_memory;

@@ -30,6 +30,7 @@ struct SimOptions {
   std::uint32_t reserve = 1;
   std::optional<std::uint32_t> max_fences_per_hour;
   std::optional<Duration> daemon_grace;  // a node without its daemon is fenced after this time
+  OnStuckStart on_stuck_start = ConditionSettings().on_stuck_start;
   Admission admission = Admission::enforce;
   // If admission rejects the initial declarations, applies them again with `admission: warn`.
   bool warns_if_rejected = false;

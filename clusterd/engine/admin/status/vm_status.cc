@@ -5,6 +5,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/data/restore/restore_status.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/hold.h"
@@ -16,6 +17,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/lifecycle/plan_stuck_starts.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/repair.h"
@@ -169,6 +171,12 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
   }
   if (state.nodes.at(operation.executor.node).facts.no_quorum) {
     return {VmStatus::stuck, notice::vm_operation_needs_quorum(op, executor)};
+  }
+  if (is_stuck_start(state, operation)) {
+    const NodeId node = operation.executor.node;
+    const auto detail = operation.unknown ? operation.detail : node_problem(state, node);
+    return {VmStatus::stuck, join_reasons(notice::vm_operation_stuck(op, executor, detail),
+                                          describe_stuck_start_fence(state, node, now))};
   }
   if (operation.unknown || (now > operation.deadline && !is_restore(operation.kind))) {
     return {VmStatus::stuck, notice::vm_operation_stuck(op, executor, operation.detail)};

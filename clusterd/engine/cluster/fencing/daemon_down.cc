@@ -26,8 +26,8 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
 
 }  // namespace
 
-std::optional<DaemonDownFence> daemon_down_fence(const ClusterState& state, NodeId id,
-                                                 ClusterTime now) {
+std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId id,
+                                              ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
   const bool enabled = state.config.cluster.on_daemon_death == OnDaemonDeath::fence;
   // A clean shutdown or a drain means that an operator is working on the node.
@@ -36,8 +36,8 @@ std::optional<DaemonDownFence> daemon_down_fence(const ClusterState& state, Node
     return vm.second.holders.contains({id, node.boot}) && should_run(vm.second);
   });
   if (!helps) return {};
-  return DaemonDownFence{*node.daemon_down_since + state.config.cluster.timers.rejoin_timeout,
-                         daemon_down_blocker(state, id, now)};
+  return PendingFence{*node.daemon_down_since + state.config.cluster.timers.rejoin_timeout,
+                      daemon_down_blocker(state, id, now)};
 }
 
 Notice describe_daemon_down(const ClusterState& state, NodeId id, ClusterTime now) {

@@ -9,16 +9,17 @@
 
 namespace clusterd {
 
-struct DaemonDownFence {
-  ClusterTime due;  // rejoin_timeout after the daemon stopped, or after the last such fence
+// The automatic fence of a node that is in the ring.
+struct PendingFence {
+  ClusterTime due;  // a timeout after the fault began, or after the last such fence
   std::optional<Notice> blocked_by;
 };
 
 // Returns the fence that the missing daemon will cause. Returns nullopt if the policy is `alert`,
 // the daemon runs or was stopped cleanly, the node is drained, or none of its VMs would be
 // restarted.
-[[nodiscard]] std::optional<DaemonDownFence> daemon_down_fence(const ClusterState& state,
-                                                               NodeId node, ClusterTime now);
+[[nodiscard]] std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId node,
+                                                            ClusterTime now);
 
 // Returns what will happen to a node without its daemon, including any planned fence.
 [[nodiscard]] Notice describe_daemon_down(const ClusterState& state, NodeId node, ClusterTime now);

@@ -2,6 +2,7 @@
 #include <utility>
 #include <variant>
 
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
@@ -148,7 +149,9 @@ std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
     record(state, EventKind::alarm, entry.sender, std::nullopt,
            notice::node_cannot_run_vms(node_name(state, entry.sender), body.facts.problem));
   }
+  const bool was_usable = node.facts.problem.empty();
   node.facts.problem = body.facts.problem;
+  if (was_usable != node.facts.problem.empty()) note_libvirt_change(state, entry.sender);
   if (!body.complete) return std::nullopt;
   member.inventory_done = true;
   node.facts = body.facts;

@@ -1,6 +1,7 @@
 // Applies the results of starts and stops.
 #include <utility>
 
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
@@ -156,7 +157,9 @@ std::optional<Notice> on_start_or_stop_result(ApplyContext& entry, const VmOpera
   ClusterState& state = entry.state;
   VmState& vm = state.vms.at(body.vm);
   if (body.outcome == Outcome::unknown) {
-    mark_unknown(*vm.operation, body);
+    VmOperation& open = *vm.operation;
+    if (open.kind == VmOpKind::start && !is_stuck_start(state, open)) open.deadline = state.time;
+    mark_unknown(open, body);
     return std::nullopt;
   }
   const VmOperation operation = *std::exchange(vm.operation, std::nullopt);
@@ -167,6 +170,7 @@ std::optional<Notice> on_start_or_stop_result(ApplyContext& entry, const VmOpera
     release_holder(state, body.vm, host);
   } else if (operation.kind == VmOpKind::start) {
     close_start(state, body, vm, operation);
+    cancel_obsolete_fence(state, host.node);
   } else {
     close_stop(state, body, vm, operation);
   }
