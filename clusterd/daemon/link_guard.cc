@@ -77,10 +77,10 @@ void LinkGuard::run_round() {
   update_alarms(group);
 }
 
-// A node without VMs loses nothing by leaving. Any other node outwaits an ordinary change of the
+// A node without VMs loses nothing by leaving. Any other node tolerates an ordinary change of the
 // membership, unless the leases of the watchdogs would not last that long (R20).
 corosync::RingFacts LinkGuard::ring_facts(const FlatSet<NodeId>& group) const {
-  constexpr Duration kPatienceWithWatchdogs{2000};
+  constexpr Duration kToleranceWithWatchdogs{2000};
   const ClusterState& state = controller_.state();
   const NodeIdentity& self = controller_.self();
   corosync::RingFacts facts{.votes = {}, .corosync_runs = applied_.corosync_runs, .group = group};
@@ -93,8 +93,8 @@ corosync::RingFacts LinkGuard::ring_facts(const FlatSet<NodeId>& group) const {
   facts.late = ring_.is_late(watchdog::boottime());
   facts.may_leave = state.config.cluster.conditions.leave_ring && state.is_armed();
   if (holds_vms(state, {self.node, self.boot}) || !host.undeclared.empty()) {
-    facts.patience = has_armed_watchdog(state) ? kPatienceWithWatchdogs
-                                               : std::max(ring_change_, RingMonitor::kInterval);
+    facts.tolerance = has_armed_watchdog(state) ? kToleranceWithWatchdogs
+                                                : std::max(ring_change_, RingMonitor::kInterval);
   }
   return facts;
 }

@@ -40,7 +40,7 @@ struct KnetLinks {
 // Corosync is not running, or is older than 3.1.7 and so lacks `knet_mtu`.
 [[nodiscard]] Status limit_knet_mtu(std::optional<std::uint32_t> mtu);
 
-// The kernel removes a block after this time, so that none outlasts a daemon that has died.
+// The kernel removes a block after this time, in case the daemon has died.
 inline constexpr Duration kBlockLifetime{20000};
 
 // Makes the kernel drop knet's packets from exactly these links, which knet then considers down at

@@ -178,7 +178,7 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
   const bool is_failing = std::ranges::any_of(measured(), [&](const auto& path) {
     return path.second.is_failing() && !remedy_.replaced.contains(path.first);
   });
-  if (disturbed_ <= ring.patience || !is_failing) return;
+  if (disturbed_ <= ring.tolerance || !is_failing) return;
   remedy_.leave = true;
   disturbed_ = unneeded_ = Duration(0);
 }

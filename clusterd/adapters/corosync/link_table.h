@@ -39,7 +39,7 @@ struct RingFacts {
   FlatSet<NodeId> group;   // the daemons in this node's ring
   bool late = false;       // this node's messages take unusually long
   bool may_leave = false;  // by the configuration, and the cluster is armed
-  Duration patience{0};    // how long the ring may be disturbed before this node leaves it
+  Duration tolerance{0};   // how long the ring may be disturbed before this node leaves it
 };
 
 class LinkTable {

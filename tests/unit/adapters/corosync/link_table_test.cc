@@ -131,7 +131,7 @@ TEST_CASE("links: loss is measured, and is not mistaken for a size limit") {
 
 TEST_CASE("links: the node at fault leaves a disturbed ring, and rejoins after the repair") {
   Mesh mesh(5);
-  mesh.ring.patience = Duration(7000);
+  mesh.ring.tolerance = Duration(7000);
   mesh.lose_packets_of(2);
   mesh.run(20);
   if (GENERATE(false, true)) {
