@@ -21,16 +21,11 @@ Duration round_length(std::size_t links) {
   return std::max(Duration(250), Duration(8) * static_cast<Duration::rep>(links));
 }
 
-// A link is given up only if knet has connected the better one. A firewall may pass the probes, but
-// not knet's port.
 std::set<LinkPath> links_to_block(const corosync::KnetLinks& links,
                                   const corosync::LinkRemedy& remedy, NodeId self) {
   std::set<LinkPath> blocked;
   for (const auto& [path, endpoint] : links.endpoints) {
-    const auto better = remedy.replaced.find(path);
-    const bool is_replaced =
-        better != remedy.replaced.end() && links.connected.contains({path.node, better->second});
-    if (path.node != self && (remedy.leave || is_replaced)) blocked.insert(path);
+    if (path.node != self && (remedy.leave || remedy.replaced.contains(path))) blocked.insert(path);
   }
   return blocked;
 }
@@ -83,9 +78,13 @@ corosync::RingFacts LinkGuard::ring_facts(const FlatSet<NodeId>& group) const {
   constexpr Duration kToleranceWithWatchdogs{2000};
   const ClusterState& state = controller_.state();
   const NodeIdentity& self = controller_.self();
-  corosync::RingFacts facts{.votes = {}, .corosync_runs = applied_.corosync_runs, .group = group};
+  corosync::RingFacts facts;
+  facts.corosync_runs = applied_.corosync_runs;
+  if (!applied_.links || !table_.knows_of_faults()) return facts;
+  facts.connected = applied_.links->connected;
+  facts.group = group;
   const auto node = state.nodes.find(self.node);
-  if (!applied_.links || node == state.nodes.end() || !table_.knows_of_faults()) return facts;
+  if (node == state.nodes.end()) return facts;
   const HostFacts& host = node->second.facts;
   facts.votes = applied_.links->votes;
   facts.device_votes = host.votes.device_votes;
@@ -113,7 +112,7 @@ LinkGuard::Applied LinkGuard::apply(Applied applied, const corosync::LinkRemedy&
                                     NodeId self, bool may_restore_mtu) {
   applied.remedy = remedy;
   applied.error.reset();
-  const auto read = corosync::read_knet_links();
+  const auto read = corosync::read_knet_links(applied.links ? &*applied.links : nullptr);
   if (!read) applied.error = read.error();
   if (read) applied.corosync_runs = read.value().has_value();
   if (read && read.value()) applied.links = read.value();

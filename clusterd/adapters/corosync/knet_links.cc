@@ -70,14 +70,19 @@ Result<std::string> read_knet_key(cmap_handle_t cmap) {
   return *std::move(key).value();
 }
 
-Status read_endpoints(cmap_handle_t cmap, const Nodelist& list, KnetLinks& links) {
+Status read_endpoints(cmap_handle_t cmap, const Nodelist& list, const KnetLinks* before,
+                      KnetLinks& links) {
   const std::string transport = string_at(cmap, "totem.transport");
   if (!transport.empty() && transport != "knet") return ok_status();
   const std::string ip_version = string_at(cmap, "totem.ip_version");
   const Cmap statistics(CMAP_MAP_STATS);
   for (const auto& [id, node] : list.nodes) {
     for (const auto& [link, name] : node.addresses) {
-      const auto address = resolve_link_address(name, ip_version);
+      const LinkPath path{id, link};
+      const bool is_known = before != nullptr && before->endpoints.contains(path) &&
+                            before->endpoints.at(path).name == name;
+      const Result<std::string> address = is_known ? Result(before->endpoints.at(path).address)
+                                                   : resolve_link_address(name, ip_version);
       if (!address) return address.error();
       auto port = static_cast<std::uint16_t>(kFirstKnetPort + link);
       // Both calls leave their last argument unchanged if the key is missing.
@@ -85,8 +90,8 @@ Status read_endpoints(cmap_handle_t cmap, const Nodelist& list, KnetLinks& links
       std::uint8_t connected = 0;
       const std::string key = fmt::format("stats.knet.node{}.link{}.connected", id.value, link);
       cmap_get_uint8(statistics.get(), key.c_str(), &connected);
-      links.endpoints[{id, link}] = {address.value(), port, route_mtu(address.value())};
-      if (connected != 0) links.connected.insert({id, link});
+      links.endpoints[path] = {name, address.value(), port, route_mtu(address.value())};
+      if (connected != 0) links.connected.insert(path);
     }
   }
   return ok_status();
@@ -113,7 +118,7 @@ Result<std::string> read_corosync_key() {
   return read_knet_key(cmap.get());
 }
 
-Result<std::optional<KnetLinks>> read_knet_links() {
+Result<std::optional<KnetLinks>> read_knet_links(const KnetLinks* before) {
   const std::optional<KnetLinks> not_running;
   const Cmap cmap;
   if (cmap.code() != CS_OK) return not_running;
@@ -124,7 +129,8 @@ Result<std::optional<KnetLinks>> read_knet_links() {
     links.names[id] = node.name;
     links.votes[id] = node.votes;
   }
-  if (Status read = read_endpoints(cmap.get(), list.value(), links); !read) return read.error();
+  if (Status read = read_endpoints(cmap.get(), list.value(), before, links); !read)
+    return read.error();
   auto key = read_knet_key(cmap.get());
   if (!key) return key.error();
   links.key = std::move(key).value();

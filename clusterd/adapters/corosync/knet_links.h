@@ -16,6 +16,7 @@
 namespace clusterd::corosync {
 
 struct LinkEndpoint {
+  std::string name;        // as in corosync.conf
   std::string address;     // numeric, IPv4 or IPv6
   std::uint16_t port = 0;  // of knet
   std::uint32_t mtu = 0;   // of the route to the address
@@ -33,8 +34,9 @@ struct KnetLinks {
 [[nodiscard]] Result<std::string> read_corosync_key();
 
 // Returns nullopt if Corosync is not running. Fails if its key cannot be read, or if a link has an
-// address that cannot be resolved.
-[[nodiscard]] Result<std::optional<KnetLinks>> read_knet_links();
+// address that cannot be resolved. Like Corosync, it resolves each name only once: it takes the
+// known addresses from `before`, which may be null.
+[[nodiscard]] Result<std::optional<KnetLinks>> read_knet_links(const KnetLinks* before);
 
 // Makes knet send IP packets of at most `mtu` bytes, or restores the configured value. Fails if
 // Corosync is not running, or is older than 3.1.7 and so lacks `knet_mtu`.

@@ -9,6 +9,7 @@ namespace {
 using Reports = std::map<NodeId, Reachability>;
 
 constexpr Duration kRejoinDelay{5000};
+constexpr Duration kTieDelay{20000};
 constexpr int kCalmDivisor = 4;  // a ring that is disturbed for over a fifth of the time counts
 
 bool is_better(const PathQuality& a, const PathQuality& b) {
@@ -55,17 +56,18 @@ bool has_quorum(const Reports& nodes, const RingFacts& ring) {
 void LinkTable::set_paths(const std::map<LinkPath, std::uint32_t>& mtus) {
   std::erase_if(paths_, [&](const auto& path) { return !mtus.contains(path.first); });
   for (const auto& [path, mtu] : mtus) {
-    paths_.try_emplace(path, Path{PathMeter(session_)}).first->second.mtu = mtu;
+    if (!paths_.contains(path)) paths_.emplace(path, Path{PathMeter(session_++)});
+    paths_.at(path).mtu = mtu;
   }
 }
 
 std::vector<LinkProbe> LinkTable::next_round(const RingFacts& ring, Duration elapsed) {
   const auto responding = best_grades();
   std::erase_if(reports_, [&](const auto& report) { return !responding.contains(report.first); });
-  choose_links();
+  choose_links(ring);
   decide_to_leave(ring, elapsed);
   Reachability own = own_reachability();
-  own.votes = ring.corosync_runs;
+  own.votes = ring.corosync_runs && !remedy_.leave;
   std::vector<LinkProbe> probes;
   for (auto& [id, path] : paths_) {
     for (LinkProbe& probe : path.meter.next_round(path.mtu)) {
@@ -123,12 +125,15 @@ bool LinkTable::lacks_sound_links() const {
 }
 
 bool LinkTable::knows_of_faults() const {
-  return !own_reachability().unusable.empty() || std::ranges::any_of(reports_, [](const auto& one) {
-    return !one.second.unusable.empty();
-  });
+  const auto is_impaired = [](const auto& path) {
+    return path.second.meter.responds() && path.second.meter.quality().grade() != PathGrade::sound;
+  };
+  return std::ranges::any_of(paths_, is_impaired) ||
+         std::ranges::any_of(reports_,
+                             [](const auto& one) { return !one.second.unusable.empty(); });
 }
 
-void LinkTable::choose_links() {
+void LinkTable::choose_links(const RingFacts& ring) {
   remedy_.replaced.clear();
   remedy_.mtu.reset();
   for (const auto& [id, path] : paths_) {
@@ -137,8 +142,9 @@ void LinkTable::choose_links() {
     for (auto other = paths_.lower_bound({id.node, 0});
          other != paths_.end() && other->first.node == id.node; ++other) {
       const PathMeter& meter = other->second.meter;
-      if (meter.responds() && is_better(meter.quality(), quality)) {
-        remedy_.replaced.try_emplace(id, other->first.link);
+      if (meter.responds() && is_better(meter.quality(), quality) &&
+          ring.connected.contains(other->first)) {
+        remedy_.replaced.insert(id);
       }
     }
     // The limit also holds while the other daemon is down, because its Corosync may still run.
@@ -168,6 +174,7 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
     remedy_.leave = unneeded_ < kRejoinDelay;
     return;
   }
+  at_fault_ = others ? at_fault_ + elapsed : Duration(0);
   const bool is_disturbed = others && (ring.late || !std::ranges::includes(ring.group, *others));
   if (!is_disturbed) {
     disturbed_ = std::max(disturbed_ - elapsed / kCalmDivisor, Duration(0));
@@ -178,6 +185,9 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
   const bool is_failing = std::ranges::any_of(measured(), [&](const auto& path) {
     return path.second.is_failing() && !remedy_.replaced.contains(path.first);
   });
+  // With a single bad connection, the fault may be the other node's, whose further bad connections
+  // have not been found yet.
+  if (own_reachability().unusable.size() < 2 && at_fault_ < kTieDelay) return;
   if (disturbed_ <= ring.tolerance || !is_failing) return;
   remedy_.leave = true;
   disturbed_ = unneeded_ = Duration(0);

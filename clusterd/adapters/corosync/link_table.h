@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "clusterd/adapters/corosync/path_meter.h"
@@ -22,8 +23,7 @@ struct LinkPath {
 };
 
 struct LinkRemedy {
-  // Maps each link that Corosync should not use to the better link that replaces it.
-  std::map<LinkPath, std::uint8_t> replaced;
+  std::set<LinkPath> replaced;       // by a better link, so that Corosync should not use them
   std::optional<std::uint32_t> mtu;  // the largest IP packet that Corosync should send
   bool leave = false;                // Corosync should use no link at all
 
@@ -36,6 +36,7 @@ struct RingFacts {
   std::uint32_t device_votes = 0;        // that a quorum device casts
   std::uint32_t quorum = 0;              // the votes that quorum needs; 0 if unknown
   bool corosync_runs = true;
+  std::set<LinkPath> connected;  // by knet; a firewall may pass only the probes
   FlatSet<NodeId> group;   // the daemons in this node's ring
   bool late = false;       // this node's messages take unusually long
   bool may_leave = false;  // by the configuration, and the cluster is armed
@@ -62,7 +63,7 @@ class LinkTable {
   // Returns whether this node has no sound link to at least two of the nodes that respond, and to
   // more than half of them.
   [[nodiscard]] bool lacks_sound_links() const;
-  // Returns whether any node that responds has an unusable link to another one.
+  // Returns whether a link of this node is not sound, or another node lacks a usable link.
   [[nodiscard]] bool knows_of_faults() const;
 
  private:
@@ -74,17 +75,18 @@ class LinkTable {
   // Returns the grade of the best link to each node that responds.
   [[nodiscard]] FlatMap<NodeId, PathGrade> best_grades() const;
   [[nodiscard]] Reachability own_reachability() const;
-  void choose_links();
+  void choose_links(const RingFacts& ring);
   // Returns the other nodes if this node is at fault, and they would form a sound ring with quorum.
   [[nodiscard]] std::optional<FlatSet<NodeId>> ring_without_self(const RingFacts& ring) const;
   void decide_to_leave(const RingFacts& ring, Duration elapsed);
 
   NodeId self_;
-  std::uint64_t session_;
+  std::uint64_t session_;  // of the next new link
   std::map<LinkPath, Path> paths_;
   std::map<NodeId, Reachability> reports_;  // of the nodes that respond
   LinkRemedy remedy_;
   Duration disturbed_{0};  // how long the ring has been disturbed, less a share of the calm time
+  Duration at_fault_{0};   // how long this node has been the one at fault
   Duration unneeded_{0};   // how long there has been no reason to stay out of the ring
 };
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <utility>
 
 namespace clusterd::corosync {
 namespace {
@@ -41,7 +42,8 @@ std::vector<LinkProbe> PathMeter::next_round(std::uint32_t mtu) {
   const auto add = [&](std::uint32_t size) { probes.emplace_back(probe).size = size; };
   add(0);
   const bool searches = !small_echoes_.empty() && responds();
-  if (searches || round_ % kRoundsPerLargeProbe == 1) add(mtu);
+  // Probes for a dead host wait for its address to be resolved, and would fill the socket's buffer.
+  if (searches || (responds() && round_ % kRoundsPerLargeProbe == 1)) add(mtu);
   for (const std::uint32_t size : kProbeSizes) {
     if (searches && size < mtu) add(size);
   }
@@ -49,7 +51,10 @@ std::vector<LinkProbe> PathMeter::next_round(std::uint32_t mtu) {
 }
 
 bool PathMeter::receive(const LinkProbe& probe) {
+  const bool is_fresh =
+      probe.echo_session == session_ && probe.echo_round + 2 * kSilentRounds >= round_;
   if (probe.session != their_session_) {
+    if (responds() && !is_fresh) return false;
     their_session_ = probe.session;
     their_round_ = probe.round - 1;
     sizes_.clear();
@@ -61,11 +66,11 @@ bool PathMeter::receive(const LinkProbe& probe) {
   if (probe.round <= their_round_) return false;
   const std::uint64_t lost = probe.round - their_round_ - 1;
   their_round_ = probe.round;
-  if (probe.echo_session != session_ || probe.echo_round + 2 * kSilentRounds < round_) return false;
+  if (!is_fresh) return false;
   responded_in_ = round_;
   count_gap(round_ < excused_until_ ? 0 : lost);
   theirs_ = probe.quality;
-  take_echo(probe.echo_size);
+  if (std::exchange(echoed_round_, probe.echo_round) < probe.echo_round) take_echo(probe.echo_size);
   return true;
 }
 

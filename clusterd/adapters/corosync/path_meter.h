@@ -41,7 +41,7 @@ struct PathQuality {
 struct Reachability {
   FlatSet<NodeId> usable;    // by at least one link
   FlatSet<NodeId> unusable;  // by all links on which it responds
-  bool votes = false;        // the node's Corosync is running
+  bool votes = false;        // the node's Corosync is running, and may use its links
 
   CLUSTERD_FIELDS(s.usable, s.unusable, s.votes);
 };
@@ -102,6 +102,7 @@ class PathMeter {
   FlatMap<std::uint32_t, std::uint64_t> sizes_;  // the last round in which each size arrived
 
   // What the other node has received.
+  std::uint64_t echoed_round_ = 0;
   std::deque<std::uint32_t> small_echoes_;  // the latest consecutive ones below mtu_
   std::uint32_t full_echoes_ = 0;           // consecutive
 };

@@ -39,7 +39,8 @@ Result<Descriptor> open_probe_socket(const std::string& address, std::uint16_t p
       ::bind(socket.get(), reinterpret_cast<const sockaddr*>(&local), sizeof local) != 0) {
     return system_error(fmt::format("cannot use UDP port {} of {}", port, address), errno);
   }
-  // These two are only optimizations. knet's own packets have the same priority.
+  // The defaults also work, but only for a few nodes. knet's own packets have the same priority.
+  set(SOL_SOCKET, SO_SNDBUFFORCE, 2 << 20);
   set(SOL_SOCKET, SO_RCVBUFFORCE, 2 << 20);
   set(SOL_SOCKET, SO_PRIORITY, 6);
   return socket;

@@ -27,11 +27,12 @@ struct Mesh {
     for (std::uint32_t self = 1; self <= nodes; ++self) {
       ring.votes[NodeId(self)] = 1;
       ring.group.insert(NodeId(self));
+      ring.connected.insert({{NodeId(self), 0}, {NodeId(self), 1}});
       std::map<LinkPath, std::uint32_t> paths;
       for (std::uint32_t other = 1; other <= nodes; ++other) {
         if (other != self) paths[{NodeId(other), 0}] = paths[{NodeId(other), 1}] = 1500;
       }
-      tables.emplace_back(NodeId(self), self).set_paths(paths);
+      tables.emplace_back(NodeId(self), 1000 * self).set_paths(paths);
     }
     run(5);
   }
@@ -65,7 +66,7 @@ struct Mesh {
 };
 
 using Numbers = std::vector<std::uint32_t>;
-using Replaced = std::map<LinkPath, std::uint8_t>;
+using Replaced = std::set<LinkPath>;
 
 TEST_CASE("links: one outage and a restarted daemon are no fault") {
   Mesh mesh(3);
@@ -94,8 +95,8 @@ TEST_CASE("links: both ends give up a bad link while a sound one responds") {
   };
   mesh.drops = is_dropped;
   mesh.run(15);
-  CHECK(mesh.node(1).remedy() == LinkRemedy{{{{NodeId(3), 0}, 1}}, {}});
-  CHECK(mesh.node(3).remedy().replaced == Replaced{{{NodeId(1), 0}, 1}, {{NodeId(2), 0}, 1}});
+  CHECK(mesh.node(1).remedy() == LinkRemedy{{{NodeId(3), 0}}, {}});
+  CHECK(mesh.node(3).remedy().replaced == Replaced{{NodeId(1), 0}, {NodeId(2), 0}});
   CHECK_FALSE(mesh.node(3).lacks_sound_links());
 
   mesh.ring.late = false;
@@ -198,6 +199,27 @@ TEST_CASE("links: of two nodes that only lack each other, one leaves") {
   mesh.ring.late = true;
   mesh.run(20);
   CHECK(mesh.leavers() == Numbers{2});
+}
+
+TEST_CASE("links: a sound node does not leave while the fault of another is being found") {
+  Mesh mesh(5);
+  mesh.ring.late = true;
+  mesh.drops = [&](const LinkProbe& probe) {
+    return Mesh::touches(probe, 4) && Mesh::touches(probe, 5) && mesh.prng.chance(300);
+  };
+  mesh.run(12);
+  CHECK(mesh.leavers().empty());
+  mesh.lose_packets_of(4);
+  mesh.run(20);
+  CHECK(mesh.leavers() == Numbers{4});
+}
+
+TEST_CASE("links: a better link that knet has not connected replaces none") {
+  Mesh mesh(3);
+  mesh.ring.connected.erase({NodeId(3), 1});
+  mesh.drops = [](const LinkProbe& probe) { return probe.link == 0 && probe.size > 1000; };
+  mesh.run(10);
+  CHECK(mesh.node(1).remedy() == LinkRemedy{{{NodeId(2), 0}}, 1000});
 }
 
 TEST_CASE("links: a replayed probe is no evidence") {
