@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <thread>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_group.h"
@@ -29,13 +30,15 @@
 #include "clusterd/daemon/host_queries.h"
 #include "clusterd/daemon/http_listener.h"
 #include "clusterd/daemon/identity.h"
-#include "clusterd/daemon/link_guard.h"
 #include "clusterd/daemon/libvirt_watch.h"
+#include "clusterd/daemon/link_guard.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/sensor_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
@@ -494,9 +497,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   return exit_code_;
 }
 
-}  // namespace
-
-Result<int> run_daemon(const config::NodeSettings& settings) {
+Result<int> run_until_exit(const config::NodeSettings& settings) {
   configure_heap();
   if (auto safe = host::secure_directory(settings.run_dir, 0755); !safe) return safe.error();
   if (auto safe = host::secure_directory(settings.state_dir, 0700); !safe) return safe.error();
@@ -513,6 +514,21 @@ Result<int> run_daemon(const config::NodeSettings& settings) {
   Daemon daemon(*loop.value(), log, settings);
   const NodeId here = nodelist.value().self;
   return daemon.run(self.value(), nodelist.value().nodes.at(here).name);
+}
+
+}  // namespace
+
+Result<int> run_daemon(const config::NodeSettings& settings) {
+  const Result<int> ended = run_until_exit(settings);
+  if (!ended || ended.value() != kExitForFence) return ended;
+  // systemd would start a new daemon within a second, and its return would cancel the fence.
+  for (const int signal : {SIGTERM, SIGINT}) std::signal(signal, SIG_DFL);
+  constexpr Duration kStep{1000};
+  for (Duration left = kPauseForFence; left > Duration(0); left -= kStep) {
+    ::sd_notify(0, "WATCHDOG=1");
+    std::this_thread::sleep_for(kStep);
+  }
+  return ended;
 }
 
 }  // namespace clusterd::node_daemon

@@ -34,6 +34,7 @@
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "clusterd/engine/vm/inventory/hook_guards.h"
 #include "clusterd/engine/vm/lifecycle/local_cleanup.h"
+#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/engine/vm/lifecycle/vm_reporter.h"
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
@@ -76,6 +77,7 @@ struct Components {
   LoadMonitor load;
   CalendarMonitor calendar;
   ConditionMonitor conditions;
+  StuckStartExit stuck_start;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -87,7 +89,7 @@ struct Components {
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
       s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load, s.calendar, s.conditions);
+      s.load, s.calendar, s.conditions, s.stuck_start);
   }
 };
 

@@ -133,6 +133,7 @@ class Controller::Impl final : public StepContext, public Components {
         *this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
                 resources.is_releasing() || backups.is_releasing() || replication.is_releasing()});
     digests.exit_if_diverged(*this);
+    stuck_start.reconcile(*this);
   }
 
   // ---- Events from the ports ----

@@ -21,8 +21,10 @@ CLUSTERD_NOTICE(stuck_start_fence_blocked, (node, reason), "{node} is not fenced
 CLUSTERD_NOTICE(fence_started_stuck_start, (node, executor),
                 "{executor} is fencing {node} because a start is stuck there "
                 "(cluster.conditions.on_stuck_start)");
-CLUSTERD_NOTICE(fence_too_early_for_start, (node), "The stuck start on {node} may still complete");
-CLUSTERD_NOTICE(cause_stuck_start, (node), "a start is stuck on {node}");
+CLUSTERD_NOTICE(
+    exit_for_stuck_start, (pause),
+    "Leaving the cluster for {pause}, so that the other nodes can fence this one, because "
+    "a start is stuck here (cluster.conditions.on_stuck_start)");
 
 // Why such a member is not fenced.
 CLUSTERD_NOTICE(stuck_start_domains_unknown, (), "it has not reported its domains");

@@ -434,14 +434,8 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
   }
   const bool alive = step.member(id) != nullptr && step.member(id)->boot == operate->target.boot;
   if (alive) {
-    // A live node is fenced only at an operator's request, or for a stuck start.
-    bool stuck = false;
-    for (const auto& [vm_id, vm] : step.before.vms) {
-      const auto& open = vm.operation;
-      if (!open || open->kind != VmOpKind::start || open->executor != operate->target) continue;
-      stuck = stuck || open->unknown || !was.facts.problem.empty();
-    }
-    REQUIRE((was.fence_requested == operate->target.boot || (stuck && step.before.armed)));
+    // A live node is fenced only at an operator's request.
+    REQUIRE(was.fence_requested == operate->target.boot);
     return;
   }
   REQUIRE((was.loss || was.fence_requested == operate->target.boot));

@@ -299,15 +299,7 @@ void Checkers::check_fence(const SimHost& host, NodeId target) {
   const std::string subject = name_of(host.id) + " fences " + name_of(target);
   const DaemonView victim = view_of_(target);
   const SimTime together = std::min(victim.responsive_for, together_(host.id, target));
-  const DaemonView own = view_of_(host.id);
-  // A member may be fenced while a start is stuck on it (R23).
-  const bool stuck =
-      own.known && std::ranges::any_of(own.state->vms.on(target), [&](const auto& vm) {
-        const auto& open = vm.second.operation;
-        return open && open->kind == VmOpKind::start && open->executor.node == target &&
-               (open->unknown || !own.state->nodes.at(target).facts.problem.empty());
-      });
-  if (victim.known && together > kMutuallyKnownAfter && !stuck) {
+  if (victim.known && together > kMutuallyKnownAfter) {
     fail("S6", subject + ", although their daemons are in one group");
   }
   auto& times = fenced_[target];

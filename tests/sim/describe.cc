@@ -35,11 +35,11 @@ const char* label(StopCause value) {
                     value);
 }
 const char* label(Cause value) {
-  return label_from(
-      std::array{"desired", "restart in place", "relocation", "node lost", "restart command",
-                 "preempted", "unhealthy", "node drained", "migrate command", "failback",
-                 "I/O error", "balancing", "node rebooted", "placement rule", "making room"},
-      value);
+  return label_from(std::array{"desired", "restart in place", "relocation", "node lost",
+                               "restart command", "preempted", "unhealthy", "node drained",
+                               "migrate command", "failback", "I/O error", "balancing",
+                               "node rebooted", "placement rule", "making room", "evacuation"},
+                    value);
 }
 const char* label(PowerOpKind value) {
   return label_from(std::array{"fence", "query power of", "power on"}, value);

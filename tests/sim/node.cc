@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "tests/sim/site.h"
 
 namespace clusterd::sim {
@@ -112,7 +114,8 @@ DriverCallbacks SimNode::callbacks() {
       return fmt::format("{}      exit {}: {}", name_of(id()), code, code_first(reason));
     });
     hooks_.exited();
-    if (code == 0) process_.supervised = false;
+    if (code == 0 || code == kExitForFence) process_.supervised = false;
+    if (code == kExitForFence) env_.on_host(host_, kPauseForFence, [this] { start_daemon(); });
   };
   // A node with a slow disk is also slow to encode and decode snapshots.
   calls.background = [this](BackgroundJob job) {

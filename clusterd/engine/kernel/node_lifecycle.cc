@@ -64,9 +64,15 @@ void expire_clean_shutdowns(ClusterState& state) {
   if (!lost.empty()) end_rejoin_wait(state, lost);
 }
 
+void restart_daemon_wait(const ClusterState& state, NodeState& node) {
+  if (!node.daemon_down_since) return;
+  node.daemon_down_since = state.time;
+  node.settle_until = std::max(node.settle_until, state.time);
+}
+
 void restart_startup_wait(ClusterState& state) {
   for (auto& [id, node] : state.nodes) {
-    if (node.daemon_down_since) node.daemon_down_since = state.time;
+    restart_daemon_wait(state, node);
     if (!node.loss || node.loss->manual == ManualFence::requested) continue;
     node.loss->since = state.time;
     node.loss->may_be_booting = true;

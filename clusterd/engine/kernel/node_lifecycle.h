@@ -26,6 +26,8 @@ void expire_clean_shutdowns(ClusterState& state);
 // Treats the absent nodes as at a cold start: they may be booting, so their power status is queried
 // first and they are fenced only after a new startup_wait (R19). Requested fences are not delayed.
 void restart_startup_wait(ClusterState& state);
+// Restarts the timeouts after which a node without its daemon is fenced (R22, R23).
+void restart_daemon_wait(const ClusterState& state, NodeState& node);
 
 // Cancels a planned or running power-on, because a technician may be working on the host.
 void cancel_power_on(NodeState& node);

@@ -9,7 +9,6 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
-#include "clusterd/engine/vm/lifecycle/plan_stuck_starts.h"
 
 namespace clusterd {
 namespace {
@@ -31,8 +30,7 @@ Duration pause_after(const ClusterState& state, const VmPlan& plan) {
 
 ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   VmPlan vms = plan_vms(state, now, Detail::omit);
-  PowerPlan power = plan_power(state, now);
-  plan_stuck_starts(state, now, power);
+  const PowerPlan power = plan_power(state, now);
   ClusterPlan all{std::move(vms.intents), vms.next};
   all.pause = pause_after(state, vms);
   if (all.pause != Duration(0)) all.queued = queued_starts(state, vms);

@@ -6,7 +6,6 @@
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
-#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/migration/drain.h"
@@ -85,15 +84,13 @@ std::optional<Notice> cancel_fence(ApplyContext& entry, const NodeCommandEntry& 
   const NodeId id = body.host.node;
   NodeState& node = state.nodes.at(id);
   const std::string name = node_name(state, id);
-  const bool stuck = stuck_start_fence(state, id, state.time).has_value();
-  const bool alive = stuck || node.fence_requested == body.host.boot ||
+  const bool alive = node.fence_requested == body.host.boot ||
                      daemon_down_fence(state, id, state.time).has_value();
   if (!alive && (!node.loss || node.loss->boot != body.host.boot)) {
     return notice::command_node_not_lost(name);
   }
   node.fence_requested.reset();
-  if (node.daemon_down_since) node.daemon_down_since = state.time;  // restarts the grace period
-  if (stuck) node.settle_until = std::max(node.settle_until, state.time);  // likewise
+  restart_daemon_wait(state, node);
   if (node.loss) node.loss->manual = ManualFence::cancelled;
   cancel_power_on(node);
   if (node.power && node.power->kind == PowerOpKind::fence) {

@@ -21,7 +21,6 @@
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/firmware.h"
-#include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/status.h"
@@ -76,7 +75,6 @@ Notice power_cause(const ClusterState& state, NodeId id) {
     return notice::cause_device_monitor();
   }
   if (!node.loss && state.view.daemon_down.contains(id)) return notice::cause_daemon_down(name);
-  if (!node.loss && in_view(state, node.power->target)) return notice::cause_stuck_start(name);
   return notice::cause_node_lost(name);
 }
 

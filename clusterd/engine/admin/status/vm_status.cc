@@ -17,7 +17,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
-#include "clusterd/engine/vm/lifecycle/plan_stuck_starts.h"
+#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/repair.h"

@@ -13,9 +13,9 @@
 namespace clusterd {
 namespace {
 
-// A fence has one of four reasons: an operator requested it for a running node, the daemon of the
-// node is down, a start is stuck on the node, or the node is lost. Only an operator's request
-// overrides `fencing.max_per_hour` and `fencing.min_healthy` (S6).
+// A fence has one of three reasons: an operator requested it for a running node, the daemon of the
+// node is down, or the node is lost. Only an operator's request overrides `fencing.max_per_hour`
+// and `fencing.min_healthy` (S6).
 std::optional<Notice> check_fence_target(const ClusterState& state, const NodeBoot& target) {
   const NodeState& node = state.nodes.at(target.node);
   const std::string name = node_name(state, target.node);
@@ -27,9 +27,6 @@ std::optional<Notice> check_fence_target(const ClusterState& state, const NodeBo
     const auto fence = daemon_down_fence(state, target.node, state.time);
     if (fence && state.time < fence->due) return notice::fence_daemon_may_return(name);
     if (fence) return fence->blocked_by;
-    const auto stuck = stuck_start_fence(state, target.node, state.time);
-    if (stuck && state.time < stuck->due) return notice::fence_too_early_for_start(name);
-    if (stuck) return stuck->blocked_by;
   }
   if (!node.loss || node.loss->boot != target.boot) return notice::fence_target_not_lost(name);
   if (node.loss->manual == ManualFence::requested) return {};
@@ -129,7 +126,7 @@ void close_fence_of_live_node(ClusterState& state, const PowerOperationResult& b
   const NodeId id = body.target;
   NodeState& node = state.nodes.at(id);
   node.fence_requested.reset();
-  if (node.daemon_down_since) node.daemon_down_since = state.time;
+  restart_daemon_wait(state, node);
   if (problem) {
     record(state, EventKind::fence_failed, id, std::nullopt,
            notice::fence_failed_node_alive(node_name(state, id), *problem));
@@ -205,12 +202,6 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   }
   if (!node.loss && (node.fence_requested == target.boot || node.daemon_down_since)) {
     return close_fence_of_live_node(state, body, problem);
-  }
-  if (!node.loss && in_view(state, target)) {  // the fence for a stuck start has failed
-    node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
-    record(state, EventKind::fence_failed, target.node, std::nullopt,
-           notice::fence_failed_will_retry(name, problem.value()));
-    return;
   }
   if (!node.loss || node.loss->boot != target.boot) return;
   const Timers& timers = state.config.cluster.timers;
@@ -382,12 +373,11 @@ std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
   const std::string executor_name = node_name(state, body.executor);
   if (executor == nullptr) return notice::node_not_synced(executor_name);
   // A node may query its own devices, but never fences itself. A member is fenced only at an
-  // operator's request or for a stuck start (R19, R23, S6).
+  // operator's request (R19, S6).
   if (body.kind != PowerOpKind::power_status) {
-    const bool justified =
-        body.kind == PowerOpKind::fence && (node.fence_requested == body.target.boot ||
-                                            stuck_start_fence(state, body.target.node, state.time));
-    if (in_view(state, body.target) && !justified) return notice::power_target_is_member(name);
+    const bool requested =
+        body.kind == PowerOpKind::fence && node.fence_requested == body.target.boot;
+    if (in_view(state, body.target) && !requested) return notice::power_target_is_member(name);
     if (body.executor == body.target.node) return notice::power_executor_is_target(name);
   }
   if (auto rejection = check_power_target(state, body)) return rejection;
@@ -400,10 +390,13 @@ std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
   operation.since = state.time;
   node.power = operation;
   if (body.kind == PowerOpKind::fence) {
+    const bool for_daemon = !node.loss && !node.fence_requested;
+    const auto& started = !for_daemon ? notice::fence_started
+                          : stuck_start_fence(state, body.target.node, state.time)
+                              ? notice::fence_started_stuck_start
+                              : notice::fence_started_daemon_down;
     record(state, EventKind::fence_started, body.target.node, std::nullopt,
-           node.loss || node.fence_requested ? notice::fence_started(name, executor_name)
-           : in_view(state, body.target) ? notice::fence_started_stuck_start(name, executor_name)
-                                         : notice::fence_started_daemon_down(name, executor_name));
+           started(name, executor_name));
   }
   return {};
 }

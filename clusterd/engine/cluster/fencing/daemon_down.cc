@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
@@ -29,6 +30,10 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
 std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId id,
                                               ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
+  if (node.daemon_down_since) {
+    auto stuck = stuck_start_fence(state, id, now);
+    if (stuck && !stuck->blocked_by) return stuck;
+  }
   const bool enabled = state.config.cluster.on_daemon_death == OnDaemonDeath::fence;
   // A clean shutdown or a drain means that an operator is working on the node.
   if (!enabled || !node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};

@@ -15,9 +15,9 @@ struct PendingFence {
   std::optional<Notice> blocked_by;
 };
 
-// Returns the fence that the missing daemon will cause. Returns nullopt if the policy is `alert`,
-// the daemon runs or was stopped cleanly, the node is drained, or none of its VMs would be
-// restarted.
+// Returns the fence that the missing daemon will cause. Apart from a stuck start, returns nullopt
+// if the policy is `alert`, the daemon runs or was stopped cleanly, the node is drained, or none of
+// its VMs would be restarted.
 [[nodiscard]] std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId node,
                                                             ClusterTime now);
 

@@ -134,6 +134,19 @@ void plan_requested_fence(const ClusterState& state, NodeId id, PowerPlan& plan)
     plan.intents.push_back(OperatePower{PowerOpKind::fence, {id, *node.fence_requested}, *by});
 }
 
+void plan_daemon_down(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan& plan) {
+  const auto fence = daemon_down_fence(state, id, now);
+  const NodeState& node = state.nodes.at(id);
+  if (!fence || node.power || node.fence_requested) return;
+  if (now < fence->due || fence->blocked_by) {
+    keep_earliest(plan.next,
+                  std::max(fence->due, now + (fence->blocked_by ? kBlockedRecheck : Duration(0))));
+    return;
+  }
+  const auto by = executor_for(state, id, 0);
+  if (by) plan.intents.push_back(OperatePower{PowerOpKind::fence, {id, node.boot}, *by});
+}
+
 Notice describe_next_attempt(const ClusterState& state, NodeId id, ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
   const Loss& loss = *node.loss;
@@ -173,20 +186,6 @@ Notice describe_device_wait(const ClusterState& state, NodeId id, ClusterTime no
 
 }  // namespace
 
-void plan_pending_fence(const ClusterState& state, NodeId id,
-                        const std::optional<PendingFence>& fence, ClusterTime now,
-                        PowerPlan& plan) {
-  const NodeState& node = state.nodes.at(id);
-  if (!fence || node.power || node.fence_requested) return;
-  if (now < fence->due || fence->blocked_by) {
-    keep_earliest(plan.next,
-                  std::max(fence->due, now + (fence->blocked_by ? kBlockedRecheck : Duration(0))));
-    return;
-  }
-  const auto by = executor_for(state, id, 0);
-  if (by) plan.intents.push_back(OperatePower{PowerOpKind::fence, {id, node.boot}, *by});
-}
-
 PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
   PowerPlan plan;
   if (!state.is_accepted()) return plan;
@@ -198,7 +197,7 @@ PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
   }
   for (const auto& [id, node] : state.nodes) {
     plan_requested_fence(state, id, plan);
-    plan_pending_fence(state, id, daemon_down_fence(state, id, now), now, plan);
+    plan_daemon_down(state, id, now, plan);
     plan_power_on(state, id, now, plan);
   }
   plan_device_monitoring(state, now, busy, plan);

@@ -6,7 +6,6 @@
 #include <optional>
 #include <vector>
 
-#include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -23,10 +22,5 @@ struct PowerPlan {
 
 // Returns why the node is not confirmed dead yet. The node must be lost.
 [[nodiscard]] Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now);
-
-// Adds the fence of a node in the ring to `plan` if it is due and not blocked, and otherwise the
-// time of the next check. Does nothing without a fence.
-void plan_pending_fence(const ClusterState& state, NodeId id,
-                        const std::optional<PendingFence>& fence, ClusterTime now, PowerPlan& plan);
 
 }  // namespace clusterd

@@ -19,10 +19,11 @@ bool has_stuck_start(const ClusterState& state, NodeId node) {
                              [&](const auto& vm) { return is_stuck_on(state, vm.second, node); });
 }
 
-// Returns the work that `fence_if_idle` protects on this synced member, or nullopt.
+// Returns the work that `fence_if_idle` protects on this node, or nullopt.
 std::optional<Notice> protected_work(const ClusterState& state, NodeId id) {
   if (state.config.cluster.conditions.on_stuck_start == OnStuckStart::fence) return std::nullopt;
-  if (!member_of(state, id)->inventory_done) return notice::stuck_start_domains_unknown();
+  const Member* member = member_of(state, id);
+  if (member != nullptr && !member->inventory_done) return notice::stuck_start_domains_unknown();
   for (const auto& [vm_id, vm] : state.vms.on(id)) {
     if (!is_stuck_on(state, vm, id)) return notice::stuck_start_other_domain(vm.name);
   }
@@ -91,15 +92,22 @@ std::optional<PendingFence> stuck_start_fence(const ClusterState& state, NodeId 
   if (settings.on_stuck_start == OnStuckStart::alert) return std::nullopt;
   const NodeState& node = state.nodes.at(id);
   const Member* member = synced_member(state, id);
-  if (member == nullptr || member->boot != node.boot || node.loss) return std::nullopt;
-  std::optional<ClusterTime> since;
+  const auto& left = node.daemon_down_since;
+  if (node.loss || (!left && (member == nullptr || member->boot != node.boot))) return std::nullopt;
+  std::optional<ClusterTime> due;
   for (const auto& [vm_id, vm] : state.vms.in(VmSet::busy)) {
-    if (is_stuck_on(state, vm, id)) keep_earliest(since, vm.operation->deadline);
+    if (!is_stuck_on(state, vm, id)) continue;
+    // After a fence that failed or was cancelled, the timeout begins again.
+    const ClusterTime since = std::max(vm.operation->deadline, node.settle_until);
+    // libvirt may reject new connections while it still works on a slow start.
+    keep_earliest(due,
+                  std::max(since + settings.stuck_start_timeout,
+                           vm.operation->unknown ? ClusterTime{}
+                                                 : vm.operation->since + start_timeout(state, vm)));
   }
-  if (!since) return std::nullopt;
-  // After a fence that failed or was cancelled, the timeout begins again.
-  return PendingFence{std::max(*since, node.settle_until) + settings.stuck_start_timeout,
-                      stuck_start_blocker(state, id, now)};
+  // Without a daemon, the cluster soon ceases to know what else runs on the node.
+  if (!due || (left && (*left < *due || now >= *left + kPauseForFence))) return std::nullopt;
+  return PendingFence{*due, stuck_start_blocker(state, id, now)};
 }
 
 void note_libvirt_change(ClusterState& state, NodeId id) {
@@ -115,17 +123,6 @@ void note_libvirt_change(ClusterState& state, NodeId id) {
     const bool stuck = is_stuck_start(state, *vm.operation);
     vm.operation->deadline = state.time + (stuck ? Duration(0) : start_timeout(state, vm));
   }
-  cancel_obsolete_fence(state, id);
-}
-
-// An agent that has begun may still cut the power, so post_fence_delay applies (R19).
-void cancel_obsolete_fence(ClusterState& state, NodeId id) {
-  NodeState& node = state.nodes.at(id);
-  const bool fencing = node.power && node.power->kind == PowerOpKind::fence;
-  if (!fencing || node.fence_requested || node.loss || member_of(state, id) == nullptr) return;
-  if (has_stuck_start(state, id) && !protected_work(state, id)) return;
-  node.power.reset();
-  node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
 }
 
 }  // namespace clusterd

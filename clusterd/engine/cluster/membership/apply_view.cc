@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
@@ -194,7 +195,8 @@ Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) 
   const std::string name = node_name(state, id);
   if (!was_member) return notice::node_daemon_not_started(name);
   const Notice outlook = daemon_loss_outlook(state, id);
-  return state.config.cluster.on_daemon_death == OnDaemonDeath::fence
+  return state.config.cluster.on_daemon_death == OnDaemonDeath::fence ||
+                 stuck_start_fence(state, id, state.time)
              ? notice::node_daemon_died(name, outlook)
              : notice::node_daemon_died_no_fence(name, outlook);
 }

@@ -170,7 +170,6 @@ std::optional<Notice> on_start_or_stop_result(ApplyContext& entry, const VmOpera
     release_holder(state, body.vm, host);
   } else if (operation.kind == VmOpKind::start) {
     close_start(state, body, vm, operation);
-    cancel_obsolete_fence(state, host.node);
   } else {
     close_stop(state, body, vm, operation);
   }

@@ -1,4 +1,4 @@
-#include "clusterd/engine/vm/lifecycle/plan_stuck_starts.h"
+#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 
 #include <algorithm>
 
@@ -37,11 +37,22 @@ std::optional<PendingFence> useful_stuck_start_fence(const ClusterState& state, 
 
 }  // namespace
 
-void plan_stuck_starts(const ClusterState& state, ClusterTime now, PowerPlan& plan) {
-  if (!state.is_accepted()) return;
-  for (const auto& [id, node] : state.nodes) {
-    plan_pending_fence(state, id, useful_stuck_start_fence(state, id, now), now, plan);
+void StuckStartExit::reconcile(StepContext& context) {
+  // This covers differences in cluster time, and lets a new daemon try to resolve the start.
+  constexpr Duration kMargin{5000};
+  const ClusterTime now = context.cluster_now();
+  std::optional<PendingFence> fence;
+  if (context.may_act() && context.state().is_accepted() && !context.stopping()) {
+    fence = useful_stuck_start_fence(context.state(), context.self().node, now);
   }
+  if (!fence || fence->blocked_by || now < fence->due) {
+    if (fence)
+      context.wake_at(std::max(fence->due, now + (fence->blocked_by ? kMargin : Duration(0))));
+    return due_since_.reset();
+  }
+  if (!due_since_) due_since_ = context.now();
+  if (context.now() < *due_since_ + kMargin) return context.wake_at(*due_since_ + kMargin);
+  context.emit(Exit{kExitForFence, notice::exit_for_stuck_start(kPauseForFence)});
 }
 
 std::optional<Notice> describe_stuck_start_fence(const ClusterState& state, NodeId id,
