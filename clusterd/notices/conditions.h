@@ -27,6 +27,7 @@ CLUSTERD_NOTICE(condition_limit, (node, limit),
 // Placement.
 CLUSTERD_NOTICE(excluded_condition, (condition), "it has the {condition}");
 CLUSTERD_NOTICE(cause_evacuation, (), "a condition of its node affects it");
+CLUSTERD_NOTICE(evacuation_waits_for_group, (vm), "{vm} of its affinity group migrates first");
 CLUSTERD_NOTICE(evacuation_needs_restart, (),
                 "the VM has `migration: restart`, and the policy of the condition is not "
                 "`evacuate_with_restart`");

@@ -42,9 +42,9 @@ ConditionPolicy configured_policy(const ClusterState& state, const ConditionKey&
 bool most_members_have(const ClusterState& state, const ConditionKey& key) {
   std::size_t with = 0;
   std::size_t without = 0;
-  for (const auto& [id, member] : state.view.members) {
-    if (member.phase != MemberPhase::synced) continue;
-    ++(state.nodes.at(id).conditions.contains(key) ? with : without);
+  for (const auto& [id, node] : state.nodes) {
+    if (!state.view.members.contains(id) && !state.view.daemon_down.contains(id)) continue;
+    ++(node.conditions.contains(key) ? with : without);
   }
   return with > std::max<std::size_t>(without, 1);
 }

@@ -64,7 +64,7 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   }
   if (kind == 3)
     return ReportDisks{id, vm.generation, {{"vda", {bad ? DiskIo::hung : DiskIo::ok}}}};
-  if (kind == 4 && state.position.index.value % 2 == 0) return GuestRebooted{id, problem};
+  if (kind == 4 && !vm.disks.watched) return GuestRebooted{id, problem};
   if (kind == 4)
     return LocksReleased{id, {state.position.epoch, state.position.index}, {}, problem};
   const auto& held = state.nodes.at(node).resources;

@@ -317,7 +317,26 @@ class RelocationPlanner {
     }
     const NodeId to = std::get<Chosen>(place).node;
     input.take(one.relocation.vm, one.rules.size, to);
+    if (auto tied = group_blocker(input, one.relocation)) {
+      one.relocation.result = Waits{to, WaitKind::delayed, std::move(*tied), {}};
+      return;
+    }
     schedule(one.relocation, to);
+  }
+
+  // An evacuated node still accepts VMs. A VM that stopped there before the live migrations of its
+  // affinity group have completed would start beside them again.
+  [[nodiscard]] std::optional<Notice> group_blocker(const PlacementInput& input,
+                                                    const Relocation& relocation) const {
+    if (relocation.live || relocation.cause != Cause::evacuation) return std::nullopt;
+    for (const VmId& other : input.relations.of(relocation.vm).group) {
+      const auto member = state_.vms.find(other);
+      if (member == state_.vms.end() || !member->second.holders.contains(relocation.from)) continue;
+      const auto rules = resolved(state_, member->second);
+      if (rules && rules->migration == MigrationPolicy::restart) continue;
+      return notice::evacuation_waits_for_group(member->second.name);
+    }
+    return std::nullopt;
   }
 
   // Keeps the room of a guaranteed VM that ran before, and may still wait for a slot or a delay.

@@ -1,5 +1,6 @@
 #include "clusterd/engine/vm/conditions/apply_conditions.h"
 
+#include <algorithm>
 #include <utility>
 #include <vector>
 
@@ -14,11 +15,20 @@ namespace {
 // If a whole switch fails, the other nodes report the same condition a moment later.
 void delay_evacuations(ClusterState& state, NodeId node) {
   constexpr Duration kDelay{3000};
-  std::vector<VmId> leaving;
-  for (const auto& [id, vm] : state.vms.on(node)) {
-    if (vm.migration.failed == 0 && evacuation_policy(state, vm, node)) leaving.push_back(id);
+  std::vector<VmId> vms;
+  for (const auto& [id, vm] : state.vms.on(node)) vms.push_back(id);
+  const auto leaves = [&](const VmId& id) {
+    return evacuation_policy(state, std::as_const(state).vms.at(id), node).has_value();
+  };
+  if (std::ranges::none_of(vms, leaves)) return;
+  // An unaffected VM may leave with its affinity group. The delay of a failback no longer applies.
+  for (const VmId& id : vms) {
+    const bool replaces = leaves(id);
+    MigrationState& migration = state.vms.at(id).migration;
+    if (migration.failed == 0 && (replaces || migration.next < state.time + kDelay)) {
+      migration.next = state.time + kDelay;
+    }
   }
-  for (const VmId& id : leaving) state.vms.at(id).migration.next = state.time + kDelay;
 }
 
 }  // namespace
