@@ -32,6 +32,7 @@ std::set<LinkPath> links_to_block(const corosync::KnetLinks& links,
 
 Notice link_problem(const corosync::PathQuality& quality) {
   if (quality.lossy) return notice::link_loses_packets(std::uint32_t{quality.loss});
+  if (quality.size_limit == 0U) return notice::link_drops_small_packets(corosync::kSmallestPacket);
   return notice::link_drops_large_packets(*quality.size_limit);
 }
 
@@ -179,7 +180,7 @@ void LinkGuard::update_alarms(const FlatSet<NodeId>& group) {
     if (!before.contains(key)) hooks_.warn(render(alarm));
   }
   for (const auto& [key, alarm] : before) {
-    if (!alarms_.contains(key)) hooks_.warn("No longer true: " + render(alarm));
+    if (!alarms_.contains(key)) hooks_.warn("Resolved: " + render(alarm));
   }
 }
 

@@ -182,8 +182,10 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
   }
   disturbed_ += elapsed;
   // After a repair, the links stay unusable for a while, but cannot be the cause of a disturbance.
+  // Neither does a failing link to another node at fault count against this one.
   const bool is_failing = std::ranges::any_of(measured(), [&](const auto& path) {
-    return path.second.is_failing() && !remedy_.replaced.contains(path.first);
+    return others->contains(path.first.node) && path.second.is_failing() &&
+           !remedy_.replaced.contains(path.first);
   });
   // With a single bad connection, the fault may be the other node's, whose further bad connections
   // have not been found yet.

@@ -47,11 +47,13 @@ std::optional<Notice> on(ApplyContext& entry, const ReportConditions& body) {
     if (body.conditions.contains(key)) continue;
     add_event(notice::condition_cleared(name, describe(key, condition)));
   }
-  bool has_new = false;
+  bool has_onset = false;
   for (const auto& [key, condition] : body.conditions) {
     const auto last = before.find(key);
     const bool is_new = last == before.end();
-    has_new = has_new || is_new;
+    has_onset = has_onset || is_new ||
+                (last->second.phase == ConditionPhase::recovering &&
+                 condition.phase != ConditionPhase::recovering);
     if (condition.phase == ConditionPhase::flapping) {
       if (!is_new && last->second.phase == ConditionPhase::flapping) continue;
       add_event(notice::condition_flaps(name, describe(key, condition)));
@@ -59,7 +61,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportConditions& body) {
       add_event(notice::condition_raised(name, describe(key, condition)));
     }
   }
-  if (has_new) delay_evacuations(state, entry.sender);
+  if (has_onset) delay_evacuations(state, entry.sender);
   return std::nullopt;
 }
 

@@ -214,6 +214,17 @@ TEST_CASE("links: a sound node does not leave while the fault of another is bein
   CHECK(mesh.leavers() == Numbers{4});
 }
 
+TEST_CASE("links: a node that was just repaired does not leave for the fault of another") {
+  Mesh mesh(5);
+  mesh.lose_packets_of(2);
+  mesh.run(20);
+  mesh.lose_packets_of(5);
+  mesh.run(4);
+  mesh.ring.late = true;
+  mesh.run(10);
+  CHECK(mesh.leavers() == Numbers{5});
+}
+
 TEST_CASE("links: a better link that knet has not connected replaces none") {
   Mesh mesh(3);
   mesh.ring.connected.erase({NodeId(3), 1});
