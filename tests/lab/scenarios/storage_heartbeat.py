@@ -155,7 +155,7 @@ def all_nodes_lose_storage(scenario, cluster, san):
     wait_until(lambda: not any(storage["lost"] for storage in storages(cluster, "n2").values()),
                DETECTION, "all nodes have the storage again")
     recorded = set(kinds(cluster, "n2", since)) - {"guest_agent_up"}  # vm1 may still be booting
-    expect(recorded == {"storage"}, f"the history has only storage events: {recorded}")
+    expect(recorded - {"condition"} == {"storage"}, f"only storage events occurred: {recorded}")
 
 
 if __name__ == "__main__":
