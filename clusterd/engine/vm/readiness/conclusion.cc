@@ -9,6 +9,13 @@ namespace {
 
 using Results = std::map<Digest, ResourceResult>;
 
+// Returns whether a recorder has `found` the disk of its `recorded` identity. That has no place if
+// the recorder has taken it over without reading the disk. Its marker may have been renewed since.
+bool is_same_disk(const StorageIdentity& found, StorageIdentity recorded) {
+  if (recorded.place == Digest{}) recorded.changed = found.changed;
+  return found.place == recorded.place || compare_storage(found, recorded) == CheckCause::none;
+}
+
 // Returns the reference as this node would record it. After the first record of a run, the path may
 // lead elsewhere while QEMU keeps the old storage open, so only the same disk is followed.
 StorageReference next_reference(const VmState& vm, const NodeBoot& self, const Needs& needs,
@@ -33,10 +40,9 @@ StorageReference next_reference(const VmState& vm, const NodeBoot& self, const N
       if (result.identity && (runs_here || adopts)) next.disks[disk] = *result.identity;
       continue;
     }
-    const bool follows =
-        result.identity && (adopts || result.identity->place == old->second.place ||
-                            compare_storage(*result.identity, old->second) == CheckCause::none);
+    const bool follows = result.identity && (adopts || is_same_disk(*result.identity, old->second));
     next.disks[disk] = follows ? *result.identity : old->second;
+    if (adopts && !follows) next.disks[disk].place = {};
   }
   return has_disk ? next : before;
 }

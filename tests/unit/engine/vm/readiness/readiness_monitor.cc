@@ -382,6 +382,19 @@ TEST_CASE_METHOD(Cluster, "readiness: the reference follows a replaced or renewe
   for (const NodeId node : {n1, n2, n3}) CHECK(on(node) == Readiness::ready);
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: a recorder that missed the disk follows only its marker") {
+  share_disk();
+  web().readiness.storage.recorder = {n2, state().nodes.at(n2).boot};
+  ++web().readiness.version;
+  set(n1, kDisk, {CheckCause::missing});
+  settle();
+  REQUIRE(web().readiness.storage.recorder.node == n1);
+  const bool is_same = GENERATE(false, true);
+  set(n1, kDisk, stored_on(is_same ? 1 : 2, 7, 2));
+  settle();
+  CHECK(on(n1) == (is_same ? Readiness::ready : Readiness::different_storage));
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: a clone that a renewal has not reached is not verified") {
   share_disk();
   set(n2, kDisk, stored_on(1, 1, 2));
