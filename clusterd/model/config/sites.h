@@ -24,6 +24,8 @@ struct Site {
   std::optional<std::uint32_t> bandwidth;  // MiB/s towards it, from all nodes; nullopt: unlimited
   std::string journal_dir;                 // on shared storage; empty: it cannot send deltas here
   std::uint32_t journal_size = 10240;      // MiB
+  // How long a recovery point of that site's VMs stays after a newer one has arrived.
+  Duration min_point_age{0};
   // All that the plans of that site may write or use here.
   std::set<std::string> allow_paths;  // prefixes of files, of devices, or of the form rbd:POOL/
   std::set<std::string> allow_bridges;
@@ -39,6 +41,7 @@ struct Site {
       Key("addresses", s.addresses, as::text(limits::kName).items(limits::kNodes).required()),
       Key("bandwidth", s.bandwidth, as::kLimit), Key("journal_dir", s.journal_dir, as::kPath),
       Key("journal_size", s.journal_size, as::count(1, 1U << 30)),
+      Key("min_point_age", s.min_point_age, as::kDelay),
       Key("allow_paths", s.allow_paths, as::text(limits::kDetail).items(64)),
       Key("allow_bridges", s.allow_bridges, as::kName.items(256)),
       Key("allow_adapters", s.allow_adapters, as::kName.items(16)),
