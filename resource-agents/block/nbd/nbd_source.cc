@@ -12,6 +12,8 @@ namespace {
 
 constexpr std::size_t kMaxNbdRead = 128U << 10;
 constexpr std::uint64_t kMaxNbdStatus = 32U << 20;
+// A request for a single extent has a small reply, so it can cover much more of an empty range.
+constexpr std::uint64_t kMaxNbdSkip = 2U << 30;
 constexpr std::uint32_t kDirtyFlag = 1;
 
 std::string bitmap_context(const std::string& name) {
@@ -120,15 +122,21 @@ Status NbdSource::scan(nbd_handle* handle, const std::string& context,
   const std::uint64_t window =
       one_bitmap_ && handle == connections_.front().get() ? kBitmapWindow : kMaxNbdStatus;
   const auto segment_of = [&](std::uint64_t offset) { return (offset - begin) / segment_size; };
+  const auto is_empty = [&](std::uint32_t flags) {
+    return context == LIBNBD_CONTEXT_BASE_ALLOCATION ? (flags & LIBNBD_STATE_ZERO) != 0
+                                                     : (flags & kDirtyFlag) == 0;
+  };
+  bool skipping = false;  // the last request has found neither data nor a change
   for (std::uint64_t offset = begin; offset < limit;) {
     if (!wanted[segment_of(offset)]) {
       offset = begin + (segment_of(offset) + 1) * segment_size;
       continue;
     }
     ExtentReply reply{context, {}};
+    const std::uint64_t length = std::min(skipping ? kMaxNbdSkip : window, limit - offset);
     const std::int64_t cookie =
-        nbd_aio_block_status(handle, std::min(window, limit - offset), offset,
-                             {ExtentReply::receive, &reply, nullptr}, {}, 0);
+        nbd_aio_block_status(handle, length, offset, {ExtentReply::receive, &reply, nullptr}, {},
+                             skipping ? LIBNBD_CMD_FLAG_REQ_ONE : 0);
     if (Status done = await_command(handle, cookie); !done) return done;
     const std::uint64_t before = offset;
     for (std::size_t i = 0; i + 1 < reply.entries.size() && offset < limit; i += 2) {
@@ -138,6 +146,7 @@ Status NbdSource::scan(nbd_handle* handle, const std::string& context,
       offset = end;
     }
     if (offset == before) return failure("the server has sent no block status");
+    skipping = reply.entries[0] >= length && is_empty(reply.entries[1]);
   }
   return ok_status();
 }
