@@ -13,6 +13,9 @@ static void describe(JsonObject& out, const ReplicaReport& replica) {
   out("oldest_point_time", replica.oldest);
   out("bytes_sent", replica.bytes);
   out("transfer", replica.transfer);
+  out("compared_time", replica.compared,
+      "All data has been compared with the VM's disks since this time.");
+  out("check_alarm", replica.check_alarm);
 }
 
 static void describe(JsonObject& out, const SiteOperationReport& operation) {

@@ -217,6 +217,10 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl site test {plan}"},
     {"alarm_replica_missing", warning, "PlanUnprotected", "Find the cause",
      "clusterctl site status {plan}"},
+    {"alarm_replica_difference", warning, "ReplicaCheck", "After you have removed the cause",
+     "clusterctl site test {plan}"},
+    {"alarm_replica_not_compared", warning, "ReplicaCheck", "Find the cause",
+     "clusterctl site status {plan}"},
     {"alarm_replica_late", warning, "ReplicaLate", "Find the cause",
      "clusterctl site status {plan}"},
     // Tasks.

@@ -157,6 +157,7 @@ void sanitize(std::optional<ClusterTime>& time) {
 void sanitize(VmReplication& replication) {
   sanitize(replication.newest);
   sanitize(replication.oldest);
+  if (!replication.check.is_valid()) replication.check = {};
   replication.error = sanitize_line(replication.error, kSiteDetailLimit);
 }
 

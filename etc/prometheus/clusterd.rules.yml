@@ -426,6 +426,12 @@ groups:
           summary: "Plan {{ $labels.plan }} has a VM without a known recovery point"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanUnprotected.html
 
+      - alert: ClusterdReplicaCheck
+        expr: clusterd:alarm{runbook="ReplicaCheck"}
+        for: 1m
+        annotations:
+          summary: "The replica of VM {{ $labels.vm }} has differed, or is not compared in time"
+
       - alert: ClusterdPlanNotReady
         expr: clusterd:alarm{runbook="PlanNotReady"}
         for: 10m

@@ -24,6 +24,9 @@ constexpr Duration kFirstRetryPause{250};
 constexpr Duration kLongestRetryPause{5000};
 constexpr Duration kLongestRereadPause{30'000};  // when deltas are packed, but not accepted
 constexpr Duration kStoppedVmDelay{500};  // a switchover asks for its final delta within this time
+// The longest time that each site reads for a slice of the check. While the check is behind, the
+// cycles of a plan with a long RPO have pauses of this length.
+constexpr Duration kLongestSliceTime{10'000};
 constexpr Duration kStopPoll{1000};
 
 // A thread is replaced when any of this changes.
@@ -34,6 +37,7 @@ struct SendingWork {
   PeerSite peer;
   Duration period{0};
   SentVm sent;
+  Duration compare_every{0};
 
   friend bool operator==(const SendingWork&, const SendingWork&) = default;
 };
@@ -44,9 +48,13 @@ SendingWork work_of(const std::string& name, const SentPlan& plan, const PeerSit
   if (sent.active) sent.vm = {sent.vm.name, "", {}, {}};
   PeerSite reached{{}, peer.credentials};
   reached.declaration.addresses = peer.declaration.addresses;
-  return {
-      name, plan.generation, plan.declaration.site, reached, plan.declaration.rpo / kCyclesPerRpo,
-      sent};
+  return {name,
+          plan.generation,
+          plan.declaration.site,
+          reached,
+          plan.declaration.rpo / kCyclesPerRpo,
+          sent,
+          plan.declaration.compare_every};
 }
 
 }  // namespace
@@ -115,7 +123,8 @@ class SendingThread {
     };
     hooks.waiting = [this](const std::string& cause) { report(cause); };
     hooks.has_stayed_stopped = [this] { return await_acceptance(); };
-    DeltaSender sender(source, hooks, std::min(kMaxRoundBytes, options.scratch_reserve));
+    DeltaSender sender(source, hooks, std::min(kMaxRoundBytes, options.scratch_reserve),
+                       {work_.compare_every, std::min(work_.period / 4, kLongestSliceTime)});
     for (Duration time = source.active() ? Duration(0) : kStoppedVmDelay;; time = cycle(sender)) {
       pause(time);
       const std::lock_guard lock(mutex_);
@@ -152,6 +161,7 @@ class SendingThread {
     if (point) {
       report_.newest = point.value();
       report_.transfer = {};
+      report_.check = sender.check();
     } else if (interrupted()) {
       return Duration(0);
     }
@@ -161,11 +171,23 @@ class SendingThread {
     }
     if (point) {
       retry_pause_ = Duration(0);
-      return work_.period - std::chrono::floor<Duration>(libvirt::Clock::now() - begun);
+      return prepare_check(sender, begun);
     }
     const Duration longest =
         sender.has_read() ? kLongestRereadPause : std::min(work_.period, kLongestRetryPause);
     return retry_pause_ = std::min(std::max(retry_pause_ * 2, kFirstRetryPause), longest);
+  }
+
+  // Uses the time after a successful cycle, and returns how much of it remains. If the next cycle
+  // takes as long as this one, it ends within two periods after this one began, plus its slice.
+  Duration prepare_check(DeltaSender& sender, libvirt::Clock::time_point begun) {
+    const auto elapsed = [&] {
+      return std::chrono::floor<Duration>(libvirt::Clock::now() - begun);
+    };
+    const Duration due = sender.check_due_in().value_or(work_.period);
+    const Status prepared = sender.prepare_check(begun + 2 * work_.period - elapsed());
+    if (!prepared && !interrupted()) report(prepared.error().message);
+    return std::min(work_.period - elapsed(), std::max(due, kLongestSliceTime));
   }
 
   [[nodiscard]] bool interrupted() const { return retired_ || task_is_new_ || runner_->stopping(); }

@@ -97,18 +97,22 @@ class ReplicaBench {
     return reply;
   }
 
+  // Asks for a new page with the hashes of the first `blocks` blocks.
+  site::DataReply ask_hashes(const std::string& target, std::uint64_t blocks) {
+    return ask(site::QueryHashes{target, {0, blocks, kTimeout}, std::to_string(++queries_)});
+  }
+
   // Sends the blocks whose hashes differ, in parts of `per_part` blocks. Returns the last reply.
   site::DataReply send(const DiskContents& disks, std::size_t per_part = 64) {
     site::DataReply reply = ask(site::QueryReplica{});
     if (reply.code != site::DataCode::ok) return reply;
     site::PutPart put{{"p" + std::to_string(++points_), reply.status.base, time, {}, is_final}};
-    std::map<std::string, std::vector<site::BlockHash>> hashes;
+    std::map<std::string, std::map<std::uint64_t, site::BlockHash>> hashes;
     for (const auto& [target, data] : disks) {
       put.manifest.disks[target] = data.size();
-      reply = ask(site::QueryHashes{target});
+      reply = ask_hashes(target, site::block_count(data.size()));
       if (reply.code != site::DataCode::ok) return reply;
-      hashes[target] = reply.hashes;
-      hashes[target].resize(site::block_count(data.size()));
+      hashes[target] = reply.page.hashes;
     }
     site::PartBuilder builder;
     std::uint32_t disk = 0;
@@ -225,6 +229,7 @@ class ReplicaBench {
   AbsentAgent agent_;
   std::string format_;
   int points_ = 0;
+  int queries_ = 0;
   std::mutex mutex_;
   std::condition_variable changed_;
   std::optional<ReplicationTaskEnded> ended_;

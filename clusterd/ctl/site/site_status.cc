@@ -57,6 +57,7 @@ std::string format_site_problems(const DisasterRecoveryReport& recovery, bool co
   for (const RecoveryPlanReport& plan : recovery.plans) {
     const std::string prefix = plan.name + ": ";
     add(plan.reason);
+    for (const ReplicaReport& vm : plan.vms) add(vm.check_alarm);
     if (plan.operation) {
       for (const Notice& error : plan.operation->errors) add(error);
     } else if (const auto& last = plan.last_operation; last && last->failure) {

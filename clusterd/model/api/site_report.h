@@ -44,7 +44,11 @@ struct ReplicaReport {
   std::optional<Duration> age{};        // of `newest`
   std::uint64_t bytes = 0;              // on the link; restarts when another node takes over
   BackupProgress transfer{};            // of a large delta
-  CLUSTERD_FIELDS(s.plan, s.vm, s.state, s.reason, s.newest, s.oldest, s.age, s.bytes, s.transfer);
+  // Every change of the disks or the replica before this time has been found, however it was made.
+  std::optional<ClusterTime> compared{};
+  std::optional<Notice> check_alarm{};  // a difference was found, or `compare_every` is not kept
+  CLUSTERD_FIELDS(s.plan, s.vm, s.state, s.reason, s.newest, s.oldest, s.age, s.bytes, s.transfer,
+                  s.compared, s.check_alarm);
 };
 
 struct SiteOperationReport {

@@ -73,6 +73,8 @@ struct RecoveryPlan {
   // If `received`: the kernels, logs and other files of its VMs that are not disks.
   std::set<std::string> files;
   std::string description{};
+  // All data of the replicas is compared with the VMs' disks within this time. 0: never.
+  Duration compare_every = std::chrono::hours(720);
 
   CLUSTERD_KEYS(Key("site", s.site, as::kName.required()), Key("vms", s.vms, as::kName.required()),
                 Key("rpo", s.rpo, as::duration(Duration(1000))),
@@ -84,7 +86,8 @@ struct RecoveryPlan {
                 Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
                 Key("seed_from", s.seed_from, as::kName),
                 Key("storage_adapter", s.storage_adapter, as::kName), NoKey(s.received),
-                NoKey(s.files), Key("description", s.description, as::kDescription));
+                NoKey(s.files), Key("description", s.description, as::kDescription),
+                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()));
   friend bool operator==(const RecoveryPlan&, const RecoveryPlan&) = default;
 };
 

@@ -10,6 +10,7 @@
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/backup.h"
+#include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/data/site.h"
 
 namespace clusterd {
@@ -199,10 +200,11 @@ struct VmReplication {
   BackupProgress transfer{};          // of a delta in several parts
   DisplayText error{};                // why the last cycle has failed; empty if it has not
   Duration clock_difference{0};       // between the sites, at least; known to the sender only
+  ReplicaCheck check{};               // at the newest point
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference);
+    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference, s.check);
   }
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };

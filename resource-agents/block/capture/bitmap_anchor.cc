@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <bit>
 #include <utility>
 
 #include "clusterd/base/digest.h"
@@ -50,6 +51,13 @@ bool has_modification_time(const std::string& file) {
 
 }  // namespace
 
+std::uint64_t bitmap_granularity(const std::string& bitmap, std::uint64_t size) {
+  constexpr std::uint64_t kFinest = 4096;
+  constexpr std::uint64_t kMostBits = 1U << 27;
+  if (!bitmap.starts_with(kReplicationBitmapPrefix)) return kAnchorGranularity;
+  return std::clamp(std::bit_ceil((size + kMostBits - 1) / kMostBits), kFinest, kAnchorGranularity);
+}
+
 std::string digest_backing_files(const std::vector<std::string>& files) {
   std::string text;
   for (const std::string& file : files) {
@@ -83,13 +91,14 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
   const bool persistent =
       node.stores_bitmaps && std::ranges::all_of(node.backing_files, has_modification_time);
   const auto add = [&](const std::string& name, bool disabled) {
-    return json{{"type", "block-dirty-bitmap-add"},
-                {"data",
-                 {{"node", node.name},
-                  {"name", name},
-                  {"granularity", kBitmapGranularity},
-                  {"persistent", persistent},
-                  {"disabled", disabled}}}};
+    return json{
+        {"type", "block-dirty-bitmap-add"},
+        {"data",
+         {{"node", node.name},
+          {"name", name},
+          {"granularity", disabled ? kAnchorGranularity : bitmap_granularity(name, node.size)},
+          {"persistent", persistent},
+          {"disabled", disabled}}}};
   };
   const std::string anchor = anchor_name(node, bitmap);
   const json mark = {{"node", helper}, {"name", "end"}};
@@ -102,7 +111,7 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
   const std::vector<std::pair<std::string, json>> commands = {
       {"blockdev-add", json{{"driver", "null-co"}, {"node-name", helper}, {"size", node.size}}},
       {"block-dirty-bitmap-add",
-       json{{"node", helper}, {"name", "end"}, {"granularity", kBitmapGranularity}}},
+       json{{"node", helper}, {"name", "end"}, {"granularity", kAnchorGranularity}}},
       {"human-monitor-command", json{{"command-line", write}}},
       {"transaction",
        json{{"actions", json::array({add(bitmap, false), add(anchor, true), merge})}}}};

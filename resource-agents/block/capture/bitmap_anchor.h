@@ -19,7 +19,13 @@
 
 namespace clusterd::block {
 
-inline constexpr int kBitmapGranularity = 64 * 1024;
+// Bytes for each bit of an anchor. No other bitmap is coarser.
+inline constexpr std::uint64_t kAnchorGranularity = 64 * 1024;
+
+// Returns the bytes for each bit of a new bitmap with this name, on a disk of `size` bytes.
+// Replication pays for every marked byte on the link, so its bitmaps have 4 KiB up to a disk size
+// of 512 GiB. Above that they become coarser, so that each needs at most 16 MiB up to 8 TiB.
+[[nodiscard]] std::uint64_t bitmap_granularity(const std::string& bitmap, std::uint64_t size);
 
 // Returns a digest that changes when one of these backing files is modified, and that is the same
 // on every node. Of a device it covers only the path. Can block on the storage.

@@ -405,10 +405,11 @@ Status Capture::add_export(const Disk& disk) {
   nlohmann::json copies = nlohmann::json::array();
   for (const auto& [point, copy] : disk.bases) {
     const nlohmann::json source = {{"node", disk.node.name}, {"name", copy}};
-    const auto added = monitor().run("block-dirty-bitmap-add", {{"node", scratch_node},
-                                                                {"name", copy},
-                                                                {"granularity", kBitmapGranularity},
-                                                                {"disabled", true}});
+    const auto added = monitor().run("block-dirty-bitmap-add",
+                                     {{"node", scratch_node},
+                                      {"name", copy},
+                                      {"granularity", bitmap_granularity(copy, disk.node.size)},
+                                      {"disabled", true}});
     if (!added) return added.error();
     const auto merged = monitor().run(
         "block-dirty-bitmap-merge",

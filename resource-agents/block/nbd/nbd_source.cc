@@ -20,6 +20,11 @@ std::string bitmap_context(const std::string& name) {
   return "qemu:dirty-bitmap:" + name;
 }
 
+bool is_empty_extent(const std::string& context, std::uint32_t flags) {
+  return context == LIBNBD_CONTEXT_BASE_ALLOCATION ? (flags & LIBNBD_STATE_ZERO) != 0
+                                                   : (flags & kDirtyFlag) == 0;
+}
+
 struct ExtentReply {
   const std::string& context;
   std::vector<std::uint32_t> entries;  // pairs of a length and flags
@@ -122,10 +127,6 @@ Status NbdSource::scan(nbd_handle* handle, const std::string& context,
   const std::uint64_t window =
       one_bitmap_ && handle == connections_.front().get() ? kBitmapWindow : kMaxNbdStatus;
   const auto segment_of = [&](std::uint64_t offset) { return (offset - begin) / segment_size; };
-  const auto is_empty = [&](std::uint32_t flags) {
-    return context == LIBNBD_CONTEXT_BASE_ALLOCATION ? (flags & LIBNBD_STATE_ZERO) != 0
-                                                     : (flags & kDirtyFlag) == 0;
-  };
   bool skipping = false;  // the last request has found neither data nor a change
   for (std::uint64_t offset = begin; offset < limit;) {
     if (!wanted[segment_of(offset)]) {
@@ -146,9 +147,44 @@ Status NbdSource::scan(nbd_handle* handle, const std::string& context,
       offset = end;
     }
     if (offset == before) return failure("the server has sent no block status");
-    skipping = reply.entries[0] >= length && is_empty(reply.entries[1]);
+    skipping = reply.entries[0] >= length && is_empty_extent(context, reply.entries[1]);
   }
   return ok_status();
+}
+
+Result<ByteRange> NbdSource::next_dirty(const std::string& bitmap, std::uint64_t begin,
+                                        std::uint64_t end) {
+  return next_extent(connections_.front().get(), bitmap_context(bitmap), begin, end);
+}
+
+Result<ByteRange> NbdSource::next_data(std::uint64_t begin, std::uint64_t end) {
+  nbd_handle* handle = connections_.back().get();
+  if (nbd_can_meta_context(handle, LIBNBD_CONTEXT_BASE_ALLOCATION) != 1) {
+    return ByteRange{begin, end};
+  }
+  auto first = next_extent(handle, LIBNBD_CONTEXT_BASE_ALLOCATION, begin, end);
+  if (!first) return first;
+  // As in zero_segments(), only a second answer proves that the range before it has no data.
+  auto second = next_extent(handle, LIBNBD_CONTEXT_BASE_ALLOCATION, begin, first.value().begin);
+  return second && second.value().empty() ? first : second;
+}
+
+Result<ByteRange> NbdSource::next_extent(nbd_handle* handle, const std::string& context,
+                                         std::uint64_t begin, std::uint64_t end) {
+  while (begin < end) {
+    ExtentReply reply{context, {}};
+    const std::int64_t cookie =
+        nbd_aio_block_status(handle, std::min(kMaxNbdSkip, end - begin), begin,
+                             {ExtentReply::receive, &reply, nullptr}, {}, LIBNBD_CMD_FLAG_REQ_ONE);
+    if (const Status done = await_command(handle, cookie); !done) return done.error();
+    if (reply.entries.size() < 2 || reply.entries[0] == 0) {
+      return failure("the server has sent no block status");
+    }
+    const ByteRange extent{begin, std::min(end, begin + reply.entries[0])};
+    if (!is_empty_extent(context, reply.entries[1])) return extent;
+    begin = extent.end;
+  }
+  return ByteRange{end, end};
 }
 
 Status NbdSource::read(char* buffer, std::uint64_t offset, std::size_t size) {

@@ -19,6 +19,13 @@ struct nbd_handle;
 
 namespace clusterd::block {
 
+struct ByteRange {
+  std::uint64_t begin = 0;
+  std::uint64_t end = 0;
+
+  [[nodiscard]] bool empty() const { return begin >= end; }
+};
+
 class NbdSource {
  public:
   // One request covers this much of a disk's only bitmap. Its reply has at most 64 KiB.
@@ -43,6 +50,12 @@ class NbdSource {
   [[nodiscard]] Result<std::vector<bool>> zero_segments(std::vector<bool> wanted,
                                                         std::uint64_t segment_size,
                                                         std::uint64_t begin = 0);
+  // These return the first range between two offsets that the bitmap marks, or that may contain
+  // data. It is the empty range at `end` if there is none. Unlike dirty_segments(), next_dirty()
+  // works with any granularity, and does not add the end of the disk.
+  [[nodiscard]] Result<ByteRange> next_dirty(const std::string& bitmap, std::uint64_t begin,
+                                             std::uint64_t end);
+  [[nodiscard]] Result<ByteRange> next_data(std::uint64_t begin, std::uint64_t end);
   [[nodiscard]] Status read(char* buffer, std::uint64_t offset, std::size_t size);
 
  private:
@@ -57,6 +70,8 @@ class NbdSource {
   [[nodiscard]] Status scan(nbd_handle* handle, const std::string& context,
                             const std::vector<bool>& wanted, std::uint64_t segment_size,
                             std::uint64_t begin, const ExtentHandler& on_extent);
+  [[nodiscard]] Result<ByteRange> next_extent(nbd_handle* handle, const std::string& context,
+                                              std::uint64_t begin, std::uint64_t end);
   // Polls until `state` returns 1 for success or -1 for an error.
   [[nodiscard]] Status await(nbd_handle* handle, const std::function<int()>& state);
   [[nodiscard]] Status await_command(nbd_handle* handle, std::int64_t cookie);

@@ -25,13 +25,14 @@ struct DeltaFile {
 
 struct ApplyTarget {
   int socket = -1;  // connected to an NBD server, before the handshake
-  // If this is set, the disk is only read. This empty file gets the BlockHash of each block that
-  // the disk would have after the deltas.
+  // If this is set, the disk is only read. This empty file gets the HashPage that `range` of the
+  // disk would have after the deltas.
   int hashes = -1;
+  HashRange range{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.socket, s.hashes);
+    f(s.socket, s.hashes, s.range);
   }
 };
 

@@ -46,9 +46,11 @@ Result<DataRequest> decode_data_request(std::string_view bytes) {
     if (const Status valid = check_put(*put); !valid) return valid.error();
   }
   if (const auto* query = std::get_if<QueryHashes>(&request->action)) {
-    if (!is_point_name(query->target) ||
-        query->page > block_count(kMaxDeltaDiskSize) / kHashesPerPage) {
-      return Error{"the request names an invalid disk or page"};
+    const HashRange& range = query->range;
+    if (!is_point_name(query->target) || query->id.size() > kMaxResumeNote ||
+        range.first >= range.end || range.end > block_count(kMaxDeltaDiskSize) ||
+        range.time < Duration(0) || range.time > limits::kDuration) {
+      return Error{"the request names an invalid disk or range"};
     }
   }
   return std::move(*request);
@@ -60,7 +62,7 @@ std::string encode_data_reply(const DataReply& reply) {
 
 Result<DataReply> decode_data_reply(std::string_view bytes) {
   auto reply = bytes.size() <= kMaxDataMessage ? from_bytes<DataReply>(bytes) : std::nullopt;
-  if (!reply || reply->hashes.size() > kHashesPerPage ||
+  if (!reply || reply->page.hashes.size() > kHashesPerPage || !reply->status.check.is_valid() ||
       reply->status.disks.size() > kMaxDeltaDisks || reply->status.resume.size() > kMaxResumeNote) {
     return Error{"the reply is malformed"};
   }

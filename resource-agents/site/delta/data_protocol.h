@@ -10,7 +10,6 @@
 #include <string>
 #include <string_view>
 #include <variant>
-#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
@@ -21,7 +20,6 @@ namespace clusterd::site {
 inline constexpr const char* kDataPath = "/v1/data";
 inline constexpr std::size_t kMaxDataMessage = 10U << 20;  // bytes of a request or a reply
 inline constexpr std::size_t kMaxResumeNote = 256;
-inline constexpr std::uint64_t kHashesPerPage = 65'536;
 
 // Asks only for the ReplicaStatus that every reply has.
 struct QueryReplica {
@@ -31,21 +29,23 @@ struct QueryReplica {
   }
 };
 
-// Asks for the hashes of the blocks of a disk at ReplicaStatus::base, from the block with the
-// number `page * kHashesPerPage`. The reply is `busy` until the whole replica has been read.
+// Asks for a page of hashes of a disk at ReplicaStatus::base. They are computed from what the disk
+// and the deltas that it lacks really contain. The reply is `busy` meanwhile.
 struct QueryHashes {
   std::string target;
-  std::uint64_t page = 0;
+  HashRange range{};
+  std::string id{};  // only a repetition has the same one, so no other request gets an old page
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.target, s.page);
+    f(s.target, s.range, s.id);
   }
+  friend bool operator==(const QueryHashes&, const QueryHashes&) = default;
 };
 
 // Parts are applied in order, so one may overwrite another. Part 0 abandons an unfinished delta.
 struct PutPart {
-  DeltaManifest manifest;  // only `time` and `is_final` may differ between the parts of a delta
+  DeltaManifest manifest;  // `point`, `base` and `disks` are the same in all parts of a delta
   std::uint32_t index = 0;
   DeltaPart part;
   // The next three describe the end of the delta. The reply `ok` to it confirms a durable point.
@@ -95,10 +95,11 @@ struct ReplicaStatus {
   std::string upload;  // the point of the unfinished delta; empty if there is none
   std::uint32_t next_part = 0;
   std::string resume;  // of the last part of `upload` that has arrived
+  ReplicaCheck check{};  // of the newest point
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.base, s.disks, s.upload, s.next_part, s.resume);
+    f(s.base, s.disks, s.upload, s.next_part, s.resume, s.check);
   }
 };
 
@@ -106,12 +107,12 @@ struct DataReply {
   DataCode code = DataCode::ok;
   std::string message{};  // the cause, for people; the receiver of a reply must sanitize it
   ReplicaStatus status{};
-  std::vector<BlockHash> hashes{};     // of a page; those that are missing at its end are zeros
+  HashPage page{};                     // for QueryHashes
   std::optional<ClusterTime> clock{};  // the receiving node's wall clock when it replies
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.code, s.message, s.status, s.hashes, s.clock);
+    f(s.code, s.message, s.status, s.page, s.clock);
   }
 };
 

@@ -53,9 +53,9 @@ Result<std::string> zstd_unpack(std::string_view packed, std::size_t size) {
 }
 
 bool extent_fits(const DeltaExtent& extent, std::uint64_t disk_size) {
-  return extent.length != 0 && extent.offset % kDeltaBlock == 0 && extent.offset < disk_size &&
+  return extent.length != 0 && extent.offset % kExtentUnit == 0 && extent.offset < disk_size &&
          extent.length <= disk_size - extent.offset &&
-         (extent.length % kDeltaBlock == 0 || extent.offset + extent.length == disk_size);
+         (extent.length % kExtentUnit == 0 || extent.offset + extent.length == disk_size);
 }
 
 }  // namespace
@@ -105,6 +105,7 @@ Status check_manifest(const DeltaManifest& manifest) {
     return Error{"the name of the point or of its base is invalid"};
   }
   if (manifest.time.ms <= 0) return Error{"the time of the point is invalid"};
+  if (!manifest.check.is_valid()) return Error{"the state of the check is invalid"};
   if (manifest.disks.size() > kMaxDeltaDisks) return Error{"the point has too many disks"};
   for (const auto& [target, size] : manifest.disks) {
     if (!is_point_name(target)) return Error{"the name of a disk is invalid"};

@@ -13,11 +13,14 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd::site {
 
-inline constexpr std::uint64_t kDeltaBlock = 64 * 1024;  // the unit of extents and of hashes
+inline constexpr std::uint64_t kDeltaBlock = kCheckedBlock;  // the unit of hashes and of positions
+inline constexpr std::uint64_t kExtentUnit = 4096;
+inline constexpr std::uint64_t kHashesPerPage = 65'536;  // 4 GiB of data
 inline constexpr std::size_t kMaxPartData = 8U << 20;    // bytes, before compression
 inline constexpr std::size_t kMaxPartExtents = 4096;
 inline constexpr std::size_t kMaxDeltaDisks = 64;
@@ -36,15 +39,16 @@ struct DeltaManifest {
   // All replicated disks. A disk that is new or has grown reads as zeros beyond its previous size.
   DiskSizes disks;
   bool is_final = false;  // the VM has stopped for a switchover
+  ReplicaCheck check{};   // with this delta; the receiver stores it with the point
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.point, s.base, s.time, s.disks, s.is_final);
+    f(s.point, s.base, s.time, s.disks, s.is_final, s.check);
   }
   friend bool operator==(const DeltaManifest&, const DeltaManifest&) = default;
 };
 
-// Begins at a multiple of kDeltaBlock, and ends at one or at the end of the disk.
+// Begins at a multiple of kExtentUnit, and ends at one or at the end of the disk.
 struct DeltaExtent {
   std::uint32_t disk = 0;  // the position in DeltaManifest::disks
   std::uint64_t offset = 0;
@@ -71,10 +75,10 @@ struct DeltaPart {
 // Collects blocks, and compresses them into parts.
 class PartBuilder {
  public:
-  // Appends one block, which has kDeltaBlock bytes unless it is the last one of its disk. A block
-  // of zeros takes no room. Preconditions: !full(), and the block follows the previous one.
+  // Appends at most kDeltaBlock bytes, which take no room if they are all zeros. Preconditions:
+  // !full(), and they are aligned like a DeltaExtent and follow the previous ones.
   void add_block(std::uint32_t disk, std::uint64_t offset, std::string_view data);
-  // Appends any number of whole blocks of zeros, with the same preconditions.
+  // Appends any number of zeros, with the same preconditions.
   void add_zeros(std::uint32_t disk, std::uint64_t offset, std::uint64_t length);
   [[nodiscard]] bool full() const;
   // Returns the part, which may have no extents, and begins the next one.
@@ -117,6 +121,32 @@ struct BlockHash {
   friend bool operator==(const BlockHash&, const BlockHash&) = default;
 };
 [[nodiscard]] BlockHash hash_block(std::string_view data);
+
+// The blocks of a disk from the number `first` to before `end`, which may lie beyond the disk.
+struct HashRange {
+  std::uint64_t first = 0;
+  std::uint64_t end = 0;
+  Duration time{0};  // for which the disk may be read; at least one block is hashed
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.first, s.end, s.time);
+  }
+  friend bool operator==(const HashRange&, const HashRange&) = default;
+};
+
+// The hashes of the beginning of a HashRange. Holes cost nothing, so a page can cover any length.
+struct HashPage {
+  std::uint64_t first = 0;
+  std::uint64_t end = 0;
+  // By the number of the block, at most kHashesPerPage. The other blocks are zeros.
+  std::map<std::uint64_t, BlockHash> hashes{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.first, s.end, s.hashes);
+  }
+};
 
 [[nodiscard]] constexpr std::uint64_t block_count(std::uint64_t size) {
   return (size + kDeltaBlock - 1) / kDeltaBlock;

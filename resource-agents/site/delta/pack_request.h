@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -27,39 +28,55 @@ struct PackedDisk {
   std::uint64_t size = 0;
   std::string export_name{};  // these two are as in block::SourceDisk
   std::vector<int> sockets{};
-  // The exported bitmap that selects the blocks. Without one, a block is selected if its hash is
-  // not the one in `hashes`, where missing hashes stand for zeros.
+  // The exported bitmap that selects the data. Without one, a block is selected if its hash is not
+  // the one in `replica`.
   std::string bitmap{};
-  std::uint64_t first_hash = 0;  // the number of the block
-  std::vector<BlockHash> hashes{};
+  HashPage replica{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.target, s.size, s.export_name, s.sockets, s.bitmap, s.first_hash, s.hashes);
+    f(s.target, s.size, s.export_name, s.sockets, s.bitmap, s.replica);
   }
 };
 
-// Packs the selected blocks from `begin` to `end`, or until the file has `limit` bytes.
+// Blocks that should equal those of the replica, except where the disk's bitmap marks them. They
+// are compared before anything is packed, and those that differ are selected too.
+struct CheckedSlice {
+  std::uint32_t disk = 0;
+  HashPage replica;
+  Duration time{0};  // after which the comparison ends early
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.disk, s.replica, s.time);
+  }
+};
+
+// Packs the selected data from `begin` to `end`, or until the file has `limit` bytes.
 struct PackRequest {
   std::vector<PackedDisk> disks;
   DiskPosition begin;
   DiskPosition end;
   std::uint64_t limit = 0;  // is exceeded by at most one part
   int file = -1;            // gets one or more SpooledParts, each after its length in 32 bits
+  std::optional<CheckedSlice> slice{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.disks, s.begin, s.end, s.limit, s.file);
+    f(s.disks, s.begin, s.end, s.limit, s.file, s.slice);
   }
 };
 
 struct SpooledPart {
   DeltaPart part;
   DiskPosition next;  // all selected blocks before it are in this part or an earlier one
+  // The blocks from the beginning of the slice that are equal, or repaired by the parts so far.
+  std::uint64_t checked = 0;
+  std::uint64_t differing = 0;  // the blocks of the slice that differ although they are not marked
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.part, s.next);
+    f(s.part, s.next, s.checked, s.differing);
   }
 };
 

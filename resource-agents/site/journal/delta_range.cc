@@ -1,6 +1,7 @@
 #include "resource-agents/site/journal/delta_range.h"
 
-#include <fcntl.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -34,7 +35,7 @@ bool DeltaRange::resizes(const std::string& target) const {
 Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
     const block::JobContext& context) const {
   if (!changes_disks()) return std::optional<std::uint64_t>();
-  const ReplicatorResult result = run(context, {}, {});
+  const ReplicatorResult result = run(context, {});
   if (result.damaged && *result.damaged < request_.deltas.size()) {
     return std::optional<std::uint64_t>(std::stoull(request_.deltas[*result.damaged].name));
   }
@@ -43,23 +44,25 @@ Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
 }
 
 Status DeltaRange::apply(const block::JobContext& context, const DiskSockets& disks) const {
-  return changes_disks() ? run(context, disks, {}).status : ok_status();
+  return changes_disks() ? run(context, disks).status : ok_status();
 }
 
-Result<HashFiles> DeltaRange::hash(const block::JobContext& context,
-                                   const DiskSockets& disks) const {
-  HashFiles files;
-  for (const auto& disk : disks) {
-    std::string path = context.directory + "/hashes-XXXXXX";
-    const Descriptor& file = files[disk.first] = Descriptor(::mkostemp(path.data(), O_CLOEXEC));
-    if (!file || ::unlink(path.c_str()) != 0) return system_error("cannot create " + path, errno);
-  }
-  if (const Status done = run(context, disks, files).status; !done) return done.error();
-  return Result<HashFiles>(std::move(files));
+Result<HashPage> DeltaRange::hash(const block::JobContext& context, const DiskSockets& disk,
+                                  const HashRange& range) const {
+  const Descriptor file(::memfd_create("hashes", MFD_CLOEXEC));
+  if (!file) return system_error("cannot create a file for hashes", errno);
+  if (const Status done = run(context, disk, file.get(), range).status; !done) return done.error();
+  std::string bytes(2 * kHashesPerPage * sizeof(BlockHash), '\0');
+  const ssize_t count = ::pread(file.get(), bytes.data(), bytes.size(), 0);
+  if (count < 0) return system_error("cannot read the hashes", errno);
+  bytes.resize(static_cast<std::size_t>(count));
+  auto page = from_bytes<HashPage>(bytes);
+  if (!page) return Error{"clusterd-replicator has written invalid hashes"};
+  return std::move(*page);
 }
 
 ReplicatorResult DeltaRange::run(const block::JobContext& context, const DiskSockets& disks,
-                                 const HashFiles& hashes) const {
+                                 int hashes, const HashRange& range) const {
   std::vector<int> descriptors;
   const auto pass = [&](int descriptor) {
     descriptors.push_back(descriptor);
@@ -73,7 +76,8 @@ ReplicatorResult DeltaRange::run(const block::JobContext& context, const DiskSoc
     if (!connection) return {connection.error()};
     ApplyTarget& passed = request.targets[target];
     passed.socket = pass(connections.emplace_back(std::move(connection).value()).get());
-    if (hashes.contains(target)) passed.hashes = pass(hashes.at(target).get());
+    if (hashes >= 0) passed.hashes = pass(hashes);
+    passed.range = range;
   }
   return run_replicator(
       "apply", to_bytes(request), descriptors, context.options.stall_timeout, [&] {

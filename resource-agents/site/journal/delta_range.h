@@ -19,8 +19,6 @@ namespace clusterd::site {
 
 // The Unix socket of an NBD server for each disk, by target. Other disks are skipped.
 using DiskSockets = std::map<std::string, std::string>;
-// A file with the BlockHash of each block, by target. Hashes beyond its end are zeros.
-using HashFiles = std::map<std::string, Descriptor>;
 
 class DeltaRange {
  public:
@@ -37,13 +35,14 @@ class DeltaRange {
       const block::JobContext& context) const;
   // Writes the deltas, and flushes the disks.
   [[nodiscard]] Status apply(const block::JobContext& context, const DiskSockets& disks) const;
-  // Returns the hashes that the disks would have after apply(), and only reads them.
-  [[nodiscard]] Result<HashFiles> hash(const block::JobContext& context,
-                                       const DiskSockets& disks) const;
+  // Returns the hashes that a disk would have after apply(), and only reads it. `disk` has one
+  // entry.
+  [[nodiscard]] Result<HashPage> hash(const block::JobContext& context, const DiskSockets& disk,
+                                      const HashRange& range) const;
 
  private:
   [[nodiscard]] ReplicatorResult run(const block::JobContext& context, const DiskSockets& disks,
-                                     const HashFiles& hashes) const;
+                                     int hashes = -1, const HashRange& range = {}) const;
 
   ApplyRequest request_;
 };

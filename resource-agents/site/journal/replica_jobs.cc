@@ -458,17 +458,20 @@ class VmReplica::Jobs {
     if (!replica_.needs_.hashes || replica_.needs_.hashed) return ok_status();
     const JournalContent& content = replica_.log_->content();
     const std::uint64_t last = content.last();
-    const ReplicaDisks disks = disks_of(content.newest().disks);
+    const QueryHashes query = *replica_.needs_.hashes;
+    const ReplicaDisks disks = disks_of({{query.target, 0}});
     lock.unlock();
     const DeltaRange range = range_up_to(last);
     if (const auto sound = verify(range); !sound || !sound.value()) {
       return sound ? ok_status() : sound.error();
     }
     return with_served_disks(context_, disks, DiskAccess::read, [&](const auto& sockets) -> Status {
-      auto files = range.hash(context_, sockets);
-      if (!files) return files.error().in("cannot hash the replica");
+      auto page = range.hash(context_, sockets, query.range);
+      if (!page) return page.error().in("cannot hash the replica");
       const std::lock_guard storing(replica_.mutex_);
-      if (content.last() == last) replica_.needs_.hashed = std::move(files).value();
+      if (content.last() == last && replica_.needs_.hashes == query) {
+        replica_.needs_.hashed = std::move(page).value();
+      }
       return ok_status();
     });
   }

@@ -132,6 +132,7 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
   if (std::holds_alternative<PutPart>(request.action)) report_.bytes += size;
   if (prepared_ != 0) {
     reply.status = {log_->content().newest().name, log_->content().newest().disks, "", 0, ""};
+    reply.status.check = log_->content().newest().check;
     if (upload_) {
       reply.status.base = upload_->manifest.base;
       reply.status.disks = upload_->base_disks;
@@ -180,29 +181,17 @@ Status VmReplica::stored(Status result) {
 }
 
 DataReply VmReplica::read_hashes(const QueryHashes& query) {
-  if (!log_->content().newest().disks.contains(query.target)) return {};
+  if (!log_->content().newest().disks.contains(query.target)) {
+    return {.page = {query.range.first, query.range.end}};
+  }
+  if (!disks_.contains(query.target)) {
+    return {DataCode::refused, "the standby VM has no disk " + query.target};
+  }
   // An upload asks only for blocks that it has not sent, so its own parts outdate no hash.
   const std::string& base = upload_ ? upload_->manifest.base : log_->content().newest().name;
   if (std::exchange(needs_.hashed_base, base) != base) needs_.hashed.reset();
-  if (!needs_.hashed) {
-    needs_.hashes = true;
-    return await_jobs();
-  }
-  const auto file = needs_.hashed->find(query.target);
-  if (file == needs_.hashed->end()) {
-    return {DataCode::refused, "the standby VM has no disk " + query.target};
-  }
-  DataReply reply;
-  reply.hashes.resize(kHashesPerPage);
-  constexpr std::size_t kPage = kHashesPerPage * sizeof(BlockHash);
-  if (::pread(file->second.get(), reply.hashes.data(), kPage,
-              static_cast<off_t>(query.page * kPage)) < 0) {
-    const Error error = system_error("cannot read the hashes", errno);
-    needs_.hashed.reset();
-    return reject(DataCode::failed, error.message);
-  }
-  while (!reply.hashes.empty() && reply.hashes.back() == BlockHash{}) reply.hashes.pop_back();
-  return reply;
+  if (std::exchange(needs_.hashes, query) != query) needs_.hashed.reset();
+  return needs_.hashed ? DataReply{.page = *needs_.hashed} : await_jobs();
 }
 
 DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
@@ -314,8 +303,9 @@ Status VmReplica::commit(const PutPart& part) {
   upload_.reset();
   rejection_.clear();
   forget_content();
-  return log_->commit({part.manifest.point, time, part.manifest.disks, part.manifest.is_final},
-                      part.firmware);
+  PointRecord point{part.manifest.point, time, part.manifest.disks, part.manifest.is_final};
+  point.check = part.manifest.check.not_after(time);
+  return log_->commit(std::move(point), part.firmware);
 }
 
 Status VmReplica::commit_unfinished() {
@@ -364,6 +354,7 @@ void VmReplica::publish() {
     if (is_journal_of(content.record, plan->kept.vms.at(vm_)) && !report_.lacks_disk) {
       report.newest = content.newest().time;
       report.oldest = content.oldest_time();
+      report.check = content.newest().check;
     }
     report.transfer.done = log_->upload_space();
   }

@@ -89,8 +89,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   struct Needs {
     std::optional<DiskSizes> disks;
     DiskSizes admitted;  // the last `disks` that were provided
-    bool hashes = false;
-    std::optional<HashFiles> hashed;  // at the newest point
+    std::optional<QueryHashes> hashes;
+    std::optional<HashPage> hashed;   // the reply to `hashes`, at the newest point
     std::string hashed_base;          // the ReplicaStatus::base for which `hashed` is valid
   };
 

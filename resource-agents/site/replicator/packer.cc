@@ -3,6 +3,9 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <chrono>
+#include <functional>
+#include <set>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
@@ -12,15 +15,24 @@
 namespace clusterd::site {
 namespace {
 
+using block::ByteRange;
 using block::NbdSource;
 
 constexpr Duration kSourceTimeout{60'000};
-// Finding the zeros of a window costs more than reading this many blocks.
-constexpr std::ptrdiff_t kBlocksWorthAZeroScan = 256;
+// Finding the zeros of a smaller range costs more than reading it.
+constexpr std::uint64_t kBytesWorthAZeroScan = 1U << 20;
+// A block of a slice that the guest has changed in part is sent whole, because its hash cannot show
+// whether the rest is right. The slice ends after this many, so that they do not delay the point.
+constexpr std::uint64_t kMaxPartlyMarkedBlocks = 32;
 
-BlockHash replica_hash(const PackedDisk& disk, std::uint64_t offset) {
-  const std::uint64_t index = offset / kDeltaBlock - disk.first_hash;
-  return index < disk.hashes.size() ? disk.hashes[index] : BlockHash{};
+// Rounds outwards to the unit of extents, but not beyond `end`.
+ByteRange aligned(const ByteRange& range, std::uint64_t end) {
+  return {range.begin - range.begin % kExtentUnit,
+          std::min(end, (range.end + kExtentUnit - 1) / kExtentUnit * kExtentUnit)};
+}
+
+ByteRange range_of_block(const PackedDisk& disk, std::uint64_t block) {
+  return {block * kDeltaBlock, std::min(disk.size, (block + 1) * kDeltaBlock)};
 }
 
 class Packer {
@@ -32,14 +44,24 @@ class Packer {
     for (const PackedDisk& disk : request_.disks) {
       if (Status connected = connect(disk); !connected) return connected;
     }
+    if (Status checked = request_.slice ? check(*request_.slice) : ok_status(); !checked) {
+      return checked;
+    }
     while (next_ != request_.end && next_.disk < sources_.size()) {
-      if (Status packed = pack_window(); !packed) return packed;
-      if (is_full()) return ok_status();
+      const PackedDisk& disk = request_.disks[next_.disk];
+      const std::uint64_t end = next_.disk == request_.end.disk ? request_.end.offset : disk.size;
+      Status packed = disk.bitmap.empty() ? pack_differences(end) : pack_changes(end);
+      if (!packed || is_full()) return packed;
+      next_ = end == disk.size ? DiskPosition{next_.disk + 1, 0} : DiskPosition{next_.disk, end};
     }
     return write_part();
   }
 
  private:
+  // Receives the number of a block, which is in `block_`, and whether it differs from the replica.
+  // Returns whether the comparison goes on.
+  using BlockHandler = std::function<Result<bool>(std::uint64_t, bool)>;
+
   Status connect(const PackedDisk& disk) {
     block::SourceDisk described{disk.target, disk.export_name, disk.sockets, {}};
     if (!disk.bitmap.empty()) described.bitmaps[""] = disk.bitmap;
@@ -50,56 +72,145 @@ class Packer {
     return ok_status();
   }
 
-  Status pack_window() {
-    helper::repeat_progress();
-    const PackedDisk& disk = request_.disks[next_.disk];
-    NbdSource& source = sources_[next_.disk];
-    const std::uint64_t limit = next_.disk == request_.end.disk ? request_.end.offset : disk.size;
-    const std::uint64_t begin = next_.offset;
-    const std::uint64_t end = std::min(limit, begin + NbdSource::kBitmapWindow);
-    const Result<std::vector<bool>> selected =
-        disk.bitmap.empty() ? std::vector<bool>(block_count(end - begin), true)
-                            : source.dirty_segments(disk.bitmap, kDeltaBlock, begin, end);
-    if (!selected) return selected.error();
-    const std::vector<bool>& wanted = selected.value();
-    const Result<std::vector<bool>> zeros =
-        std::count(wanted.begin(), wanted.end(), true) < kBlocksWorthAZeroScan
-            ? std::vector<bool>(wanted.size(), false)
-            : source.zero_segments(wanted, kDeltaBlock, begin);
-    if (!zeros) return zeros.error();
-    for (std::size_t i = 0; i < wanted.size(); ++i) {
-      if (!wanted[i]) continue;
-      next_.offset = begin + i * kDeltaBlock;
-      if (builder_.full()) {
-        if (Status written = write_part(); !written || is_full()) return written;
+  // Compares the blocks from `block` to before `end` that may have data at either site. Returns the
+  // number of the first block that was not compared.
+  Result<std::uint64_t> compare(std::uint32_t number, const HashPage& replica, std::uint64_t block,
+                                std::uint64_t end, const BlockHandler& handle) {
+    const PackedDisk& disk = request_.disks[number];
+    for (ByteRange data; block < end; ++block) {
+      helper::repeat_progress();
+      if (data.end <= block * kDeltaBlock) {
+        const auto found =
+            sources_[number].next_data(block * kDeltaBlock, range_of_block(disk, end - 1).end);
+        if (!found) return found.error();
+        data = found.value();
       }
-      if (Status packed = pack_block(disk, source, zeros.value()[i]); !packed) return packed;
+      const auto known = replica.hashes.lower_bound(block);
+      const std::uint64_t filled = data.empty() ? end : std::max(block, data.begin / kDeltaBlock);
+      block = known == replica.hashes.end() ? filled : std::min(filled, known->first);
+      if (block == end) break;
+      const ByteRange range = range_of_block(disk, block);
+      block_.assign(range.end - range.begin, '\0');
+      if (const Status done = block == filled ? read(number, range) : ok_status(); !done) {
+        return done.error();
+      }
+      const bool is_known = known != replica.hashes.end() && known->first == block;
+      const auto goes_on =
+          handle(block, hash_block(block_) != (is_known ? known->second : BlockHash{}));
+      if (!goes_on) return goes_on.error();
+      if (!goes_on.value()) return block + 1;
     }
-    next_ = end == disk.size ? DiskPosition{next_.disk + 1, 0} : DiskPosition{next_.disk, end};
+    return end;
+  }
+
+  Status check(const CheckedSlice& slice) {
+    const PackedDisk& disk = request_.disks.at(slice.disk);
+    const auto deadline = std::chrono::steady_clock::now() + slice.time;
+    const auto note = [&](std::uint64_t block, bool differs) -> Result<bool> {
+      const ByteRange range = range_of_block(disk, block);
+      Result<ByteRange> marked = ByteRange{};
+      if (differs && !disk.bitmap.empty()) {
+        marked = range.end == disk.size
+                     ? range  // see pack_changes()
+                     : sources_[slice.disk].next_dirty(disk.bitmap, range.begin, range.end);
+      }
+      if (!marked) return marked.error();
+      if (differs && marked.value().end - marked.value().begin < range.end - range.begin) {
+        repairs_.insert(block);
+        if (marked.value().empty()) ++differing_;
+      }
+      return repairs_.size() - differing_ < kMaxPartlyMarkedBlocks &&
+             std::chrono::steady_clock::now() < deadline;
+    };
+    const auto end =
+        compare(slice.disk, slice.replica, slice.replica.first, slice.replica.end, note);
+    if (!end) return end.error();
+    checked_end_ = end.value();
     return ok_status();
   }
 
-  Status pack_block(const PackedDisk& disk, NbdSource& source, bool is_zero) {
-    const std::uint64_t offset = next_.offset;
-    const std::uint64_t length = std::min(kDeltaBlock, disk.size - offset);
-    const bool compares = disk.bitmap.empty();
-    if (is_zero && length == kDeltaBlock) {
-      if (!compares || replica_hash(disk, offset) != BlockHash{}) {
-        builder_.add_zeros(next_.disk, offset, length);
-      }
-      return ok_status();
-    }
-    helper::repeat_progress();
-    block_.resize(length);
-    if (Status read = source.read(block_.data(), offset, length); !read) return read;
-    if (!compares || replica_hash(disk, offset) != hash_block(block_)) {
-      builder_.add_block(next_.disk, offset, block_);
+  // The next five work on the disk `next_.disk`, and stop when the file is full.
+  Status pack_differences(std::uint64_t end) {
+    const auto add_if_different = [&](std::uint64_t block, bool differs) -> Result<bool> {
+      const Status added = differs ? add_block(block * kDeltaBlock) : ok_status();
+      return added ? Result<bool>(!is_full()) : added.error();
+    };
+    const auto compared = compare(next_.disk, request_.disks[next_.disk].replica,
+                                  next_.offset / kDeltaBlock, block_count(end), add_if_different);
+    return compared ? ok_status() : compared.error();
+  }
+
+  Status pack_changes(std::uint64_t end) {
+    const PackedDisk& disk = request_.disks[next_.disk];
+    const bool is_checked = request_.slice && request_.slice->disk == next_.disk;
+    std::set<std::uint64_t> unmarked = is_checked ? repairs_ : std::set<std::uint64_t>();
+    // Neither a bitmap nor its anchor shows that a disk has shrunk within its last block and
+    // regrown.
+    unmarked.insert(block_count(disk.size) - 1);
+    for (std::uint64_t offset = next_.offset; offset < end && !is_full();) {
+      const ByteRange block = range_of_block(disk, *unmarked.lower_bound(offset / kDeltaBlock));
+      const auto marked =
+          sources_[next_.disk].next_dirty(disk.bitmap, offset, std::min(end, block.begin));
+      if (!marked) return marked.error();
+      if (marked.value().begin == end) break;
+      const ByteRange range = marked.value().empty() ? block : aligned(marked.value(), end);
+      if (Status packed = pack_range(range); !packed) return packed;
+      offset = range.end;
     }
     return ok_status();
+  }
+
+  Status pack_range(const ByteRange& range) {
+    for (std::uint64_t offset = range.begin; offset < range.end && !is_full();) {
+      const auto found = range.end - offset < kBytesWorthAZeroScan
+                             ? ByteRange{offset, range.end}
+                             : sources_[next_.disk].next_data(offset, range.end);
+      if (!found) return found.error();
+      const ByteRange data =
+          found.value().empty() ? found.value() : aligned(found.value(), range.end);
+      if (data.begin > offset) {
+        if (Status made = make_room(offset); !made || is_full()) return made;
+        builder_.add_zeros(next_.disk, offset, data.begin - offset);
+      }
+      for (offset = data.begin; offset < data.end && !is_full(); offset += block_.size()) {
+        const ByteRange piece{offset, std::min(data.end, block_count(offset + 1) * kDeltaBlock)};
+        if (Status done = read(next_.disk, piece); !done) return done;
+        if (Status added = add_block(offset); !added) return added;
+      }
+    }
+    return ok_status();
+  }
+
+  Status add_block(std::uint64_t offset) {
+    Status made = make_room(offset);
+    if (made && !is_full()) builder_.add_block(next_.disk, offset, block_);
+    return made;
+  }
+
+  // A later round begins with a whole block, and so may repeat the end of this part.
+  Status make_room(std::uint64_t offset) {
+    next_.offset = offset - offset % kDeltaBlock;
+    return builder_.full() ? write_part() : ok_status();
+  }
+
+  Status read(std::uint32_t number, const ByteRange& range) {
+    helper::repeat_progress();
+    block_.resize(range.end - range.begin);
+    return sources_[number].read(block_.data(), range.begin, block_.size());
+  }
+
+  [[nodiscard]] std::uint64_t checked_blocks() const {
+    if (!request_.slice) return 0;
+    const std::uint32_t disk = request_.slice->disk;
+    const auto unsent = next_.disk < disk    ? repairs_.begin()
+                        : next_.disk == disk ? repairs_.lower_bound(next_.offset / kDeltaBlock)
+                                             : repairs_.end();
+    return (unsent == repairs_.end() ? checked_end_ : *unsent) - request_.slice->replica.first;
   }
 
   Status write_part() {
-    const std::string record = to_bytes(to_bytes(SpooledPart{builder_.take(), next_}));
+    const std::string record =
+        to_bytes(to_bytes(SpooledPart{builder_.take(), next_, checked_blocks(), differing_}));
     for (std::string_view rest = record; !rest.empty();) {
       const ssize_t count = ::write(request_.file, rest.data(), rest.size());
       if (count < 0) {
@@ -119,6 +230,9 @@ class Packer {
   PartBuilder builder_;
   std::string block_;
   std::uint64_t written_ = 0;
+  std::set<std::uint64_t> repairs_;  // the blocks of the slice that are sent whole
+  std::uint64_t differing_ = 0;      // those of them that are not marked at all
+  std::uint64_t checked_end_ = 0;
 };
 
 }  // namespace

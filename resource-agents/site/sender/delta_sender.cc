@@ -19,7 +19,7 @@ using SteadyClock = std::chrono::steady_clock;
 // A stopped VM gets no bitmap. Its point is named BITMAP.sDISKS-RANDOM after one that it already
 // has. DISKS has a digit for each disk, which is 1 if that disk has the bitmap.
 constexpr const char* kStoppedMark = ".s";
-constexpr std::size_t kHashPagesPerRound = 4;  // 16 GiB of disk
+constexpr Duration kLongestHashTime{60'000};  // for one page of a comparison
 constexpr Duration kFirstBusyPause{25};
 constexpr Duration kLongestBusyPause{1000};
 // A transfer that begins again this often is reported as failed, so that its cause is shown.
@@ -69,6 +69,16 @@ BackupProgress progress_at(const DiskSizes& sizes, const DiskPosition& position)
   return progress;
 }
 
+// Returns the state of the check for a new delta with these disks.
+ReplicaCheck continued_check(const ReplicaStatus& replica, const DiskSizes& sizes,
+                             ClusterTime now) {
+  ReplicaCheck check = replica.check.not_after(now);
+  if (check.begun == ClusterTime{}) check.begun = now;
+  if (sizes != replica.disks || check.next >= total_blocks(sizes)) check.next = 0;
+  if (sizes.empty()) check.add_comparison(now);
+  return check;
+}
+
 Error rejection(const DataReply& reply) {
   return Error{reply.message.empty() ? "it has rejected the request" : reply.message}.in(
       "the other site reports");
@@ -92,6 +102,19 @@ Result<ClusterTime> DeltaSender::send() {
   return Error{
       "the transfer had to begin again several times, because the record of changed "
       "blocks was lost. Check for repeated snapshots, and for writes to a backing file"};
+}
+
+std::optional<Duration> DeltaSender::check_due_in() const {
+  return checker_.due_in(*replica_, wall_now());
+}
+
+Status DeltaSender::prepare_check(SteadyClock::time_point deadline) {
+  const auto query = checker_.query(*replica_, wall_now(), random_name());
+  if (!query || SteadyClock::now() >= deadline) return ok_status();
+  auto reply = fetch_hashes(*query, deadline);
+  if (!reply) return reply.error().in("cannot check the replica");
+  if (reply.value().code == DataCode::ok) checker_.answer(std::move(reply).value());
+  return ok_status();
 }
 
 void DeltaSender::require_final() {
@@ -119,14 +142,11 @@ Result<bool> DeltaSender::run_round(Round& round) {
   manifest.disks = state.sizes;
   manifest.is_final = final_;
   round.stamp = state.stamp;
-  if (is_current(state)) {
-    if (const Status stopped = check_still_stopped(round); !stopped) return stopped.error();
-    manifest.point = manifest.base;
-    round.put.part = PartBuilder().take();
-    round.put.last = true;
-    if (const Status sent = put(round); !sent) return sent.error();
-    return true;
-  }
+  manifest.check = continued_check(*replica_, state.sizes, manifest.time);
+  round.slice = checker_.take(*replica_);
+  if (state.sizes != replica_->disks) round.slice.reset();
+  // An active VM is compared in a capture, which gives a new point.
+  if (is_current(state) && !(round.slice && source_.active())) return renew_point(round);
   place_round(round, state);
   const auto order = plan_read(round, state);
   if (!order) return order.error();
@@ -137,9 +157,39 @@ Result<bool> DeltaSender::run_round(Round& round) {
   return upload(round, std::move(spool).value());
 }
 
+// Reports that the newest point is still current, unless the slice of a stopped VM disproves that.
+Result<bool> DeltaSender::renew_point(Round& round) {
+  DeltaManifest& manifest = round.put.manifest;
+  if (round.slice) {
+    ReadOrder order;
+    order.pack = {{}, end_of(manifest.disks), end_of(manifest.disks), round_limit_};
+    for (const auto& [target, size] : manifest.disks) order.pack.disks.push_back({target, size});
+    order.pack.slice = std::move(round.slice);
+    auto spool = source_.read(order);
+    const auto part = spool ? std::move(spool).value().next() : spool.error();
+    if (!part) return part.error();
+    if (!part.value()) return Error{"clusterd-replicator has written no result"};
+    // Nothing is repaired here, so the sweep stays before a difference.
+    const SpooledPart& outcome = *part.value();
+    manifest.check.add_slice(manifest.check.next + (outcome.differing == 0 ? outcome.checked : 0),
+                             total_blocks(manifest.disks), outcome.differing, manifest.time);
+  }
+  if (const Status stopped = check_still_stopped(round); !stopped) return stopped.error();
+  manifest.point = manifest.base;
+  round.put.part = PartBuilder().take();
+  round.put.last = true;
+  if (const Status sent = put(round); !sent) return sent.error();
+  return !must_compare();
+}
+
+// Repairing a stopped VM slice by slice would give points that mix two states of its disks.
+bool DeltaSender::must_compare() const {
+  return !source_.active() && replica_->check.is_urgent();
+}
+
 bool DeltaSender::is_current(const SourceState& state) const {
   return confirmed_ && confirmed_->point == replica_->base && confirmed_->stamp == state.stamp &&
-         state.sizes == replica_->disks &&
+         state.sizes == replica_->disks && !must_compare() &&
          (!source_.active() || state.sizes.empty() ||
           state.unchanged_since.contains(confirmed_->bitmap));
 }
@@ -152,7 +202,7 @@ std::string DeltaSender::base_bitmap() const {
 std::optional<DeltaSender::Bookmark> DeltaSender::usable_bookmark(const SourceState& state) const {
   auto found = replica_->upload.empty() ? std::nullopt : from_bytes<Bookmark>(replica_->resume);
   if (!found || found->sizes != digest_of(to_bytes(state.sizes)).value ||
-      !is_inside(state.sizes, found->next)) {
+      !is_inside(state.sizes, found->next) || !found->check.is_valid()) {
     return std::nullopt;
   }
   const bool usable = source_.active()
@@ -163,10 +213,22 @@ std::optional<DeltaSender::Bookmark> DeltaSender::usable_bookmark(const SourceSt
   return usable ? found : std::nullopt;
 }
 
+// The new end of a grown device need not be zeros, and no bitmap has recorded its content.
+bool DeltaSender::is_tracked(const SourceState& state, const std::string& target) const {
+  const auto known = replica_->disks.find(target);
+  const auto number = static_cast<std::size_t>(std::distance(replica_->disks.begin(), known));
+  return known != replica_->disks.end() && known->second == state.sizes.at(target) &&
+         state.bitmaps.at(target).contains(base_bitmap()) &&
+         bitmap_covers_disk(replica_->base, number);
+}
+
 // Continues the unfinished delta if that is possible, and else begins a new one.
 void DeltaSender::place_round(Round& round, const SourceState& state) {
   if (reading_.first.empty() || reading_.second != state.stamp) {
-    reading_ = {random_name(), state.stamp};
+    // Another sender can continue the reading if the stamp proves that the disks are the same.
+    const bool is_shared = state.stamp_covers_disks && !final_;
+    reading_ = {is_shared ? fmt::format("{:016x}", digest_of(state.stamp).value) : random_name(),
+                state.stamp};
   }
   std::string& point = round.put.manifest.point;
   Bookmark& bookmark = round.bookmark;
@@ -174,13 +236,20 @@ void DeltaSender::place_round(Round& round, const SourceState& state) {
     point = replica_->upload;
     round.put.index = replica_->next_part;
     round.begins_pass = source_.active() && found->next == end_of(state.sizes);
-    bookmark =
-        round.begins_pass ? Bookmark{found->pass, random_name(), {}, found->sizes, ""} : *found;
+    bookmark = *found;
+    if (round.begins_pass) {
+      bookmark.previous = std::exchange(bookmark.pass, random_name());
+      bookmark.next = {};
+    }
   } else {
     point = random_name();
     round.begins_pass = true;
     bookmark.pass = source_.active() ? point : reading_.first;
     bookmark.sizes = digest_of(to_bytes(state.sizes)).value;
+    bookmark.check = round.put.manifest.check;
+    bookmark.compares = must_compare() || std::ranges::none_of(state.sizes, [&](const auto& disk) {
+                          return is_tracked(state, disk.first);
+                        });
     // A rollback of the storage can make a stopped VM's bitmap forget writes. The bitmap therefore
     // stands only for the first point after the stop, and a later change costs a comparison.
     const std::string bitmap = base_bitmap();
@@ -194,8 +263,8 @@ void DeltaSender::place_round(Round& round, const SourceState& state) {
   bookmark.round = random_name();
 }
 
-Result<ReadOrder> DeltaSender::plan_read(const Round& round, const SourceState& state) {
-  const Bookmark& bookmark = round.bookmark;
+Result<ReadOrder> DeltaSender::plan_read(Round& round, const SourceState& state) {
+  Bookmark& bookmark = round.bookmark;
   const std::string base = base_bitmap();
   ReadOrder order;
   order.pack = {{}, bookmark.next, end_of(state.sizes), round_limit_};
@@ -207,15 +276,14 @@ Result<ReadOrder> DeltaSender::plan_read(const Round& round, const SourceState& 
       !confirmed_ || confirmed_->point != replica_->base || confirmed_->stamp != state.stamp;
   for (const auto& [target, size] : state.sizes) {
     PackedDisk& disk = order.pack.disks.emplace_back(PackedDisk{target, size});
-    const auto known = replica_->disks.find(target);
-    const auto number = static_cast<std::size_t>(std::distance(replica_->disks.begin(), known));
-    // The new end of a grown device need not be zeros, and no bitmap has recorded its content.
-    const bool tracked = known != replica_->disks.end() && known->second == size &&
-                         state.bitmaps.at(target).contains(base) &&
-                         bitmap_covers_disk(replica_->base, number);
+    const bool tracked = !bookmark.compares && is_tracked(state, target);
     disk.bitmap = !bookmark.previous.empty() ? bookmark.previous : tracked ? base : "";
   }
   if (const Status added = add_hashes(order.pack); !added) return added.error();
+  if (round.put.index == 0 && bookmark.compares) bookmark.check.add_comparison(hashed_since_);
+  if (round.slice && source_.active() && !order.pack.disks.at(round.slice->disk).bitmap.empty()) {
+    order.pack.slice = std::move(round.slice);
+  }
   return order;
 }
 
@@ -223,42 +291,57 @@ Result<ReadOrder> DeltaSender::plan_read(const Round& round, const SourceState& 
 Status DeltaSender::add_hashes(PackRequest& pack) {
   auto cached = std::exchange(hash_pages_, {});
   if (std::exchange(hashed_base_, replica_->base) != replica_->base) cached.clear();
+  if (cached.empty()) hashed_since_ = wall_now();
   for (std::uint32_t number = pack.begin.disk; number < pack.disks.size(); ++number) {
     PackedDisk& disk = pack.disks[number];
-    const auto known = replica_->disks.find(disk.target);
-    if (!disk.bitmap.empty() || known == replica_->disks.end()) continue;
-    const std::uint64_t blocks = block_count(std::min(disk.size, known->second));
-    const std::uint64_t offset = number == pack.begin.disk ? pack.begin.offset : 0;
-    std::uint64_t page = offset / kDeltaBlock / kHashesPerPage;
-    disk.first_hash = page * kHashesPerPage;
-    for (std::uint64_t pages = 0; page * kHashesPerPage < blocks; ++page, ++pages) {
-      if (pages == kHashPagesPerRound) {
-        pack.end = {number, page * kHashesPerPage * kDeltaBlock};
-        return ok_status();
-      }
-      const std::pair key{disk.target, page};
-      if (!cached.contains(key)) {
-        auto reply = request([&] { return QueryHashes{disk.target, page}; });
-        if (!reply) return reply.error();
-        if (reply.value().status.base != replica_->base) return Error{"the replica has changed"};
-        cached[key] = std::move(reply).value().hashes;
-      }
-      const std::vector<BlockHash>& hashes = hash_pages_[key] = std::move(cached[key]);
-      disk.hashes.resize(pages * kHashesPerPage);
-      disk.hashes.insert(disk.hashes.end(), hashes.begin(), hashes.end());
+    const HashRange range{number == pack.begin.disk ? pack.begin.offset / kDeltaBlock : 0,
+                          block_count(disk.size), kLongestHashTime};
+    if (!disk.bitmap.empty() || !replica_->disks.contains(disk.target) ||
+        range.first >= range.end) {
+      continue;
+    }
+    HashPage& page = cached[disk.target];
+    if (range.first < page.first || range.first >= page.end) {
+      auto reply = fetch_hashes({disk.target, range, random_name()}, {});
+      if (!reply) return reply.error();
+      page = std::move(reply).value().page;
+    }
+    disk.replica = hash_pages_[disk.target] = std::move(page);
+    if (disk.replica.end < range.end) {
+      pack.end = {number, disk.replica.end * kDeltaBlock};
+      break;
     }
   }
   return ok_status();
 }
 
+Result<DataReply> DeltaSender::fetch_hashes(const QueryHashes& query, const Deadline& deadline) {
+  auto reply = request([&] { return query; }, deadline);
+  if (!reply || reply.value().code == DataCode::busy) return reply;
+  if (reply.value().status.base != replica_->base) return Error{"the replica has changed"};
+  const HashPage& page = reply.value().page;
+  if (page.first != query.range.first || page.end <= page.first || page.end > query.range.end) {
+    return Error{"the other site has sent the hashes of other blocks"};
+  }
+  return reply;
+}
+
 Result<bool> DeltaSender::upload(Round& round, Spool spool) {
   PutPart& part = round.put;
   const bool one_instant = round.begins_pass || !source_.active();
+  const ReplicaCheck before = round.bookmark.check;
   for (; !part.last; ++part.index) {
     auto next = spool.next();
     if (!next) return next.error();
     if (!next.value()) return false;
     round.bookmark.next = next.value()->next;
+    if (const SpooledPart& spooled = *next.value(); spooled.checked + spooled.differing > 0) {
+      round.bookmark.check = before;
+      round.bookmark.check.add_slice(before.next + spooled.checked,
+                                     total_blocks(part.manifest.disks), spooled.differing,
+                                     part.manifest.time);
+    }
+    part.manifest.check = round.bookmark.check;
     part.part = std::move(std::move(next).value()->part);
     part.resume = to_bytes(round.bookmark);
     part.last = one_instant && round.bookmark.next == end_of(part.manifest.disks);
@@ -307,7 +390,8 @@ Status DeltaSender::put(Round& round) {
                 : Error{"the other site has stored another part in place of this one"};
 }
 
-Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make) {
+Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make,
+                                       const Deadline& deadline) {
   for (Duration pause = kFirstBusyPause;; pause = std::min(pause * 3 / 2, kLongestBusyPause)) {
     const auto asked = SteadyClock::now();
     auto reply = hooks_.exchange(make());
@@ -321,7 +405,8 @@ Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make) 
     }
     if (!reply || reply.value().code == DataCode::ok) return reply;
     if (reply.value().code != DataCode::busy) return rejection(reply.value());
-    if (pause == kLongestBusyPause) {
+    if (deadline && SteadyClock::now() + pause >= *deadline) return reply;
+    if (!deadline && pause == kLongestBusyPause) {
       hooks_.waiting("the other site is preparing the replica, hashing it or making room");
     }
     if (!hooks_.pause(pause)) return Error{"the cycle was cancelled"};

@@ -22,6 +22,7 @@
 #include "clusterd/base/result.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/sender/peer_clock.h"
+#include "resource-agents/site/sender/replica_checker.h"
 #include "resource-agents/site/sender/vm_source.h"
 
 namespace clusterd::site {
@@ -42,12 +43,20 @@ struct SenderHooks {
 class DeltaSender {
  public:
   // A round packs about `round_limit` bytes. `source` must outlive the sender.
-  DeltaSender(VmSource& source, SenderHooks hooks, std::uint64_t round_limit)
-      : source_(source), hooks_(std::move(hooks)), round_limit_(round_limit) {}
+  DeltaSender(VmSource& source, SenderHooks hooks, std::uint64_t round_limit,
+              CheckOptions check = {})
+      : source_(source), hooks_(std::move(hooks)), round_limit_(round_limit), checker_(check) {}
 
   // Sends one delta, and returns the time of the point that the other site has confirmed. After a
   // failure, the next call continues where that site stands.
   [[nodiscard]] Result<ClusterTime> send();
+  // These three may be called after send() has succeeded.
+  [[nodiscard]] const ReplicaCheck& check() const { return replica_->check; }
+  // Returns the time until a slice of the check is due, which may be negative; nullopt: never.
+  [[nodiscard]] std::optional<Duration> check_due_in() const;
+  // Fetches the hashes of the slice that is due, if any, for the next delta. Gives up at
+  // `deadline`, which is no failure. After a failure, the next delta merely has no slice.
+  [[nodiscard]] Status prepare_check(std::chrono::steady_clock::time_point deadline);
   // Makes the next delta a final one, for which a stopped VM is read again.
   void require_final();
   // Returns whether the last call of send() has read the disks.
@@ -57,6 +66,7 @@ class DeltaSender {
   [[nodiscard]] Duration clock_difference() const { return clock_difference_; }
 
  private:
+  using Deadline = std::optional<std::chrono::steady_clock::time_point>;
   // Where a transfer stands after a part. It is stored as PutPart::resume.
   struct Bookmark {
     std::string previous;  // the bitmap whose blocks this pass sends; empty in the first pass
@@ -64,10 +74,12 @@ class DeltaSender {
     DiskPosition next;
     std::uint64_t sizes = 0;  // the digest of the disks' sizes
     std::string round;        // is random
+    bool compares = false;    // the first pass compares all disks
+    ReplicaCheck check{};     // when the delta is complete
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
-      f(s.previous, s.pass, s.next, s.sizes, s.round);
+      f(s.previous, s.pass, s.next, s.sizes, s.round, s.compares, s.check);
     }
   };
   struct Round {
@@ -76,6 +88,7 @@ class DeltaSender {
     bool begins_pass = false;
     std::string stamp;
     std::chrono::steady_clock::time_point begun;
+    std::optional<CheckedSlice> slice;
   };
   struct Confirmed {
     std::string point;
@@ -86,21 +99,29 @@ class DeltaSender {
   // These return whether the round has ended with a point.
   [[nodiscard]] Result<bool> run_round(Round& round);
   [[nodiscard]] Result<bool> upload(Round& round, Spool spool);
+  [[nodiscard]] Result<bool> renew_point(Round& round);
 
+  [[nodiscard]] bool must_compare() const;
   [[nodiscard]] bool is_current(const SourceState& state) const;
   [[nodiscard]] std::string base_bitmap() const;
   [[nodiscard]] std::optional<Bookmark> usable_bookmark(const SourceState& state) const;
+  [[nodiscard]] bool is_tracked(const SourceState& state, const std::string& target) const;
   void place_round(Round& round, const SourceState& state);
-  [[nodiscard]] Result<ReadOrder> plan_read(const Round& round, const SourceState& state);
+  [[nodiscard]] Result<ReadOrder> plan_read(Round& round, const SourceState& state);
   [[nodiscard]] Status add_hashes(PackRequest& request);
+  // Returns the reply `busy` only after `deadline`.
+  [[nodiscard]] Result<DataReply> fetch_hashes(const QueryHashes& query, const Deadline& deadline);
   [[nodiscard]] Status check_still_stopped(const Round& round);
   [[nodiscard]] Status put(Round& round);
-  // Repeats the request while the receiving node is busy, and fails unless the reply is `ok`.
-  [[nodiscard]] Result<DataReply> request(const std::function<DataAction()>& make);
+  // Repeats the request while the receiving node is busy, and fails unless the reply is `ok`, or
+  // is still `busy` at `deadline`.
+  [[nodiscard]] Result<DataReply> request(const std::function<DataAction()>& make,
+                                          const Deadline& deadline = {});
 
   VmSource& source_;
   const SenderHooks hooks_;
   const std::uint64_t round_limit_;
+  ReplicaChecker checker_;
   std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
   std::optional<Confirmed> confirmed_;
   PeerClock peer_clock_;
@@ -108,7 +129,8 @@ class DeltaSender {
   // Names the reading of a stopped VM whose files had the stamp `second`.
   std::pair<std::string, std::string> reading_;
   std::string hashed_base_;
-  std::map<std::pair<std::string, std::uint64_t>, std::vector<BlockHash>> hash_pages_;
+  ClusterTime hashed_since_;                    // none of the pages is older
+  std::map<std::string, HashPage> hash_pages_;  // the latest of each disk, at `hashed_base_`
   bool final_ = false;
   bool has_read_ = false;
 };

@@ -29,12 +29,13 @@ constexpr int kSourceConnections = 2;  // one for the bitmap, and one for the al
 constexpr Duration kCaptureWait{5000};
 // A file that is written twice within this time may keep its time of modification.
 constexpr Duration kFileTimeResolution{100};
+constexpr const char* kNoStamp = "-;";
 
 // Returns a text that changes when the regular file does. A new time is marked if `mark_new` is
 // set.
 std::string file_stamp(const std::string& path, bool mark_new) {
   struct stat status {};
-  if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return "-;";
+  if (::stat(path.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return kNoStamp;
   const auto modified = std::chrono::seconds(status.st_mtim.tv_sec) +
                         std::chrono::nanoseconds(status.st_mtim.tv_nsec);
   const auto age = std::chrono::system_clock::now().time_since_epoch() - modified;
@@ -250,10 +251,12 @@ class StoppedSource final : public DomainSource {
     if (const Status found = xml_.empty() ? find_images() : ok_status(); !found)
       return found.error();
     SourceState state;
-    state.stamp = "stopped;";
+    state.stamp = fmt::format("stopped {};", sent_.run.value);
+    state.stamp_covers_disks = true;
     for (const block::DiskImage& image : images_) {
       const block::ActingAs acting(image.user);
       state.stamp += file_stamp(image.path, false);
+      if (state.stamp.ends_with(kNoStamp)) state.stamp_covers_disks = false;
     }
     if (state.stamp + block::digest_backing_files(backing_files_) == state_.stamp) return state_;
     Status inspected = ok_status();
@@ -269,6 +272,9 @@ class StoppedSource final : public DomainSource {
     });
     if (!ran || !inspected) return ran ? inspected.error() : ran.error();
     backing_files_ = std::move(backing_files);
+    for (const std::string& file : backing_files_) {
+      if (file_stamp(file, false) == kNoStamp) state.stamp_covers_disks = false;
+    }
     state.stamp += block::digest_backing_files(backing_files_);
     return state_ = state;
   }

@@ -23,6 +23,7 @@ struct SourceState {
   std::set<std::string> unchanged_since;                 // the bitmaps that are empty on every disk
   // Changes with the files that no bitmap covers: firmware files, and the images of a stopped VM.
   std::string stamp;
+  bool stamp_covers_disks = false;  // the VM is stopped, and all its images are regular files
 };
 
 struct ReadOrder {

@@ -15,6 +15,7 @@
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/replica_check.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 
@@ -59,6 +60,20 @@ std::optional<Notice> access_problem(const ClusterState& state, const PlanState&
   return replica_blocker(state, plan, id);
 }
 
+// A replica that is not current has an alarm of its own, which also explains an overdue check.
+void report_replica_check(const ReplicaCheck& check, Duration period, ClusterTime date,
+                          ReplicaReport& replica) {
+  replica.compared = check.verified;
+  if (period == Duration(0)) return;
+  if (check.doubts > 0) {
+    replica.check_alarm = notice::alarm_replica_difference(
+        replica.plan, replica.vm, Bytes{check.differing * kCheckedBlock}, check.found);
+  } else if (replica.state == ReplicaCondition::ok && check.is_overdue(period, date)) {
+    replica.check_alarm = notice::alarm_replica_not_compared(
+        replica.plan, replica.vm, check.verified.value_or(check.begun), period);
+  }
+}
+
 std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalView& local,
                                        const std::string& name, const PlanState& plan,
                                        ClusterTime now) {
@@ -73,6 +88,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
     const PlanVm* standby = standby_disks(state, name, plan, id);
     ReplicaReport& replica = replicas.emplace_back(ReplicaReport{name, vm});
     const auto observed = local.replication.find(id);
+    ReplicaCheck check;
     if (observed != local.replication.end() && standby != nullptr && is_replica(standby->disks)) {
       const VmReplication& latest = observed->second;
       replica.newest = latest.newest;
@@ -81,6 +97,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
       if (latest.newest) replica.age = std::max(date - *latest.newest, Duration(0));
       replica.bytes = latest.bytes;
       replica.transfer = latest.transfer;
+      check = latest.check;
       if (!std::string_view(latest.error).empty()) {
         replica.reason = notice::replica_cycle_failed(latest.error);
       }
@@ -94,6 +111,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
     }
     replica.state = replica_condition(plan, standby, replica, declaration.rpo);
     if (!local.active) replica.state = std::min(replica.state, ReplicaCondition::unknown);
+    report_replica_check(check, declaration.compare_every, date, replica);
   }
   return replicas;
 }
@@ -304,6 +322,9 @@ void report_site_alarms(const ClusterState& state, const LocalView& local, Statu
   }
   for (const RecoveryPlanReport& plan : recovery.plans) {
     if (plan.reason) alarms.push_back(*plan.reason);
+    for (const ReplicaReport& replica : plan.vms) {
+      if (replica.check_alarm) alarms.push_back(*replica.check_alarm);
+    }
     if (const std::size_t count = plan.problems.size(); count > 0) {
       alarms.push_back(notice::alarm_plan_not_ready(
           plan.name, plan.problems.front(), count > 1 ? std::optional(count - 1) : std::nullopt));

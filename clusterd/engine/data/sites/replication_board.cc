@@ -32,7 +32,9 @@ void ReplicationBoard::on(StepContext& context, const ShareReplication& message)
     // After a migration, the new sender knows no point until it has reached the other site.
     const bool inherits = plan != nullptr && plan->is_owner() && !observed.newest &&
                           before.generation == observed.generation;
-    if (inherits) all_[vm].newest = before.newest;
+    if (!inherits) continue;
+    all_[vm].newest = before.newest;
+    all_[vm].check = before.check;
   }
 }
 

@@ -258,6 +258,7 @@ Status DeltaLog::append(const DeltaPart& part) {
 Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
   firmware.insert(firmware_.begin(), firmware_.end());
   const PointRecord& previous = content_.newest();
+  if (!point.time) point.check = previous.check;
   point.length = upload_length_;
   point.has_firmware = firmware != firmware_;
   point.unchanged = point.length == 0 && !point.has_firmware && point.disks == previous.disks;

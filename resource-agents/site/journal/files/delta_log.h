@@ -33,10 +33,11 @@ struct PointRecord {
   bool unchanged = false;     // the content equals that before the delta
   bool has_firmware = false;  // the delta has firmware files
   std::uint64_t length = 0;   // of the delta's parts, in bytes
+  ReplicaCheck check{};       // from the sender; content that is no point keeps the previous one
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length);
+    f(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length, s.check);
   }
 };
 
@@ -123,8 +124,8 @@ class DeltaLog {
   [[nodiscard]] Result<PackedFirmware> firmware_at(std::uint64_t number) const;
 
   [[nodiscard]] Status append(const DeltaPart& part);
-  // Makes the appended parts a delta. Sets the last three members of `point`. A delta that changes
-  // nothing replaces a previous one of that kind, so an idle VM does not fill the journal.
+  // Makes the appended parts a delta. Sets `unchanged`, `has_firmware` and `length`. A delta that
+  // changes nothing replaces a previous one of that kind, so an idle VM does not fill the journal.
   [[nodiscard]] Status commit(PointRecord point, PackedFirmware firmware);
   [[nodiscard]] Status discard_upload();
 

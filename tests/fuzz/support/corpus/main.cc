@@ -177,9 +177,9 @@ void add_deltas(const Corpus& corpus) {
   const VmId vm{test::numbered_uuid(5, 1)};
   corpus.add("delta", "part", site::encode_data_request({"shop", 0, vm, put}));
   corpus.add("delta", "query",
-             site::encode_data_request({"shop", 0, vm, site::QueryHashes{"vda"}}));
+             site::encode_data_request({"shop", 0, vm, site::QueryHashes{"vda", {0, 1}}}));
   corpus.add("delta", "reply",
-             site::encode_data_reply({site::DataCode::ok, "", {"a", disks}, {{1}}}));
+             site::encode_data_reply({site::DataCode::ok, "", {"a", disks}, {0, 1, {{0, {1}}}}}));
 }
 
 void add_site_messages(const Corpus& corpus) {

@@ -42,6 +42,8 @@ struct Peer {
   std::uint64_t data_bytes = 0;
   int hash_queries = 0;
   int parts = 0;
+  std::uint64_t page_blocks = kHashesPerPage;
+  bool is_hashing = false;
   std::optional<ClusterTime> clock;
   std::function<bool(const PutPart&)> loses_reply = [](const PutPart&) { return false; };
 
@@ -51,9 +53,14 @@ struct Peer {
     if (const auto* query = std::get_if<QueryHashes>(&action)) {
       ++hash_queries;
       const std::string_view disk = disks.at(query->target);
-      for (std::size_t at = 0; at < disk.size(); at += kDeltaBlock) {
-        reply.hashes.push_back(hash_block(disk.substr(at, kDeltaBlock)));
+      const HashRange& range = query->range;
+      reply.page = {range.first, std::min(range.end, range.first + page_blocks)};
+      for (auto block = range.first; block < std::min(reply.page.end, block_count(disk.size()));
+           ++block) {
+        const BlockHash hash = hash_block(disk.substr(block * kDeltaBlock, kDeltaBlock));
+        if (hash != BlockHash{}) reply.page.hashes[block] = hash;
       }
+      if (is_hashing) reply = {DataCode::busy};
     } else if (const auto* put = std::get_if<PutPart>(&action)) {
       reply.code = store(*put);
       if (loses_reply(*put)) return Error{"the link is down"};
@@ -70,11 +77,12 @@ struct Peer {
     ++parts;
     data_bytes += unpack_part(put.part, put.manifest.disks).value().size();
     unfinished.push_back(put);
-    status = {status.base, status.disks, put.manifest.point, put.index + 1, put.resume};
+    status = {status.base,   status.disks, put.manifest.point,
+              put.index + 1, put.resume,   status.check};
     if (!put.last) return DataCode::ok;
     for (const auto& [target, size] : put.manifest.disks) disks[target].resize(size);
     for (const PutPart& stored : std::exchange(unfinished, {})) apply(stored);
-    status = {put.manifest.point, put.manifest.disks, "", 0, ""};
+    status = {put.manifest.point, put.manifest.disks, "", 0, "", put.manifest.check};
     last = put;
     return DataCode::ok;
   }
@@ -105,6 +113,7 @@ struct Bench final : VmSource {
   bool stays_stopped = true;
   bool written = false;  // since the newest bitmap
   int reads = 0;
+  Duration compare_every{0};
   std::function<void()> after_read = [] {};
   std::unique_ptr<VmSource> images;
   Peer peer;
@@ -129,7 +138,7 @@ struct Bench final : VmSource {
                    SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
                                [](Duration) { return true; }, [](BackupProgress) {},
                                [](const std::string&) {}, [this] { return stays_stopped; }},
-                   kMebi);
+                   kMebi, CheckOptions{compare_every, Duration(60'000)});
   }
 
   void add_disk(const std::string& target, std::uint64_t size) {
@@ -182,7 +191,8 @@ struct Bench final : VmSource {
     run({"qemu-img", "bitmap", "--add", marked, "end"});
     run({"qemu-io", "-t", "unsafe", "-c", fmt::format("write {} 1", size - 1), marked});
     const std::string bitmap = disk_bitmap_name(kReplicationBitmapPrefix, point, target);
-    run({"qemu-img", "bitmap", "--add", path(target), bitmap});
+    run({"qemu-img", "bitmap", "--add", "-g",
+         std::to_string(block::bitmap_granularity(bitmap, size)), path(target), bitmap});
     run({"qemu-img", "bitmap", "--add", "--disable", "--merge", "end", "-b", marked, "-F", "qcow2",
          path(target), anchor_of(bitmap)});
   }
@@ -267,7 +277,7 @@ TEST_CASE("a delta has only the blocks that have changed, and an unchanged VM is
   bench.write("vda", 4 * kMebi, 512);
   CHECK(bench.replicate() == 512);
   bench.write("vda", kMebi, 4096);
-  CHECK(bench.replicate() == kDeltaBlock + 512);  // every read includes the last block
+  CHECK(bench.replicate() == 4096 + 512);  // every read includes the last block
   const int reads = bench.reads;
   const ClusterTime before = bench.peer.last.manifest.time;
   CHECK(bench.replicate() == 0);
@@ -296,9 +306,9 @@ TEST_CASE("a delta larger than the scratch space gives one instant, and survives
   CHECK_FALSE(bench.sender->send().ok());
   CHECK(bench.peer.disks.empty());
   bench.restart();
-  CHECK(bench.replicate() == 4 * kMebi + 5 * kDeltaBlock);
+  CHECK(bench.replicate() == 4 * kMebi + 3 * 4096 + kDeltaBlock);
   bench.write("vda", 10 * kMebi, 4096);
-  CHECK(bench.replicate() == 2 * kDeltaBlock);
+  CHECK(bench.replicate() == 4096 + kDeltaBlock);
 }
 
 TEST_CASE("a transfer begins again if the bitmap of its pass is lost") {
@@ -337,7 +347,7 @@ TEST_CASE("a lost confirmation and a new sender cost no comparison") {
   bench.peer.loses_reply = [](const PutPart&) { return false; };
   bench.write("vda", kDeltaBlock, 4096);
   bench.restart();
-  CHECK(bench.replicate() == kDeltaBlock);
+  CHECK(bench.replicate() == 4096);
   CHECK(bench.peer.hash_queries == 0);
 }
 
@@ -370,7 +380,7 @@ TEST_CASE("a stopped VM is read once, again for its final delta, and keeps its b
   bench.write("vda", 0, 4096);
   bench.running = false;
   bench.restart();
-  CHECK(bench.replicate() == kDeltaBlock);
+  CHECK(bench.replicate() == 4096);
   const int reads = bench.reads;
   bench.replicate();
   CHECK(bench.reads == reads);
@@ -410,6 +420,124 @@ TEST_CASE("a disk that returns to its former image after a stop is compared") {
   bench.restart();
   bench.replicate();
   CHECK(bench.peer.hash_queries == 2);  // both are for vdb
+}
+
+TEST_CASE("a comparison continues where a page of hashes ends") {
+  Bench bench;
+  bench.add_disk("vda", kMebi + 512);
+  bench.write("vda", 0, kMebi + 512);
+  bench.replicate();
+  bench.remove_bitmaps({});
+  bench.running = false;
+  bench.restart();
+  bench.peer.page_blocks = 8;
+  for (const std::uint64_t block : {7, 8, 16}) bench.peer.disks["vda"][block * kDeltaBlock] ^= 1;
+  CHECK(bench.replicate() == 2 * kDeltaBlock + 512);
+  CHECK(bench.peer.hash_queries == 3);
+}
+
+TEST_CASE("a new sender continues the transfer of a stopped VM, unless its image was written") {
+  Bench bench;
+  bench.running = false;
+  bench.add_disk("vda", 9 * kMebi);
+  bench.write("vda", 0, 9 * kMebi);
+  bench.peer.loses_reply = [](const PutPart&) { return true; };
+  CHECK_FALSE(bench.sender->send().ok());
+  bench.peer.loses_reply = [](const PutPart&) { return false; };
+  const bool is_written = GENERATE(false, true);
+  if (is_written) bench.write("vda", 0, 4096);
+  bench.restart();
+  CHECK(bench.replicate() == (is_written ? 9 * kMebi : kMebi));
+}
+
+// Fetches the hashes of the next slice, which is always due with a period of 1 ms.
+void prepare_slice(Bench& bench) {
+  REQUIRE(bench.sender->prepare_check(std::chrono::steady_clock::now() + Duration(60'000)).ok());
+}
+
+TEST_CASE("the check repairs what no bitmap has marked, and continues with a new sender") {
+  Bench bench;
+  bench.compare_every = Duration(1);
+  bench.restart();
+  bench.add_disk("vda", kMebi);
+  bench.add_disk("vdb", kMebi);
+  bench.write("vdb", 0, kMebi / 2);
+  bench.replicate();
+  const ReplicaCheck& check = bench.peer.status.check;
+  const auto first_copy = check.verified;
+  REQUIRE(first_copy);
+  bench.peer.disks["vdb"][kDeltaBlock] ^= 1;
+  bench.peer.disks["vdb"][12 * kDeltaBlock] ^= 1;  // the VM has a hole here
+
+  prepare_slice(bench);
+  REQUIRE(bench.sender->send().ok());
+  CHECK(check.next == 16);
+  CHECK(check.doubts == 0);
+  bench.restart();
+  REQUIRE(bench.sender->send().ok());
+  prepare_slice(bench);
+  bench.replicate();
+  CHECK(check.differing == 2);
+  CHECK(check.is_urgent());
+
+  for (int slice = 0; slice < 4; ++slice) {
+    CHECK(check.doubts > 0);
+    prepare_slice(bench);
+    bench.replicate();
+  }
+  CHECK(check.doubts == 0);
+  CHECK(check.verified > first_copy);
+}
+
+TEST_CASE("a write of the guest is no difference, and does not hide one in its block") {
+  Bench bench;
+  bench.compare_every = Duration(1);
+  bench.restart();
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  bench.peer.disks["vda"][kDeltaBlock / 2] ^= 1;
+  prepare_slice(bench);
+  bench.write("vda", 4096, 4096);
+  bench.write("vda", 4 * kDeltaBlock, kDeltaBlock);
+  bench.replicate();
+  CHECK(bench.peer.status.check.doubts == 0);
+}
+
+TEST_CASE("a point does not wait for the hashes of the check") {
+  Bench bench;
+  bench.compare_every = Duration(1);
+  bench.restart();
+  bench.add_disk("vda", kMebi);
+  bench.replicate();
+  const ReplicaCheck before = bench.peer.status.check;
+  bench.peer.is_hashing = true;
+  CHECK(bench.sender->prepare_check(std::chrono::steady_clock::now() + Duration(20)).ok());
+  bench.write("vda", 0, 4096);
+  bench.replicate();
+  CHECK(bench.peer.status.check == before);
+}
+
+TEST_CASE("a difference in a stopped VM causes a comparison of all its disks") {
+  Bench bench;
+  bench.compare_every = Duration(1);
+  bench.add_disk("vda", kMebi);
+  bench.add_disk("vdb", kMebi);
+  bench.replicate();
+  bench.running = false;
+  bench.restart();
+  bench.replicate();
+  bench.peer.disks["vda"][0] ^= 1;
+  bench.peer.disks["vdb"][0] ^= 1;
+  prepare_slice(bench);
+  // The slice is worthless if the VM may have run meanwhile.
+  bench.stays_stopped = false;
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.status.check.doubts == 0);
+  bench.stays_stopped = true;
+  REQUIRE(bench.sender->send().ok());
+  prepare_slice(bench);
+  bench.replicate();
+  CHECK(bench.peer.status.check.doubts == 1);
 }
 
 TEST_CASE("a stopped VM that is written while it is read gives no point") {

@@ -211,9 +211,10 @@ TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays 
     const DeltaManifest manifest{point, std::exchange(base, point), bench.time, {{"vda", kSize}}};
     REQUIRE(bench.ask(PutPart{manifest, 0, builder.take(), true}).code == DataCode::ok);
   }
-  const auto hashes = bench.ask(QueryHashes{"vda", kSize / kBlock / kHashesPerPage - 1}).hashes;
-  CHECK(std::ranges::count(hashes, hash_block(block)) == 100);
-  CHECK(hashes.size() == kHashesPerPage);
+  const HashPage page = bench.ask_hashes("vda", kSize / kBlock).page;
+  CHECK(std::ranges::count_if(
+            page.hashes, [&](const auto& one) { return one.second == hash_block(block); }) == 100);
+  CHECK(page.end == kSize / kBlock);
   REQUIRE_FALSE(bench.activate().error);
   CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock);
 }
@@ -402,7 +403,7 @@ TEST_CASE("A raw replica is never opened as qcow2") {
   bench.declare({"vda"}, "qcow2");
   bench.configure();
   CHECK(bench.activate().error);
-  CHECK(bench.ask(QueryHashes{"vda"}).hashes.empty());
+  CHECK(bench.ask_hashes("vda", 1).page.hashes.empty());
   bench.replicate({{"vda", std::string(kBlock, '\0')}});
   REQUIRE_FALSE(bench.activate().error);
   CHECK(Bench::read(bench.path("vda")).find(secret) == std::string::npos);
