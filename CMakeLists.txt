@@ -140,7 +140,7 @@ clusterd_layer(backup_files resource-agents/backup/files
 # This layer uses the secret files of fencing/agent.
 clusterd_layer(backup_mover resource-agents/backup/mover HOT
   DEPENDS base os block_nbd backup_protocol fencing_agent
-  LIBS PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
+  LIBS CURL::libcurl PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
 clusterd_layer(agent_backup resource-agents/backup
   DEPENDS ${edge} domain config os agent_libvirt block backup_protocol

@@ -21,6 +21,7 @@ struct Registration {
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_files.h"
+#include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/codec.h"

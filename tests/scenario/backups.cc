@@ -20,6 +20,8 @@ void set_repository_key(Repository& repository, const std::string& key, const st
     repository.prune_every = backup_time(value);
   } else if (key == "check_every") {
     repository.check_every = backup_time(value);
+  } else if (key == "append_only") {
+    if (either(value, "yes", "no")) sim::make_append_only(repository);
   } else if (key == "job_timeout") {
     repository.job_timeout = backup_time(value);
   } else {
@@ -34,6 +36,8 @@ void set_policy_key(BackupPolicy& policy, const std::string& key, const std::str
     policy.test_every = backup_time(value);
   } else if (key == "keep") {
     policy.keep.last = static_cast<std::uint32_t>(number(value));
+  } else if (key == "min_age") {
+    policy.keep.min_age = backup_time(value);
   } else if (key == "quiesce") {
     policy.quiesce = value_of<Quiesce>(value);
   } else if (key == "window") {

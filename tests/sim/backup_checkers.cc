@@ -38,6 +38,11 @@ void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
   }
   check_job_limits(host, request, request.repository);
   if (request.copy_to) check_job_limits(host, request, *request.copy_to);
+  const bool removes =
+      request.kind == BackupJobKind::prune || request.kind == BackupJobKind::delete_point;
+  if (removes && request.repository.declaration.append_only) {
+    fail("D8", name_of(host.id) + " " + what + " in an append-only repository");
+  }
   if (request.kind != BackupJobKind::backup) return;
   if (!env_.world.backups.point_ids.insert(request.point).second) {
     fail("D5", name_of(host.id) + " uses the point id " + request.point + " again");

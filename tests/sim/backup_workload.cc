@@ -32,6 +32,8 @@ Repository draw_repository(const std::string& name, Prng& prng) {
   repository.check_every = seconds(prng.between(200, 1800));
   repository.stall_timeout = seconds(prng.between(20, 200));
   if (prng.chance(300)) repository.job_timeout = seconds(90);
+  // Derived from an earlier draw, so that the seeds of recorded failures keep their meaning.
+  if (repository.stall_timeout % seconds(5) == seconds(0)) make_append_only(repository);
   return repository;
 }
 
@@ -39,6 +41,7 @@ BackupPolicy draw_policy(Prng& prng) {
   BackupPolicy policy{.repository = kVault};
   policy.every = seconds(prng.between(30, 400));
   policy.keep.last = static_cast<std::uint32_t>(prng.below(4));
+  if (policy.keep.last == 2) policy.keep.min_age = 3 * policy.every;
   policy.quiesce = static_cast<Quiesce>(prng.below(3));
   if (prng.chance(200)) policy.copy_to = kOffsite;
   if (prng.chance(200)) policy.test_every = seconds(prng.between(100, 600));
@@ -79,6 +82,11 @@ void relax_admission(SimCluster& cluster, const SimNode& via) {
 
 Repository simulated_repository(const std::string& name) {
   return {.location = "/backup/" + name, .secrets = {{kPasswordSecret, "/secret"}}};
+}
+
+void make_append_only(Repository& repository) {
+  repository.location = "rest:https://server" + repository.location;
+  repository.append_only = true;
 }
 
 void declare_restorable_image(Declarations& all, const std::string& name) {

@@ -11,6 +11,8 @@
 namespace clusterd::sim {
 
 [[nodiscard]] Repository simulated_repository(const std::string& name);
+// Moves a simulated repository to an append-only server.
+void make_append_only(Repository& repository);
 // Gives the VM `name`, which must be in `all`, the writable disk /san/NAME.
 void declare_restorable_image(Declarations& all, const std::string& name);
 // Gives `share` thousandths of the runs two repositories, and most of their VMs a backup policy.

@@ -156,7 +156,7 @@ void SimBackups::work_in_repository(Serial serial, SimJob& job) {
   next(serial, job.block_time, &SimBackups::work_in_repository);
 }
 
-// Of the retention rules, only `last` is simulated.
+// Of the retention rules, only `last` and `min_age` are simulated.
 std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
   const RunBackupJob& request = job.request;
   SimRepository& repository = world_.repositories[request.repository.name];
@@ -185,6 +185,7 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
       const std::vector<SimPoint> points = repository.points[of];
       for (std::size_t i = 0; keep.last != 0 && i + keep.last < points.size(); ++i) {
         if (!points[i].name.empty() || request.kept_points.contains(points[i].id)) continue;
+        if (keep.min_age > Duration(0) && request.date - points[i].time < keep.min_age) continue;
         remove(of, points[i].id);
         ++job.result.points_removed;
       }

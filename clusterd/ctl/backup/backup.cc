@@ -133,7 +133,8 @@ Commands backup_commands() {
       job_command("check", Kind::check, "Verify a repository and a part of its data", {repository}),
       job_command("prune", Kind::prune, "Apply the retention rules to a repository and free space",
                   {repository})};
-  return {{.name = "backup", .help = "Back up, restore and test VMs", .subcommands = backup}};
+  return {{.name = "backup", .help = "Back up, restore and test VMs", .subcommands = backup},
+          backup_server_command()};
 }
 
 }  // namespace clusterd::ctl

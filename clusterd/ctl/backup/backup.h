@@ -16,6 +16,7 @@ namespace clusterd::ctl {
 [[nodiscard]] Command backup_status_command();
 [[nodiscard]] Command backup_restore_command();
 [[nodiscard]] Command backup_files_command();
+[[nodiscard]] Command backup_server_command();
 
 // Sends a request that waits for a job, and returns the final reply. Meanwhile it draws a progress
 // bar on a terminal, or prints each progress reply with --json. The bar uses the arguments `done`
@@ -30,8 +31,9 @@ struct RepositoryArguments {
   std::string repository;  // a declared name or, with `password_file`, a location
   std::string password_file;
   std::set<std::string> secrets;  // each is VARIABLE=FILE
+  std::string ca_file{};
 };
-// Appends --repository, --password-file and --secret. `target` must have static storage duration.
+// Appends --repository and the options for a location. `target` must have static storage duration.
 void add_repository_arguments(Command& command, RepositoryArguments& target);
 
 struct SelectedRepository {

@@ -34,6 +34,7 @@ std::variant<Selections, ControlReply> select_location(const RepositoryArguments
   mover::Repository access;
   access.location = location.find(':') == location.npos ? absolute_file(location) : location;
   access.password_file = absolute_file(arguments.password_file);
+  if (!arguments.ca_file.empty()) access.ca_file = absolute_file(arguments.ca_file);
   for (const std::string& secret : arguments.secrets) {
     const std::size_t equals = secret.find('=');
     if (equals == secret.npos) {
@@ -162,6 +163,13 @@ Argument secret_argument(RepositoryArguments& target) {
           .needs = "--password-file"};
 }
 
+Argument ca_file_argument(RepositoryArguments& target) {
+  return {.name = "--ca-file",
+          .target = &target.ca_file,
+          .help = "File with the certificate that verifies the server at that location",
+          .needs = "--password-file"};
+}
+
 }  // namespace
 
 void add_repository_arguments(Command& command, RepositoryArguments& target) {
@@ -173,7 +181,8 @@ void add_repository_arguments(Command& command, RepositoryArguments& target) {
         .target = &target.password_file,
         .help = "File with the password of the repository at that location",
         .needs = "--repository"},
-       secret_argument(target)});
+       secret_argument(target),
+       ca_file_argument(target)});
 }
 
 std::variant<Selections, ControlReply> find_repositories(const Options& options,
@@ -241,6 +250,7 @@ Command backup_init_command() {
            {"--password-file", &repository.password_file,
             "File with the password for the repository at that location"},
            secret_argument(repository),
+           ca_file_argument(repository),
            {"--force", &force, "Create it even if the cluster has stored restore points there"}},
           [](const Options& options) { return initialize_repository(options, repository, force); }};
 }

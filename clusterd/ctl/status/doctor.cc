@@ -29,6 +29,7 @@
 #include "clusterd/model/cluster/cut_off.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/daemon.h"
@@ -395,6 +396,18 @@ void examine_repository(const SelectedRepository& repository,
   }
 }
 
+void examine_append_only(const SelectedRepository& repository, Checks& checks) {
+  const auto probed = mover::run_mover(repository.access, mover::ProbeAppendOnly{});
+  if (const auto* failure = std::get_if<mover::Failure>(&probed)) {
+    checks.add("backup", CheckResult::problem, describe_failure(repository, *failure));
+  } else if (const auto& allowed = std::get<mover::Probed>(probed).allowed; allowed.empty()) {
+    checks.add("backup", CheckResult::ok, notice::doctor_append_only_ok(repository.name));
+  } else {
+    checks.add("backup", CheckResult::problem,
+               notice::doctor_append_only_violated(repository.name, allowed));
+  }
+}
+
 // Late and failed backups raise alarms, which count as problems.
 void examine_backups(const std::vector<VmBackupReport>& vms, const Configuration& config,
                      Checks& checks) {
@@ -410,7 +423,9 @@ void examine_backups(const std::vector<VmBackupReport>& vms, const Configuration
     return checks.add("backup", CheckResult::warning, notice::doctor_repositories_unchecked());
   }
   for (const auto& [name, declaration] : config.repositories) {
-    examine_repository({name, mover::repository_of(declaration), ""}, vms, checks);
+    const SelectedRepository repository{name, mover::repository_of(declaration), ""};
+    examine_repository(repository, vms, checks);
+    if (declaration.append_only) examine_append_only(repository, checks);
   }
 }
 

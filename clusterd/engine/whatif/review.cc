@@ -13,6 +13,7 @@
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/whatif/retention_changes.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -170,6 +171,9 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
     if (first_error(findings) != nullptr) return result;
   }
   for (Finding& warning : too_few_nodes_findings(copy)) findings.push_back(std::move(warning));
+  for (Finding& warning : retention_findings(state.config, result.validated.next)) {
+    findings.push_back(std::move(warning));
+  }
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
   result.consequences = await_dead_nodes(state, copy);

@@ -14,6 +14,8 @@ namespace clusterd {
 
 // The key in Repository::secrets of the file with the repository's password.
 inline constexpr const char* kPasswordSecret = "password";
+// The key of the file with the password of the user in a `rest:` location.
+inline constexpr const char* kRestPasswordSecret = "RESTIC_REST_PASSWORD";
 
 // A restic repository that every node can reach.
 struct Repository {
@@ -33,6 +35,11 @@ struct Repository {
   std::map<std::string, std::string> options;         // restic's --option, such as sftp.command
   std::string ca_file;                                // verifies the certificate of the server
   std::string description{};
+  // The server rejects deletions, and applies the retention rules itself (D8).
+  bool append_only = false;
+
+  // Returns the interval of the scheduled prunes, or 0 if there are none.
+  [[nodiscard]] Duration prune_interval() const { return append_only ? Duration(0) : prune_every; }
 
   CLUSTERD_KEYS(Key("location", s.location, as::text(limits::kDetail).required()),
                 Key("secrets", s.secrets, as::kPath),
@@ -46,7 +53,8 @@ struct Repository {
                 Key("job_timeout", s.job_timeout, as::duration(Duration(1000))),
                 Key("options", s.options, as::text(limits::kDetail).confidential()),
                 Key("ca_file", s.ca_file, as::kPath),
-                Key("description", s.description, as::kDescription));
+                Key("description", s.description, as::kDescription),
+                Key("append_only", s.append_only));
   friend bool operator==(const Repository&, const Repository&) = default;
 };
 
@@ -60,15 +68,17 @@ struct Retention {
   std::uint32_t weekly = 0;
   std::uint32_t monthly = 0;
   std::uint32_t yearly = 0;
+  Duration min_age{0};  // a younger point stays, however many newer ones there are
 
-  [[nodiscard]] bool keeps_all() const { return *this == Retention{}; }
+  [[nodiscard]] bool keeps_all() const { return *this == Retention{.min_age = min_age}; }
 
   CLUSTERD_KEYS(Key("last", s.last, as::count(0, limits::kElements)),
                 Key("hourly", s.hourly, as::count(0, limits::kElements)),
                 Key("daily", s.daily, as::count(0, limits::kElements)),
                 Key("weekly", s.weekly, as::count(0, limits::kElements)),
                 Key("monthly", s.monthly, as::count(0, limits::kElements)),
-                Key("yearly", s.yearly, as::count(0, limits::kElements)));
+                Key("yearly", s.yearly, as::count(0, limits::kElements)),
+                Key("min_age", s.min_age, as::kDelay));
   friend bool operator==(const Retention&, const Retention&) = default;
 };
 

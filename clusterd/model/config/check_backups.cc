@@ -7,6 +7,7 @@
 
 #include "clusterd/model/config/time_window.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_server.h"
 
 namespace clusterd {
 namespace {
@@ -16,14 +17,14 @@ bool starts_with_any(std::string_view text, std::initializer_list<std::string_vi
                      [&](std::string_view prefix) { return text.starts_with(prefix); });
 }
 
-// Returns whether a location contains a URL of the form scheme://user:password@host.
-bool location_has_password(std::string_view location) {
+// Returns the part before the '@' of a location with a URL such as scheme://user:password@host.
+std::string_view user_part_of(std::string_view location) {
   const std::size_t scheme = location.find("://");
-  if (scheme == location.npos) return false;
+  if (scheme == location.npos) return {};
   std::string_view authority = location.substr(scheme + 3);
   authority = authority.substr(0, authority.find('/'));
   const std::size_t user_end = authority.rfind('@');
-  return user_end != authority.npos && authority.find(':') < user_end;
+  return authority.substr(0, user_end == authority.npos ? 0 : user_end);
 }
 
 // Other variables, such as LD_PRELOAD or RESTIC_REPOSITORY, would change what the mover does.
@@ -31,7 +32,7 @@ bool is_repository_credential(std::string_view name) {
   const auto is_allowed = [](char c) {
     return (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_';
   };
-  return name == kPasswordSecret ||
+  return name == kPasswordSecret || name == kRestPasswordSecret ||
          (starts_with_any(name, {"AWS_", "AZURE_", "B2_", "GOOGLE_", "OS_", "ST_"}) &&
           std::all_of(name.begin(), name.end(), is_allowed));
 }
@@ -58,7 +59,7 @@ class BackupChecker {
     if (!starts_with_any(location, {"/", "sftp:", "s3:", "rest:", "azure:", "b2:", "gs:", "swift:",
                                     "rclone:"})) {
       findings_.push_back({path + ".location", notice::repository_location_invalid()});
-    } else if (location_has_password(location)) {
+    } else if (user_part_of(location).find(':') != location.npos) {
       findings_.push_back({path + ".location", notice::repository_location_secret()});
     }
     // Two names for one repository would each have their own slots and exclusive jobs.
@@ -71,6 +72,13 @@ class BackupChecker {
     for (const auto& [key, file] : repository.secrets) {
       if (is_repository_credential(key)) continue;
       findings_.push_back({path + ".secrets." + key, notice::repository_secret_invalid()});
+    }
+    if (repository.secrets.contains(kRestPasswordSecret) &&
+        (!location.starts_with("rest:https://") || user_part_of(location).empty())) {
+      findings_.push_back({path + ".location", notice::repository_login_invalid()});
+    }
+    if (repository.append_only && !location.starts_with("rest:")) {
+      findings_.push_back({path + ".append_only", notice::repository_append_only_invalid()});
     }
     check_copy(path, name, repository.copy_to);
     check_window(path, repository.window);

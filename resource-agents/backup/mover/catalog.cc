@@ -119,13 +119,12 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
     return Failure{FailureCode::internal,
                    "invalid list of snapshots from restic: " + sanitize_line(error.what(), 200)};
   }
-  using PointKey = std::pair<std::string, std::string>;  // the VM and the point
   std::multimap<PointKey, std::size_t> data;
   Catalog catalog;
   for (const ListedSnapshot& snapshot : listed) {
     const Snapshot& entry = catalog.snapshots.emplace_back(
         Snapshot{snapshot.id, snapshot.host, snapshot.text("point"), snapshot.text("cluster"),
-                 snapshot.tags.contains(kSealTag)});
+                 snapshot.tags.contains(kSealTag), false, snapshot.original != snapshot.id});
     if (!entry.is_seal) data.emplace(PointKey{entry.vm, entry.point}, catalog.snapshots.size() - 1);
   }
   std::map<PointKey, Point> points;
@@ -138,6 +137,7 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
       // `restic copy` gives a snapshot a new id, and records the first one as `original`.
       if (!listed[at->second].original.starts_with(named)) continue;
       catalog.snapshots[i].sealed = catalog.snapshots[at->second].sealed = true;
+      if (points.contains(key)) catalog.contested.insert(key);
       points[key] = {.id = key.second,
                      .vm = key.first,
                      .vm_name = seal.text("vm"),
@@ -160,6 +160,12 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
 Outcome<Point> Catalog::select(std::string_view vm, std::string_view selector) const {
   Outcome<Point> selected = select_point(points, vm, selector);
   const auto* point = std::get_if<Point>(&selected);
+  if (point != nullptr && contested.contains({point->vm, point->id})) {
+    return Failure{FailureCode::repository_damaged,
+                   fmt::format("restore point {} exists twice, so one of the two is forged; run "
+                               "\"clusterctl backup-server quarantine\" on the repository's host",
+                               point->id)};
+  }
   if (!unreadable || (point != nullptr && point->id == selector)) return selected;
   return Failure{unreadable->code,
                  "a snapshot is unreadable, so only the id of a listed point selects it: " +
@@ -179,6 +185,13 @@ Outcome<Catalog> read_catalog(const Restic& restic) {
     catalog->unreadable = restic.failure_from(warnings);
     if (catalog->points.empty()) return *catalog->unreadable;
   }
+  return outcome;
+}
+
+Outcome<Catalog> read_whole_catalog(const Restic& restic) {
+  auto outcome = read_catalog(restic);
+  const auto* catalog = std::get_if<Catalog>(&outcome);
+  if (catalog != nullptr && catalog->unreadable) return *catalog->unreadable;
   return outcome;
 }
 

@@ -5,8 +5,10 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "resource-agents/backup/mover/restic.h"
@@ -22,15 +24,22 @@ struct Snapshot {
   std::string cluster;
   bool is_seal = false;
   bool sealed = false;  // it belongs to an entry of Catalog::points
+  bool copied = false;  // from another repository
+  std::int64_t arrived_ms = 0;  // as in Point
 };
+
+using PointKey = std::pair<std::string, std::string>;  // the VM and the id of a point
 
 struct Catalog {
   std::vector<Point> points;  // oldest first
   std::vector<Snapshot> snapshots;
   std::optional<Failure> unreadable;  // restic has skipped a snapshot that it cannot read
+  // The points with two seals or two sealed data snapshots, of which one must be forged.
+  std::set<PointKey> contested = {};
 
   // Like select_point(). While a snapshot is unreadable, only an id selects a point, because the
-  // newest point, or the newest one of a name, may be the one that is missing.
+  // newest point, or the newest one of a name, may be the one that is missing. A contested point
+  // fails with repository_damaged.
   [[nodiscard]] Outcome<Point> select(std::string_view vm, std::string_view selector) const;
 };
 
@@ -46,6 +55,8 @@ struct Catalog {
 
 // These take no lock. Each runs restic once.
 [[nodiscard]] Outcome<Catalog> read_catalog(const Restic& restic);
+// Fails unless every snapshot was readable. Otherwise a sealed point could appear to be unsealed.
+[[nodiscard]] Outcome<Catalog> read_whole_catalog(const Restic& restic);
 [[nodiscard]] Outcome<Manifest> read_manifest(const Restic& restic, const Point& point);
 
 // Returns the manifest in `text` if it is valid and belongs to `point`.

@@ -17,10 +17,18 @@ namespace clusterd::mover {
 [[nodiscard]] Reply perform(const Restic& restic, const Check& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Copy& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Unlock& request);
+[[nodiscard]] Reply perform(const Restic& restic, const ProbeAppendOnly& request);
+
+[[nodiscard]] Reply perform(const Restic& restic, const ServerPrune& request);
+[[nodiscard]] Reply perform(const Restic& restic, const Quarantine& request);
 
 [[nodiscard]] Reply perform(const Restic& restic, const Serve& request);
 [[nodiscard]] Reply perform(const Restic& restic, const ReadChanges& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Restore& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Verify& request);
+
+// Removes the snapshots with these ids, and then the data that no snapshot uses.
+[[nodiscard]] std::optional<Failure> prune_snapshots(const Restic& restic,
+                                                     const std::vector<std::string>& ids);
 
 }  // namespace clusterd::mover

@@ -18,7 +18,7 @@ namespace {
 
 constexpr std::size_t kSnapshotsPerCall = 2000;
 
-using PointSet = std::set<std::pair<std::string, std::string>>;  // of a VM and a point id
+using PointSet = std::set<PointKey>;
 
 // Runs `restic COMMAND ID...`, in several calls if one command line would be too long.
 std::optional<Failure> run_on_snapshots(const Restic& restic, const std::string& command,
@@ -31,14 +31,6 @@ std::optional<Failure> run_on_snapshots(const Restic& restic, const std::string&
     if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
   }
   return std::nullopt;
-}
-
-// Fails unless every snapshot was readable. Otherwise a sealed point could appear to be unsealed.
-Outcome<Catalog> read_whole_catalog(const Restic& restic) {
-  auto outcome = read_catalog(restic);
-  const auto* catalog = std::get_if<Catalog>(&outcome);
-  if (catalog != nullptr && catalog->unreadable) return *catalog->unreadable;
-  return outcome;
 }
 
 Reply run_to_done(const Restic& restic, std::vector<std::string> arguments) {
@@ -126,9 +118,10 @@ Reply perform(const Restic& restic, const ReadPoint& request) {
 
 Reply perform(const Restic& restic, const Delete& request) {
   if (request.point.empty()) return Failure{FailureCode::point_missing, "no point was named"};
-  const auto outcome = read_catalog(restic);
+  auto outcome = read_catalog(restic);
   if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
-  const Catalog& catalog = std::get<Catalog>(outcome);
+  Catalog& catalog = std::get<Catalog>(outcome);
+  catalog.contested.clear();  // all snapshots with that id are removed
   const auto selected = catalog.select(request.vm, request.point);
   if (const auto* failed = std::get_if<Failure>(&selected)) return *failed;
   const Point& point = std::get<Point>(selected);
@@ -147,30 +140,18 @@ Reply perform(const Restic& restic, const Delete& request) {
 Reply perform(const Restic& restic, const Prune& request) {
   const auto outcome = read_whole_catalog(restic);
   if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
-  const Catalog& catalog = std::get<Catalog>(outcome);
+  const Expiry expiry = plan_expiry(std::get<Catalog>(outcome), request);
+  if (auto failure = prune_snapshots(restic, expiry.snapshots)) return *failure;
   Removed reply;
-  PointSet expired;
-  std::vector<Point> past = catalog.points;
-  std::erase_if(past, [&](const Point& point) {
-    return point.cluster != request.cluster || point.time_ms > request.now_ms;
-  });
-  for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
-    if (std::ranges::count(request.kept_points, point.id) > 0) continue;
-    expired.emplace(point.vm, point.id);
-    reply.points.push_back(point.id);
-  }
-  std::vector<std::string> ids;
-  for (const Snapshot& snapshot : catalog.snapshots) {
-    // Even an unsealed snapshot of another cluster stays, because its backup may be running.
-    if (snapshot.cluster != request.cluster) continue;
-    if (snapshot.sealed ? expired.contains({snapshot.vm, snapshot.point})
-                        : request.keep.contains(snapshot.vm)) {
-      ids.push_back(snapshot.id);
-    }
-  }
-  if (auto failure = run_on_snapshots(restic, "forget", ids)) return *failure;
+  for (const Point& point : expiry.points) reply.points.push_back(point.id);
+  return reply;
+}
+
+std::optional<Failure> prune_snapshots(const Restic& restic, const std::vector<std::string>& ids) {
+  if (auto failure = run_on_snapshots(restic, "forget", ids)) return failure;
   const Reply pruned = run_to_done(restic, {"prune", "--cleanup-cache"});
-  return std::holds_alternative<Failure>(pruned) ? pruned : reply;
+  if (const auto* failed = std::get_if<Failure>(&pruned)) return *failed;
+  return std::nullopt;
 }
 
 Reply perform(const Restic& restic, const Check& request) {

@@ -49,6 +49,8 @@ constexpr ErrorPattern kErrorPatterns[] = {
     {"dial tcp", FailureCode::repository_unreachable},
     {"i/o timeout", FailureCode::repository_unreachable},
     {"x509:", FailureCode::repository_unreachable},
+    {"401 unauthorized", FailureCode::repository_unreachable},
+    {"403 forbidden", FailureCode::repository_unreachable},
     {"access denied", FailureCode::repository_unreachable},
     {"accessdenied", FailureCode::repository_unreachable},
     {"invalidaccesskeyid", FailureCode::repository_unreachable},
@@ -112,6 +114,21 @@ std::string system_program(const std::string& name) {
   return "";
 }
 
+// restic 0.14 reads the password of a REST server only from the location. This also lets the two
+// repositories of a copy have different ones.
+std::optional<Failure> insert_password(std::string& location, std::string_view password) {
+  constexpr std::string_view kScheme = "rest:https://";
+  const std::size_t at = location.rfind('@', location.find('/', kScheme.size()));
+  if (!location.starts_with(kScheme) || at == std::string::npos) {
+    return Failure{FailureCode::internal, fmt::format("{} needs a location such as {}user@host/",
+                                                      kRestPasswordSecret, kScheme)};
+  }
+  std::string escaped = ":";
+  for (const char c : password) escaped += fmt::format("%{:02X}", static_cast<unsigned char>(c));
+  location.insert(at, escaped);
+  return std::nullopt;
+}
+
 }  // namespace
 
 Outcome<ChildProcess> spawn_bound(SpawnRequest request) {
@@ -131,20 +148,21 @@ Outcome<ChildProcess> spawn_bound(SpawnRequest request) {
 Outcome<Restic> Restic::open(const Repository& repository, const Repository* source) {
   Restic restic;
   restic.repository_ = repository;
-  // A location may contain a password, so it is not an argument.
   restic.environment_ = {std::string("PATH=") + kSystemPath,
                          "HOME=/root",
                          "LC_ALL=C",
                          "TZ=UTC",
                          "RESTIC_PROGRESS_FPS=1",
-                         "RESTIC_REPOSITORY=" + repository.location,
                          "RESTIC_PASSWORD_FILE=" + repository.password_file};
   restic.flags_ = {"--cache-dir=" + repository.cache_dir + "/restic"};
   std::uint64_t bandwidth = repository.bandwidth;
-  if (auto failure = restic.add_access(repository)) return *failure;
+  if (auto failure = restic.add_access(repository, restic.secret_location_)) return *failure;
+  // A location may contain a password, so it is not an argument.
+  restic.environment_.push_back("RESTIC_REPOSITORY=" + restic.secret_location_);
   if (source != nullptr) {
-    if (auto failure = restic.add_access(*source)) return *failure;
-    restic.environment_.push_back("RESTIC_FROM_REPOSITORY=" + source->location);
+    std::string from;
+    if (auto failure = restic.add_access(*source, from)) return *failure;
+    restic.environment_.push_back("RESTIC_FROM_REPOSITORY=" + from);
     restic.environment_.push_back("RESTIC_FROM_PASSWORD_FILE=" + source->password_file);
     if (bandwidth == 0 || (source->bandwidth != 0 && source->bandwidth < bandwidth)) {
       bandwidth = source->bandwidth;
@@ -158,7 +176,8 @@ Outcome<Restic> Restic::open(const Repository& repository, const Repository* sou
   return restic;
 }
 
-std::optional<Failure> Restic::add_access(const Repository& repository) {
+std::optional<Failure> Restic::add_access(const Repository& repository, std::string& location) {
+  location = repository.location;
   // restic has only one environment and one set of options for both repositories of a copy.
   const auto add = [](std::vector<std::string>& list, const std::string& key,
                       std::string_view value) -> std::optional<Failure> {
@@ -179,7 +198,10 @@ std::optional<Failure> Restic::add_access(const Repository& repository) {
     const auto secret = agent::read_secret(path);
     if (!secret) return Failure{FailureCode::secret_unreadable, secret.error().message};
     secrets_.emplace_back(secret.value().view());
-    if (auto failure = add(environment_, variable, secret.value().view())) return failure;
+    auto failure = variable == kRestPasswordSecret
+                       ? insert_password(location, secret.value().view())
+                       : add(environment_, variable, secret.value().view());
+    if (failure) return failure;
   }
   for (const auto& [key, value] : repository.options) {
     if (auto failure = add(flags_, "--option=" + key, value)) return failure;

@@ -49,16 +49,21 @@ class Restic {
   // those of Repository::off_hosts, as far as that is safe (locks.h).
   [[nodiscard]] std::optional<Failure> remove_stale_locks() const;
 
+  // Returns the location with the password of a REST server, which must never be shown.
+  [[nodiscard]] const std::string& secret_location() const { return secret_location_; }
   [[nodiscard]] const Repository& repository() const { return repository_; }
 
  private:
   Restic() = default;
-  [[nodiscard]] std::optional<Failure> add_access(const Repository& repository);
+  // Sets `location` to that of the repository, with the password of a REST server.
+  [[nodiscard]] std::optional<Failure> add_access(const Repository& repository,
+                                                  std::string& location);
   [[nodiscard]] SpawnRequest command(const std::vector<std::string>& arguments) const;
   [[nodiscard]] Outcome<std::string> run_once(const ResticCall& call) const;
   [[nodiscard]] Failure failure(FailureCode code, std::string_view detail) const;
 
   Repository repository_;
+  std::string secret_location_;
   std::vector<std::string> flags_;
   std::vector<std::string> environment_;
   std::vector<std::string> secrets_;

@@ -1,8 +1,10 @@
 #include "resource-agents/backup/mover/retention.h"
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <optional>
+#include <set>
 
 namespace clusterd::mover {
 namespace {
@@ -26,9 +28,10 @@ std::array<std::int64_t, kRetentionRules> periods_of(const Point& point, std::si
           year};
 }
 
-struct RetentionCount {
-  std::array<std::uint32_t, kRetentionRules> left{};
-  std::array<std::optional<std::int64_t>, kRetentionRules> period{};
+// The progress of one rule through the points of one VM, from the newest to the oldest.
+struct RuleProgress {
+  std::optional<std::int64_t> period;
+  std::vector<std::size_t> kept;  // for each period so far, the position of its point
 };
 
 }  // namespace
@@ -36,27 +39,96 @@ struct RetentionCount {
 std::vector<Point> expired_points(const std::vector<Point>& points,
                                   const std::map<std::string, Retention>& keep,
                                   const UtcOffsets& zone) {
-  std::map<std::string, RetentionCount> counts;
-  std::vector<Point> expired;
+  std::map<std::string, std::array<RuleProgress, kRetentionRules>> progress;  // by VM
+  std::vector<std::size_t> candidates;
   for (std::size_t position = points.size(); position-- > 0;) {
     const Point& point = points[position];
     const auto rules = keep.find(point.vm);
     if (rules == keep.end() || rules->second.keeps_all() || !point.name.empty()) continue;
     const Retention& k = rules->second;
-    const RetentionCount initial{{k.last, k.hourly, k.daily, k.weekly, k.monthly, k.yearly}};
-    // Every rule keeps the first point that it sees, which is the newest one.
-    RetentionCount& count = counts.try_emplace(point.vm, initial).first->second;
+    const std::array counts{k.last, k.hourly, k.daily, k.weekly, k.monthly, k.yearly};
+    const auto [of_vm, is_newest] = progress.try_emplace(point.vm);
+    if (!is_newest) candidates.push_back(position);
     const auto periods = periods_of(point, position, zone);
-    bool kept = false;
     for (std::size_t rule = 0; rule < kRetentionRules; ++rule) {
-      if (count.left[rule] == 0 || count.period[rule] == periods[rule]) continue;
-      --count.left[rule];
-      count.period[rule] = periods[rule];
-      kept = true;
+      auto& [period, kept] = of_vm->second[rule];
+      if (period == periods[rule]) {
+        if (point.arrived_ms < points[kept.back()].arrived_ms) kept.back() = position;
+      } else if (kept.size() < counts[rule]) {
+        period = periods[rule];
+        kept.push_back(position);
+      }
     }
-    if (!kept) expired.push_back(point);
+  }
+  std::set<std::size_t> staying;
+  for (const auto& [vm, rules] : progress) {
+    for (const RuleProgress& rule : rules) staying.insert(rule.kept.begin(), rule.kept.end());
+  }
+  std::vector<Point> expired;
+  for (const std::size_t position : candidates) {
+    if (!staying.contains(position)) expired.push_back(points[position]);
   }
   return expired;
+}
+
+Expiry plan_expiry(const Catalog& catalog, const Prune& request) {
+  const auto is_young = [&](const std::string& vm, std::int64_t since_ms) {
+    return since_ms > request.now_ms - request.keep.at(vm).min_age.count();
+  };
+  std::vector<Point> past = catalog.points;
+  std::erase_if(past, [&](const Point& point) {
+    return point.cluster != request.cluster || point.time_ms > request.now_ms ||
+           catalog.contested.contains({point.vm, point.id});
+  });
+  Expiry expiry;
+  std::set<PointKey> expired;
+  for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
+    if (std::ranges::count(request.kept_points, point.id) > 0) continue;
+    if (is_young(point.vm, std::max(point.time_ms, point.arrived_ms))) continue;
+    expired.emplace(point.vm, point.id);
+    expiry.points.push_back(point);
+  }
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    // Even an unsealed snapshot of another cluster stays, because its backup may be running.
+    if (snapshot.cluster != request.cluster || !request.keep.contains(snapshot.vm)) continue;
+    if (snapshot.sealed ? expired.contains({snapshot.vm, snapshot.point})
+                        : !is_young(snapshot.vm, snapshot.arrived_ms)) {
+      expiry.snapshots.push_back(snapshot.id);
+    }
+  }
+  return expiry;
+}
+
+Expiry plan_server_expiry(Catalog catalog, const Retention& keep, std::int64_t now_ms) {
+  catalog.points = points_by_arrival(catalog);
+  // Points in future periods would use up the counts of the rules.
+  for (Point& point : catalog.points) point.time_ms = std::min(point.time_ms, point.arrived_ms);
+  std::ranges::stable_sort(catalog.points, {}, &Point::time_ms);
+  std::map<std::string, Prune> requests;  // by cluster
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    requests[snapshot.cluster].keep[snapshot.vm] = keep;
+  }
+  Expiry all;
+  for (auto& [cluster, request] : requests) {
+    request.cluster = cluster;
+    request.now_ms = now_ms;
+    const Expiry part = plan_expiry(catalog, request);
+    all.points.insert(all.points.end(), part.points.begin(), part.points.end());
+    all.snapshots.insert(all.snapshots.end(), part.snapshots.begin(), part.snapshots.end());
+  }
+  return all;
+}
+
+std::vector<Point> points_by_arrival(const Catalog& catalog) {
+  std::map<PointKey, std::int64_t> arrivals;
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    std::int64_t& arrival = arrivals[{snapshot.vm, snapshot.point}];
+    if (snapshot.sealed) arrival = std::max(arrival, snapshot.arrived_ms);
+  }
+  std::vector<Point> points = catalog.points;
+  for (Point& point : points) point.arrived_ms = arrivals.at({point.vm, point.id});
+  std::ranges::stable_sort(points, {}, &Point::arrived_ms);
+  return points;
 }
 
 }  // namespace clusterd::mover

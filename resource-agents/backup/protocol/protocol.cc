@@ -12,8 +12,26 @@
 
 // The JSON library finds these functions only in the namespace of their type.
 namespace clusterd {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Retention, last, hourly, daily, weekly, monthly,
-                                                yearly)
+void to_json(nlohmann::json& json, const Retention& keep) {
+  json = {{"last", keep.last},
+          {"hourly", keep.hourly},
+          {"daily", keep.daily},
+          {"weekly", keep.weekly},
+          {"monthly", keep.monthly},
+          {"yearly", keep.yearly},
+          {"min_age_ms", keep.min_age.count()}};
+}
+
+void from_json(const nlohmann::json& json, Retention& keep) {
+  keep = {json.value("last", 0U),
+          json.value("hourly", 0U),
+          json.value("daily", 0U),
+          json.value("weekly", 0U),
+          json.value("monthly", 0U),
+          json.value("yearly", 0U),
+          Duration(json.value("min_age_ms", std::int64_t{0}))};
+}
+
 namespace block {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SourceDisk, target, export_name, sockets, bitmaps)
 }  // namespace block
@@ -135,6 +153,14 @@ NLOHMANN_JSON_SERIALIZE_ENUM(FullRead, {{FullRead::no_bitmap, "no_bitmap"},
                                         {FullRead::no_parent, "no_parent"},
                                         {FullRead::resized, "resized"}})
 
+NLOHMANN_JSON_SERIALIZE_ENUM(Suspicion::Kind, {{Suspicion::Kind::duplicated, "duplicated"},
+                                               {Suspicion::Kind::misplaced, "misplaced"},
+                                               {Suspicion::Kind::false_index, "false_index"},
+                                               {Suspicion::Kind::postdated, "postdated"},
+                                               {Suspicion::Kind::backdated, "backdated"},
+                                               {Suspicion::Kind::empty, "empty"},
+                                               {Suspicion::Kind::added_key, "added_key"}})
+
 // The stamps are written as runs: pairs of a count and a stamp.
 void to_json(Json& json, const ManifestDisk& disk) {
   std::vector<std::pair<std::uint64_t, Stamp>> runs;
@@ -190,7 +216,7 @@ CLUSTERD_JSON(Repository, location, password_file, secret_files, options, ca_fil
               stall_timeout_ms, off_hosts, cache_dir)
 CLUSTERD_JSON(Failure, code, message)
 CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_read, bytes_added,
-              snapshot, order, cluster)
+              snapshot, order, cluster, arrived_ms)
 CLUSTERD_JSON_EMPTY(Done)
 CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)
@@ -207,6 +233,13 @@ CLUSTERD_JSON(Check, part, parts)
 CLUSTERD_JSON(Copy, to, vms, target_id, until_ms, newest)
 CLUSTERD_JSON(Copied, points, target_id, until_ms)
 CLUSTERD_JSON_EMPTY(Unlock)
+CLUSTERD_JSON_EMPTY(ProbeAppendOnly)
+CLUSTERD_JSON(Probed, allowed)
+CLUSTERD_JSON(Suspicion, kind, file, arrived_ms, detail)
+CLUSTERD_JSON(ServerPrune, keep, accept, dry_run)
+CLUSTERD_JSON(ServerPruned, points, suspicions)
+CLUSTERD_JSON(Quarantine, since_ms)
+CLUSTERD_JSON(Quarantined, files, directory)
 CLUSTERD_JSON(Serve, vm, point, directory, owner, lease_file, exclusive)
 CLUSTERD_JSON(ReadChanges, disks)
 CLUSTERD_JSON(Changes, disks)

@@ -82,6 +82,8 @@ struct Point {
   // above that of the VM's other points.
   std::int64_t order = 0;
   std::string cluster = {};  // the id of the cluster that has made it
+  // When it was complete, by the file times of the backup server. Only ServerPrune knows this.
+  std::int64_t arrived_ms = 0;
 };
 
 // --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
@@ -209,6 +211,63 @@ struct Unlock {
   using Reply = Done;
 };
 
+struct Probed {
+  static constexpr const char* kKind = "probed";
+  std::vector<std::string> allowed;  // the requests that the server has not refused
+};
+// Tries to delete and to overwrite a file on a REST server. It uses a file of its own, which
+// restic ignores and the next prune removes.
+struct ProbeAppendOnly {
+  static constexpr const char* kKind = "probe_append_only";
+  using Reply = Probed;
+};
+
+// A file on the backup server that an honest node would not have written.
+struct Suspicion {
+  // The first three can endanger a real point. The others can have a harmless cause.
+  enum class Kind : std::uint8_t {
+    duplicated,
+    misplaced,
+    false_index,
+    postdated,
+    backdated,
+    empty,
+    added_key
+  };
+  Kind kind = Kind::duplicated;
+  std::string file;  // relative to the repository
+  std::int64_t arrived_ms = 0;
+  std::string detail = {};  // the id of the point, or restic's message about the index
+};
+struct ServerPruned {
+  static constexpr const char* kKind = "server_pruned";
+  std::vector<Point> points;          // that were removed, or would be
+  std::vector<Suspicion> suspicions;  // if there are any, nothing was removed
+};
+// A Prune for the server of an append-only repository, which trusts nothing that a node has written
+// (docs/explanation/backups.md). The location is a directory of an unprivileged user that has no
+// process, which means that the REST server is stopped.
+struct ServerPrune {
+  static constexpr const char* kKind = "server_prune";
+  using Reply = ServerPruned;
+  Retention keep;        // for every VM
+  bool accept = false;   // the suspicions that can have a harmless cause end for good
+  bool dry_run = false;  // changes nothing, verifies no index, and lets the REST server run
+};
+
+struct Quarantined {
+  static constexpr const char* kKind = "quarantined";
+  std::vector<std::string> files;  // relative to the repository
+  std::string directory;           // that now has them; empty if there are none
+};
+// Moves the snapshots, keys, locks and false index files that have arrived since a time, and all
+// misplaced files, to a new directory of root. The location is as for ServerPrune.
+struct Quarantine {
+  static constexpr const char* kKind = "quarantine";
+  using Reply = Quarantined;
+  std::int64_t since_ms = INT64_MAX;
+};
+
 // Serves each disk of a point read-only over NBD, at served_socket(). The mover replies when all
 // sockets accept connections, and then keeps running. Damaged data gives an I/O error, never zeros.
 struct Serve {
@@ -278,10 +337,11 @@ struct Verify {
   std::vector<std::string> targets;
 };
 
-using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
-                            Unlock, Serve, ReadChanges, Restore, Verify>;
+using Action =
+    std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy, Unlock,
+                 Serve, ReadChanges, Restore, Verify, ProbeAppendOnly, ServerPrune, Quarantine>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
-                           Copied, Changes, Restored, Verified>;
+                           Copied, Changes, Restored, Verified, Probed, ServerPruned, Quarantined>;
 
 struct Request {
   Repository repository;

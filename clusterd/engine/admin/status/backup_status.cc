@@ -208,7 +208,9 @@ class BackupReporter {
                            by,
                            first_run_deadline(past, kind, every, window)});
     };
-    return {name, upkeep(BackupJobKind::prune, record.prune, declaration.prune_every),
+    // No later prune could end the alarm about one that failed before the declaration changed.
+    const BackupSeries& prunes = declaration.append_only ? none.prune : record.prune;
+    return {name, upkeep(BackupJobKind::prune, prunes, declaration.prune_interval()),
             upkeep(BackupJobKind::check, record.check, declaration.check_every)};
   }
 

@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_server.h"
 
 namespace clusterd {
 namespace {
@@ -125,6 +126,10 @@ std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& 
   if (!repositories.contains(task.repository)) return notice::repository_unknown(task.repository);
   if (task.kind == copy && !repositories.contains(task.copy_to)) {
     return notice::repository_unknown(task.copy_to);
+  }
+  const bool removes = task.kind == prune || task.kind == delete_point;
+  if (removes && repositories.at(task.repository).append_only) {
+    return notice::repository_append_only(task.repository);
   }
   // The points of a deleted VM stay until an operator deletes them.
   if (!task.vm || task.kind == delete_point) return std::nullopt;

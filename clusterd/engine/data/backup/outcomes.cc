@@ -135,7 +135,7 @@ void update_scheduled_since(ClusterState& state) {
   }
   for (const auto& [name, repository] : state.config.repositories) {
     RepositoryState& record = state.backups.repositories.at(name);
-    update(record.prune, repository.prune_every != Duration(0));
+    update(record.prune, repository.prune_interval() != Duration(0));
     update(record.check, repository.check_every != Duration(0));
   }
 }

@@ -62,7 +62,7 @@ std::optional<ScheduledJob> next_repository_job(const ClusterState& state, Backu
   const Repository& repository = state.config.repositories.at(name);
   const bool prunes = kind == BackupJobKind::prune;
   if (!prunes && kind != BackupJobKind::check) return std::nullopt;
-  const Duration interval = prunes ? repository.prune_every : repository.check_every;
+  const Duration interval = prunes ? repository.prune_interval() : repository.check_every;
   return periodic_job(
       {kind, std::nullopt, name}, prunes ? record->second.prune : record->second.check,
       *record->second.used_since + interval, interval, window_of(state, repository.window));

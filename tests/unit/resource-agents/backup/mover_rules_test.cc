@@ -1,5 +1,7 @@
 // The mover's decisions that need no repository. tests/integration/mover.py runs the real program.
 #include <nlohmann/json.hpp>
+#include <random>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -91,6 +93,77 @@ TEST_CASE("Retention keeps the newest point of each period, named points and oth
   CHECK(ids_of(expired_points(points, {{kVm, {.daily = 3}}}, {{0, 7200}})) ==
         Ids{"early", "sunday", "year"});
   CHECK(expired_points(points, {{kOtherVm, {.last = 1}}}).empty());
+}
+
+// Adds a sealed point of kVm that claims one time and has arrived at another.
+void add_point(Catalog& catalog, const std::string& id, std::int64_t time_ms,
+               std::int64_t arrived_ms) {
+  catalog.points.push_back({.id = id, .vm = kVm, .time_ms = time_ms});
+  for (const bool is_seal : {false, true}) {
+    catalog.snapshots.push_back(
+        {id + (is_seal ? "-seal" : "-data"), kVm, id, "", is_seal, true, false, arrived_ms});
+  }
+}
+
+constexpr std::int64_t kHourMs = 3'600'000;
+constexpr std::int64_t kDayMs = 24 * kHourMs;
+
+TEST_CASE("A point stays for the minimum age, however many newer ones there are") {
+  Catalog catalog;
+  for (const int day : {1, 8, 9, 10}) add_point(catalog, std::to_string(day), day * kDayMs, 0);
+  Prune prune{.keep = {{kVm, {.last = 1, .min_age = std::chrono::days(3)}}}, .now_ms = 10 * kDayMs};
+  CHECK(plan_expiry(catalog, prune).snapshots == Ids{"1-data", "1-seal"});
+  prune.keep[kVm].last = 0;
+  CHECK(plan_expiry(catalog, prune).snapshots.empty());
+}
+
+TEST_CASE("A point with a second seal is neither pruned nor selected") {
+  Point point = point_at("p1", "2026-03-01T10");
+  const Point newer = point_at("p2", "2026-03-02T10");
+  std::vector<json> snapshots = {
+      listed("abcdef0123", data_labels(point)), listed("5ea1", seal_labels(point)),
+      listed("abcdef0145", data_labels(newer)), listed("5ea2", seal_labels(newer))};
+  point.time_ms = 1;
+  snapshots.push_back(listed("5ea3", seal_labels(point)));
+  const auto catalog = std::get<Catalog>(parse_catalog(json(snapshots).dump()));
+  CHECK(plan_expiry(catalog, {.keep = {{kVm, {.last = 1}}}}).snapshots.empty());
+  CHECK(std::get<Failure>(catalog.select(kVm, "p1")).code == FailureCode::repository_damaged);
+  CHECK(std::get<Point>(catalog.select(kVm, "")).id == "p2");
+}
+
+TEST_CASE("On the server, no forged point displaces a young one or the first one of a period") {
+  constexpr std::int64_t kNow = 400 * kDayMs + 20 * kHourMs;
+  const Retention keep{.last = 2, .daily = 7, .monthly = 3, .min_age = std::chrono::days(2)};
+  Catalog real;
+  for (std::int64_t time = 300 * kDayMs; time < 400 * kDayMs; time += 12 * kHourMs) {
+    add_point(real, std::to_string(time / kHourMs), time, time + 1000);
+  }
+  // Days 394 to 399, the first days of December 1970 and of January 1971, and the last two days.
+  std::set<std::string> promised;
+  for (const int day : {334, 365, 394, 395, 396, 397, 398, 399})
+    promised.insert(std::to_string(day * 24));
+  promised.insert(std::to_string(399 * 24 + 12));
+  CHECK(plan_server_expiry(real, keep, kNow).points.size() > 180);
+  std::mt19937_64 random(1);
+  for (int attack = 0; attack < 50; ++attack) {
+    Catalog catalog = real;
+    for (int forged = 0; forged < 200; ++forged) {
+      const auto claimed = static_cast<std::int64_t>(random() % (800 * kDayMs));
+      add_point(catalog, "f" + std::to_string(forged), claimed, 400 * kDayMs + forged);
+      catalog.points.back().order = static_cast<std::int64_t>(random() / 2);
+    }
+    for (const Point& point : plan_server_expiry(catalog, keep, kNow).points) {
+      REQUIRE_FALSE(promised.contains(point.id));
+    }
+  }
+}
+
+TEST_CASE("On the server, an unsealed snapshot stays for the minimum age") {
+  Catalog catalog;
+  catalog.snapshots = {{.id = "old", .vm = kVm, .arrived_ms = kDayMs},
+                       {.id = "young", .vm = kVm, .arrived_ms = 9 * kDayMs}};
+  const Retention keep{.min_age = std::chrono::days(2)};
+  CHECK(plan_server_expiry(catalog, keep, 10 * kDayMs).snapshots == Ids{"old"});
 }
 
 TEST_CASE("A point is selected by id, by name or as the newest one of the newest VM of a name") {

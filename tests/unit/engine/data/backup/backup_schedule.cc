@@ -6,9 +6,11 @@
 #include "clusterd/engine/data/backup/job_request.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/schedule.h"
+#include "clusterd/engine/whatif/retention_changes.h"
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/time_window.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_server.h"
 #include "tests/support/backup_bench.h"
 #include "tests/support/catch.h"
 #include "tests/support/tasks.h"
@@ -198,6 +200,63 @@ TEST_CASE("Each new point is copied, and the policy's target overrides the repos
   }
   bench.request({prune, std::nullopt, target});
   CHECK(job_request(bench.state(), bench.begin_job()).retention.at(bench.web).last == 3);
+}
+
+TEST_CASE("An append-only repository is checked, but the cluster removes nothing from it") {
+  BackupBench bench;
+  bench.end_job(bench.begin_job());
+  REQUIRE(next_job(bench.state(), {prune, std::nullopt, "vault"}));
+  bench.vault().append_only = true;
+  CHECK_FALSE(next_job(bench.state(), {prune, std::nullopt, "vault"}));
+  CHECK(next_job(bench.state(), {check, std::nullopt, "vault"}));
+  CHECK(task_problem(bench.state(), {prune, std::nullopt, "vault"}) ==
+        notice::repository_append_only);
+  CHECK(task_problem(bench.state(), {delete_point, bench.web, "vault", {}, "p1"}) ==
+        notice::repository_append_only);
+}
+
+TEST_CASE("An append-only repository needs a REST server, and its password needs TLS and a user") {
+  BackupBench bench;
+  bench.vault().append_only = true;
+  CHECK(check_backups(bench.state().config).at(0).notice == notice::repository_append_only_invalid);
+  bench.vault().secrets[kRestPasswordSecret] = "/etc/login";
+  for (const char* location : {"rest:http://user@host/", "rest:https://host/a@b"}) {
+    bench.vault().location = location;
+    CHECK(check_backups(bench.state().config).at(0).notice == notice::repository_login_invalid);
+  }
+  bench.vault().location = "rest:https://user@host:8000/";
+  CHECK(check_backups(bench.state().config).empty());
+}
+
+TEST_CASE("A change that lets points be removed earlier causes a warning") {
+  BackupBench bench;
+  bench.policy().keep = {.daily = 7, .min_age = 48h};
+  Configuration before = bench.state().config;
+  const auto warning = [&]() -> std::optional<Notice> {
+    const auto findings = retention_findings(before, bench.state().config);
+    REQUIRE(findings.size() <= 1);
+    return findings.empty() ? std::nullopt : std::optional(findings[0].notice);
+  };
+  for (const Retention& longer : {Retention{}, Retention{.last = 1, .daily = 8, .min_age = 48h}}) {
+    bench.policy().keep = longer;
+    CHECK_FALSE(warning());
+  }
+  for (const Retention& shorter : {Retention{.daily = 6, .min_age = 48h}, Retention{.daily = 9}}) {
+    bench.policy().keep = shorter;
+    CHECK(warning() == notice::retention_shortened);
+  }
+  bench.vault().append_only = true;
+  CHECK(warning() == notice::retention_not_applied);
+  before = bench.state().config;
+  bench.vault().append_only = false;
+  CHECK(warning() == notice::repository_no_longer_append_only);
+
+  before.sites["dr"].min_point_age = 1h;
+  before.recovery_plans["shop"].history = 1h;
+  Configuration after = before;
+  after.sites["dr"].min_point_age = after.recovery_plans["shop"].history = 1min;
+  CHECK(retention_findings(before, after).size() == 2);
+  CHECK(retention_findings(after, before).empty());
 }
 
 TEST_CASE("A copy that does not end delays other copies and a prune, but no backup") {

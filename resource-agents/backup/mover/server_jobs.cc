@@ -1,0 +1,261 @@
+// The jobs that run on the server of an append-only repository. They assume that a node has all
+// secrets of the repository, and has added whatever it likes (docs/explanation/backups.md).
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <set>
+
+#include "resource-agents/backup/mover/catalog.h"
+#include "resource-agents/backup/mover/jobs.h"
+#include "resource-agents/backup/mover/retention.h"
+#include "resource-agents/backup/mover/server_directory.h"
+
+namespace clusterd::mover {
+namespace {
+
+constexpr std::int64_t kClockToleranceMs = 3'600'000;  // between a node and the server
+constexpr std::size_t kMaxEmptyPoints = 20;            // each one takes a run of restic to find
+
+// Returns whether restic may have failed because of what it has read.
+bool is_about_content(const Failure& failure) {
+  return failure.code == FailureCode::repository_damaged ||
+         failure.code == FailureCode::point_missing || failure.code == FailureCode::internal;
+}
+
+std::vector<ServerFile> unverified_indexes(std::vector<ServerFile> files) {
+  std::erase_if(files, [](const ServerFile& file) {
+    return file.folder != "index" || file.accepted || file.misplaced;
+  });
+  return files;
+}
+
+// Reads the packs that these index files describe, and marks the files if all of it is true.
+// `restic prune` keeps only one copy of a blob and does not read it, so a false entry for a real
+// blob could make it remove the real one.
+std::optional<Failure> verify_indexes(const Restic& restic, const ServerDirectory& directory,
+                                      const std::vector<ServerFile>& indexes) {
+  if (indexes.empty()) return std::nullopt;
+  const auto location = directory.view_with(indexes);
+  if (const auto* failed = std::get_if<Failure>(&location)) return *failed;
+  Repository view = restic.repository();
+  view.location = std::get<std::string>(location);
+  const auto opened = Restic::open(view);
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  const auto checked = std::get<Restic>(opened).run(
+      {.arguments = {"check", "--read-data", "--no-lock", "--no-cache"},
+       .on_line = [](std::string_view) {},
+       .may_retry = false});
+  if (const auto* failed = std::get_if<Failure>(&checked)) return *failed;
+  if (auto failure = directory.check_server_stopped()) return failure;
+  for (const ServerFile& index : indexes) {
+    if (auto failure = directory.accept(index.path)) return failure;
+  }
+  return std::nullopt;
+}
+
+class ServerPruner {
+ public:
+  ServerPruner(const Restic& restic, const ServerDirectory& directory, const ServerPrune& request)
+      : restic_(restic), directory_(directory), request_(request) {}
+
+  Reply run() {
+    auto listed = directory_.list();
+    if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
+    files_ = std::move(std::get<0>(listed));
+    // These come first, because they can keep restic from opening the repository.
+    examine_files();
+    if (is_stopped()) return reply_;
+    if (auto failure = read_snapshots()) return *failure;
+    examine_duplicates();
+    if (auto failure = examine_points()) return *failure;
+    if (auto failure = examine_indexes()) return *failure;
+    if (is_stopped()) return reply_;
+
+    const auto now = std::chrono::system_clock::now().time_since_epoch();
+    const Expiry expiry =
+        plan_server_expiry(catalog_, request_.keep, std::chrono::floor<Duration>(now).count());
+    if (auto failure = request_.dry_run ? std::nullopt : remove(expiry)) return *failure;
+    return ServerPruned{expiry.points, {}};
+  }
+
+ private:
+  bool is_stopped() const {
+    return std::ranges::any_of(reply_.suspicions, [&](const Suspicion& suspicion) {
+      return !request_.accept || suspicion.kind <= Suspicion::Kind::false_index;
+    });
+  }
+
+  void suspect(Suspicion::Kind kind, const ServerFile& file, const std::string& detail = "") {
+    reply_.suspicions.push_back({kind, file.path, file.arrived_ms, detail});
+  }
+
+  void examine_files() {
+    bool has_key = false;
+    for (const ServerFile& file : files_) {
+      if (file.misplaced) {
+        suspect(Suspicion::Kind::misplaced, file);
+      } else if (file.folder == "keys" && std::exchange(has_key, true) && !file.accepted) {
+        suspect(Suspicion::Kind::added_key, file);
+      } else if (file.folder == "snapshots") {
+        snapshot_files_[file.path.substr(file.folder.size() + 1)] = file;
+      }
+    }
+  }
+
+  std::optional<Failure> read_snapshots() {
+    auto outcome = read_whole_catalog(restic_);
+    if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+    catalog_ = std::move(std::get<Catalog>(outcome));
+    for (Snapshot& snapshot : catalog_.snapshots) {
+      const auto file = snapshot_files_.find(snapshot.id);
+      if (file == snapshot_files_.end()) {
+        return Failure{FailureCode::repository_locked,
+                       "a node has just added a snapshot; try again"};
+      }
+      snapshot.arrived_ms = file->second.arrived_ms;
+    }
+    std::ranges::stable_sort(catalog_.snapshots, {}, &Snapshot::arrived_ms);
+    return std::nullopt;
+  }
+
+  void examine_duplicates() {
+    std::set<std::pair<PointKey, bool>> seen;
+    for (const Snapshot& snapshot : catalog_.snapshots) {
+      if (!snapshot.sealed) continue;
+      const PointKey key{snapshot.vm, snapshot.point};
+      if (!seen.emplace(key, snapshot.is_seal).second) {
+        suspect(Suspicion::Kind::duplicated, snapshot_files_.at(snapshot.id), snapshot.point);
+      } else if (snapshot.is_seal) {
+        seals_[key] = snapshot;
+      }
+    }
+  }
+
+  // A careful forger passes these checks. Retention does not depend on them.
+  std::optional<Failure> examine_points() {
+    std::map<std::string, std::vector<Point>> by_vm;
+    std::map<std::string, std::int64_t> latest;  // by VM, of the points so far
+    for (const Point& point : points_by_arrival(catalog_)) {
+      if (catalog_.contested.contains({point.vm, point.id})) continue;
+      const Snapshot& seal = seals_.at({point.vm, point.id});
+      const ServerFile& file = snapshot_files_.at(seal.id);
+      const std::int64_t before = latest[point.vm];
+      latest[point.vm] = std::max(before, std::min(point.time_ms, point.arrived_ms));
+      if (file.accepted) continue;
+      if (point.time_ms > point.arrived_ms + kClockToleranceMs) {
+        suspect(Suspicion::Kind::postdated, file, point.id);
+      } else if (!seal.copied && point.time_ms < before - kClockToleranceMs) {
+        suspect(Suspicion::Kind::backdated, file, point.id);
+      } else {
+        by_vm[point.vm].push_back(point);
+      }
+    }
+    std::size_t empty = 0;
+    for (const auto& [vm, points] : by_vm) {
+      for (auto point = points.rbegin(); point != points.rend() && empty < kMaxEmptyPoints;
+           ++point) {
+        const auto manifest = read_manifest(restic_, *point);
+        const auto* failed = std::get_if<Failure>(&manifest);
+        if (failed == nullptr) break;
+        if (!is_about_content(*failed)) return *failed;
+        suspect(Suspicion::Kind::empty, snapshot_files_.at(seals_.at({vm, point->id}).id),
+                point->id);
+        ++empty;
+      }
+    }
+    return std::nullopt;
+  }
+
+  std::optional<Failure> examine_indexes() {
+    if (request_.dry_run) return std::nullopt;
+    const std::vector<ServerFile> indexes = unverified_indexes(files_);
+    const auto failure = verify_indexes(restic_, directory_, indexes);
+    if (!failure || !is_about_content(*failure)) return failure;
+    suspect(Suspicion::Kind::false_index, indexes.front(), failure->message);
+    return std::nullopt;
+  }
+
+  std::optional<Failure> remove(const Expiry& expiry) {
+    for (const Suspicion& accepted : reply_.suspicions) {
+      if (auto failure = directory_.accept(accepted.file)) return failure;
+    }
+    if (auto failure = directory_.check_server_stopped()) return failure;
+    const auto pruned = prune_snapshots(restic_, expiry.snapshots);
+    const auto owned = directory_.restore_ownership();
+    if (pruned || owned) return pruned ? pruned : owned;
+    // restic has written the new index files from verified ones.
+    const auto listed = directory_.list();
+    if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
+    if (auto failure = directory_.check_server_stopped()) return failure;
+    for (const ServerFile& index : unverified_indexes(std::get<0>(listed))) {
+      if (auto failure = directory_.accept(index.path)) return failure;
+    }
+    return std::nullopt;
+  }
+
+  const Restic& restic_;
+  const ServerDirectory& directory_;
+  const ServerPrune& request_;
+  std::vector<ServerFile> files_;
+  std::map<std::string, ServerFile> snapshot_files_;  // by id
+  Catalog catalog_;
+  std::map<PointKey, Snapshot> seals_;  // the first of each point
+  ServerPruned reply_;
+};
+
+// Returns those of the index files that are false. The others stay, because the points that have
+// arrived earlier may need them.
+Outcome<std::vector<std::string>> false_indexes(const Restic& restic,
+                                                const ServerDirectory& directory,
+                                                const std::vector<ServerFile>& indexes) {
+  // A repository that does not open proves nothing about its index.
+  const auto opened = restic.run({.arguments = {"cat", "config", "--no-lock"}});
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  std::vector<std::string> paths;
+  if (!verify_indexes(restic, directory, indexes)) return paths;
+  for (const ServerFile& index : indexes) {
+    const auto failure = verify_indexes(restic, directory, {index});
+    if (failure && !is_about_content(*failure)) return *failure;
+    if (failure) paths.push_back(index.path);
+  }
+  return paths;
+}
+
+}  // namespace
+
+Reply perform(const Restic& restic, const ServerPrune& request) {
+  const auto opened = ServerDirectory::open(restic.repository().location);
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  const auto& directory = std::get<ServerDirectory>(opened);
+  if (auto failure = request.dry_run ? std::nullopt : directory.check_server_stopped())
+    return *failure;
+  return ServerPruner(restic, directory, request).run();
+}
+
+Reply perform(const Restic& restic, const Quarantine& request) {
+  const auto opened = ServerDirectory::open(restic.repository().location);
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  const auto& directory = std::get<ServerDirectory>(opened);
+  if (auto failure = directory.check_server_stopped()) return *failure;
+  auto listed = directory.list();
+  if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
+  std::vector<ServerFile> recent;
+  Quarantined reply;
+  bool has_key = false;
+  for (const ServerFile& file : std::get<0>(listed)) {
+    // Without its first key, the repository could not be opened.
+    if (file.folder == "keys" && !file.misplaced && !std::exchange(has_key, true)) continue;
+    if (!file.misplaced && file.arrived_ms < request.since_ms) continue;
+    recent.push_back(file);
+    if (file.misplaced || file.folder != "index") reply.files.push_back(file.path);
+  }
+  if (auto failure = directory.move_aside(reply.files, reply.directory)) return *failure;
+  const auto forged = false_indexes(restic, directory, unverified_indexes(recent));
+  if (const auto* failed = std::get_if<Failure>(&forged)) return *failed;
+  const std::vector<std::string>& indexes = std::get<0>(forged);
+  if (auto failure = directory.move_aside(indexes, reply.directory)) return *failure;
+  reply.files.insert(reply.files.end(), indexes.begin(), indexes.end());
+  return reply;
+}
+
+}  // namespace clusterd::mover
