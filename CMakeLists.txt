@@ -139,7 +139,7 @@ clusterd_layer(backup_files resource-agents/backup/files
   DEPENDS base os backup_protocol)
 # This layer uses the secret files of fencing/agent.
 clusterd_layer(backup_mover resource-agents/backup/mover HOT
-  DEPENDS base os block_nbd backup_protocol fencing_agent
+  DEPENDS base model os block_nbd backup_protocol fencing_agent
   LIBS CURL::libcurl PkgConfig::nbd PkgConfig::fuse3 nlohmann_json::nlohmann_json Threads::Threads
   EXCLUDE main.cc)
 clusterd_layer(agent_backup resource-agents/backup

@@ -212,7 +212,8 @@ function(clusterd_lab_tests)
   add_library(true-timerfd MODULE tests/integration/true_timerfd.cc)
   set_target_properties(true-timerfd PROPERTIES
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-  foreach(name points restore serve access damage lost_parent newest deaths two_clusters sftp)
+  foreach(name points restore serve access damage lost_parent newest deaths two_clusters sftp
+               holes comparison)
     add_test(NAME lab.mover_${name} COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/mover.py
       ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${name})
     set(label full)

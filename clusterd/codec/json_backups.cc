@@ -14,6 +14,12 @@ static void describe(JsonObject& out, const TestedCheck& check) {
   out("detail", or_null(check.detail));
 }
 
+static void describe(JsonObject& out, const DiskDifference& difference) {
+  out("disk", difference.disk);
+  out("offset", difference.offset);
+  out("bytes", difference.bytes);
+}
+
 static void describe(JsonObject& out, const BackupResult& result) {
   out("error", result.error);
   out("detail", or_null(result.detail));
@@ -23,6 +29,8 @@ static void describe(JsonObject& out, const BackupResult& result) {
   out("quiesced", result.quiesced);
   out("frozen_ms", result.frozen_for);
   out("full_read", result.full_read);
+  out("bytes_compared", result.bytes_compared);
+  out("difference", result.difference);
   out("points_removed", result.points_removed);
   out("healthy_after_ms", result.healthy_after);
   out("checks", result.checks);

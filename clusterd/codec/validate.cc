@@ -227,8 +227,10 @@ class Validator {
   void rules(const BackupResult& r) {
     text(r.detail, kBackupDetailLimit);
     text(r.point, kPointNameLimit);
+    text(r.parent, kPointNameLimit);
     at_most(r.checks.size(), kTestCheckLimit, "checks");
   }
+  void rules(const DiskDifference& d) { text(d.disk, limits::kName); }
   void rules(const RemainingPoint& p) { text(p.id, kPointNameLimit); }
   void rules(const CopyMark& m) { text(m.repository_id, kPointNameLimit); }
   void rules(const TestedCheck& c) {

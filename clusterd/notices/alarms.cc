@@ -174,6 +174,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl backup status"},
     {"alarm_restore_test_failed", warning, "RestoreTestFailed", "After you have removed the cause",
      "clusterctl backup test {vm}"},
+    {"alarm_backup_difference", warning, "BackupDifference", "After you have removed the cause",
+     "clusterctl backup now {vm}"},
     {"alarm_backup_not_quiesced", warning, "BackupNotQuiesced",
      "After you have repaired the guest agent", "clusterctl backup now {vm}"},
     {"alarm_vm_without_backup", warning, "VmWithoutBackup", "Declare a backup policy",

@@ -20,6 +20,7 @@ struct Registration {
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_files.h"
 #include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"

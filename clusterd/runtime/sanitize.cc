@@ -105,6 +105,8 @@ void sanitize(SiteTestResult& result) {
 void sanitize(BackupResult& result) {
   result.detail = sanitize_line(result.detail, kBackupDetailLimit);
   result.point = sanitize_line(result.point, kPointNameLimit);
+  result.parent = sanitize_line(result.parent, kPointNameLimit);
+  if (auto& found = result.difference) found->disk = sanitize_line(found->disk, limits::kName);
   const auto bound = [](std::string& id, ClusterTime& time) {
     id = sanitize_line(id, kPointNameLimit);
     time = std::clamp(time, ClusterTime{}, limits::kLatest);

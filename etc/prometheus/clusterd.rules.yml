@@ -377,6 +377,12 @@ groups:
           summary: "A backup may have left VM {{ $labels.vm }} frozen"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupGuestFrozen.html
 
+      - alert: ClusterdBackupDifference
+        expr: clusterd:alarm{runbook="BackupDifference"}
+        annotations:
+          summary: "A disk of VM {{ $labels.vm }} has changed without a write by QEMU"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupDifference.html
+
       - alert: ClusterdBackupNotQuiesced
         expr: clusterd:alarm{runbook="BackupNotQuiesced"}
         for: 1m

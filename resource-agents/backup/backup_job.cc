@@ -110,6 +110,7 @@ class BackupRun {
     request_.files[mover::kDomainFile] = declared.value();
     request_.files[mover::kDeclarationFile] = config::write_vm_declaration(job_.vm.declarations);
     request_.seal = job_.active;
+    request_.comparison = job_.comparison;
     return ok_status();
   }
 
@@ -222,6 +223,9 @@ class BackupRun {
     request_.point = stored.point;
     result_.bytes_read = stored.point.bytes_read;
     result_.bytes_written = stored.point.bytes_added;
+    result_.parent = stored.parent;
+    result_.bytes_compared = stored.bytes_compared;
+    result_.difference = stored.difference;
     for (const auto& [target, cause] : stored.full_reads) {
       // The earlier causes in the enumeration are the more important ones.
       const FullRead read = shared_.contains(target) ? FullRead::shared_disk : full_read_of(cause);

@@ -19,7 +19,7 @@
 namespace clusterd::backup {
 namespace {
 
-constexpr int kRestoreConnections = 4;
+constexpr int kRestoreConnections = 5;  // see mover::TargetDisk::sockets
 
 // Returns the <disk> as the destination of libvirt's block copy, which does not accept a volume.
 std::string copy_destination(pugi::xml_node disk, const block::DiskImage& image) {

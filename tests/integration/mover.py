@@ -208,6 +208,104 @@ def test_serve(binaries, folder):
     expect(not copy_served(), "damaged data was served")
 
 
+def test_holes(binaries, folder):
+    """Holes are neither stored nor restored, and a segment that has vanished is not a hole."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    size, far = 1 << 40, (700 << 30) + 8 * MIB
+    disk = Image.create(folder, "vda", size)
+    for offset in (0, far):
+        disk.write(offset, os.urandom(MIB))
+    point = store.back_up("p1", [disk])["point"]
+    files = re.findall(r"/disks/vda/\d+/\d+", restic(store, "ls", point["snapshot"]))
+    expect(len(files) == 2, f"the point has {len(files)} segment files")
+
+    def is_equal(path, image_format):
+        return run(["qemu-img", "compare", "-f", "qcow2", "-F", image_format, disk.path, path],
+                   check=False, timeout=120.0).returncode == 0
+
+    other = Image.create(tempfile.mkdtemp(dir=folder), "vda", size)
+    for compare in (False, True):
+        other.write(300 << 30, b"in a hole of the point")
+        reply = store.restore("p1", other, compare=compare)
+        expect(is_equal(other.path, "qcow2"), f"the restored disk differs: {reply}")
+        expect(reply["bytes_read"] == 12 * MIB, f"only three segments have data: {reply}")
+    by_hand = restored_by_hand(store, "p1", folder)
+    expect(is_equal(f"{by_hand}/vda.raw", "raw"), "restic alone gives another disk")
+
+    # This point has the manifest of p1, but lacks a segment.
+    os.unlink(f"{by_hand}/point{files[1]}")
+    write_file(f"{by_hand}/point/manifest.json",
+               json.dumps({**json.loads(read(by_hand, "point/manifest.json")), "point": "p2"}))
+    summary = subprocess.run(
+        ["restic", "--no-cache", "-r", store.location, "-p", store.password_file, "backup",
+         "--json", "--quiet", "--host", VM, "--tag", "clusterd-data,point=p2", "."],
+        cwd=f"{by_hand}/point", check=True, capture_output=True).stdout.splitlines()[-1]
+    store.require("seal", point={**point, "id": "p2",
+                                 "snapshot": json.loads(summary)["snapshot_id"]})
+    expect_failure(store.restore("p2", other), "repository_damaged")
+    expect_failure(store.run("verify", vm=VM, point="p2", targets=["vda"]), "repository_damaged")
+    with contextlib.suppress(subprocess.CalledProcessError):
+        restored_by_hand(store, "p2", folder)
+        expect(False, "the script has taken a missing segment for zeros")
+
+    job = store.start("serve", vm=VM, point="p2", directory=folder)
+    try:
+        job.process.stdout.readline()
+        uri = f"nbd+unix:///?socket={folder}/vda.sock"
+        extents = json.loads(run(["nbdinfo", "--map", "--json", uri]).stdout)
+        expect([each["offset"] for each in extents if each["type"] == 0] == [0, far], extents)
+        for offset, code in ((far - 512, 0), (far, 1)):
+            done = run(["qemu-io", "-r", "-f", "raw", "-c", f"read {offset} 512", uri], check=False)
+            expect(done.returncode == code, f"the read at {offset} gives {done}")
+    finally:
+        job.process.terminate()
+        job.process.wait(30.0)
+
+
+def test_comparison(binaries, folder):
+    """Changes that no bitmap has recorded are found within one rotation, and are repaired."""
+    store = Store(binaries, folder, "vault")
+    store.require("initialize")
+    disk = Image.create(folder, "vda", 33 * MIB)
+    disk.write(0, os.urandom(16 * MIB))
+    times = [0]
+
+    def back_up(time_ms, recorded=True):
+        """Uses another cache each time, like a VM that moves. Unless `recorded`, the result is
+        lost."""
+        reply = store.back_up(f"p{time_ms}", [disk], {"cache_dir": f"{folder}/cache{time_ms}"},
+                              order=time_ms, rotation_ms=1000, previous_ms=times[-1])
+        if recorded:
+            times.append(time_ms)
+        return reply
+
+    back_up(1000)
+    disk.write(5 * MIB, b"recorded")
+    replies = [back_up(time_ms) for time_ms in (1250, 2000)]
+    expect(not any("difference" in reply for reply in replies), f"a false difference: {replies}")
+    shares = [reply["bytes_compared"] // MIB for reply in replies]
+    expect(2 <= shares[0] <= 6 and sum(shares) in (15, 16), f"the shares are {shares} MiB")
+
+    disk.write(3 * MIB + 4096, b"in data")
+    disk.io(f"write -z -u {7 * MIB} {MIB}")
+    disk.write(20 * MIB, b"in a hole")
+    disk.track("p2000")  # the bitmap forgets these writes
+    expected = {"disk": "vda", "offset": 3 * MIB, "bytes": 3 * MIB}
+    found = back_up(2900, recorded=False)
+    expect(found.get("difference") == expected and not found["full_reads"], found)
+    expect(read(restored_by_hand(store, "p2900", folder), "vda.raw") == disk.content(),
+           "the point was not repaired")
+    repeated = back_up(2901)
+    expect(repeated.get("difference") == expected, f"a lost result is not repeated: {repeated}")
+    clean = back_up(2902)
+    expect("difference" not in clean and clean["bytes_compared"] == 16 * MIB, clean)
+
+    disk.write(25 * MIB, b"only in a hole")
+    disk.track("p2902")
+    expect(back_up(3902).get("difference", {}).get("offset") == 25 * MIB, "the hole was trusted")
+
+
 def test_access(binaries, folder):
     """Only `initialize` creates a repository, and each way of being locked out has its code."""
     store = Store(binaries, folder, "vault")

@@ -34,6 +34,8 @@ void set_policy_key(BackupPolicy& policy, const std::string& key, const std::str
     policy.every = backup_time(value);
   } else if (key == "test_every") {
     policy.test_every = backup_time(value);
+  } else if (key == "compare_every") {
+    policy.compare_every = backup_time(value);
   } else if (key == "keep") {
     policy.keep.last = static_cast<std::uint32_t>(number(value));
   } else if (key == "min_age") {
@@ -88,6 +90,14 @@ void Player::add_backups() {
   commands_["job-time"] = [world](const Words& w) { world().job_time = span(word(w, 1)); };
   commands_["raw-disk"] = [world](const Words& w) {
     world().raw.insert(sim::vm_id(vm_number(word(w, 1))));
+  };
+  commands_["bypass-bitmaps"] = [this, world](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    sim::SimWorld& hosts = cluster().env().world;
+    if (hosts.active_on(vm).empty()) throw Failure("{} does not run", w[1]);
+    for (const NodeId id : hosts.active_on(vm)) {
+      world().bypass(hosts.host(id).domains.at(vm), number(word(w, 2)) % sim::kSimBlocks);
+    }
   };
   commands_["freezes"] = [world](const Words& w) {
     world().faults.freeze_late = either(word(w, 1), "late", "work") ? 1000 : 0;

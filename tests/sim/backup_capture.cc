@@ -70,6 +70,7 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
     if (disk.bitmaps.contains(name)) job.dirty[point] = disk.bitmaps.at(name).dirty;
   }
   job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.date};
+  job.point.order = request.time;
   if (SimSite* site = env_.site) {
     if (request.active) site->write(host_.id, vm);
     job.point.version = site->read(host_.id, vm, job.disk);
@@ -99,7 +100,24 @@ void SimBackups::choose_parent(Serial serial, SimJob& job) {
     job.point.content = parent.content;
     job.to_read = job.dirty.at(parent.id);
     job.result.full_read.reset();
+    job.result.parent = parent.id;
+    const ComparisonSchedule& schedule = job.request.comparison;
+    const ComparedPoint compared{parent.id, parent.order, parent.difference.has_value()};
+    for (std::size_t block = 0; block < kSimBlocks; ++block) {
+      job.to_compare[block] = is_comparison_due(schedule, compared, job.request.time, block);
+    }
+    job.point.difference =
+        has_unreported_difference(schedule, compared) ? parent.difference : std::nullopt;
   }
+  SimDirty differing;
+  for (std::size_t block = 0; block < kSimBlocks; ++block) {
+    differing[block] = !job.to_read[block] && job.point.content.at(block) != job.instant.at(block);
+  }
+  if ((differing & job.to_compare).any()) {
+    job.point.difference = DiskDifference{"vda", 0, differing.count()};
+    job.to_read |= differing;
+  }
+  job.result.difference = job.point.difference;
   next(serial, job.block_time, &SimBackups::read_block);
 }
 

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <chrono>
 
+#include "clusterd/engine/data/backup/policy.h"
 #include "tests/sim/checkers.h"
 #include "tests/sim/devices.h"
 
@@ -93,10 +94,22 @@ void Checkers::on_point_sealed(const SimJob& job) {
   if (job.instant_partial && !may_have_forgotten(view_of_(job.host))) {
     fail("D6", subject + " is taken from a partly restored disk");
   }
+  auto& bypassed = env_.world.backups.bypassed;
+  if (job.point.difference && bypassed.empty()) fail("D5", subject + " reports a false difference");
+  const DaemonView view = view_of_(job.host);
+  const BackupPolicy* policy = view.known ? backup_policy(*view.state, job.request.vm.id) : nullptr;
   for (std::size_t block = 0; block < kSimBlocks; ++block) {
+    const auto write = bypassed.find(job.instant.at(block));
+    if (write != bypassed.end() && !write->second) write->second = job.request.time;
     if (job.point.content.at(block) == job.instant.at(block)) continue;
     if (job.to_read.test(block)) fail("D2", subject + " mixes the data of different instants");
-    fail("D5", subject + " lacks a change since its parent");
+    if (write == bypassed.end()) {
+      fail("D5", subject + " lacks a change since its parent");
+    } else if (policy != nullptr && policy->compare_every != Duration(0) &&
+               job.request.time - *write->second + policy->every >= policy->compare_every) {
+      // The next regular backup would be too late.
+      fail("D5", subject + " lacks a write that has bypassed the bitmaps, despite compare_every");
+    }
   }
 }
 

@@ -45,6 +45,7 @@ BackupPolicy draw_policy(Prng& prng) {
   policy.quiesce = static_cast<Quiesce>(prng.below(3));
   if (prng.chance(200)) policy.copy_to = kOffsite;
   if (prng.chance(200)) policy.test_every = seconds(prng.between(100, 600));
+  if (prng.chance(800)) policy.compare_every = seconds(prng.between(30, 1200));
   return policy;
 }
 
@@ -140,7 +141,8 @@ void BackupWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"interrupt_job", &BackupWorkload::interrupt_job},
       {"command_job", &BackupWorkload::command_job},
       {"command_vm_with_job", &BackupWorkload::command_vm_with_job},
-      {"command_restore", &BackupWorkload::command_restore}};
+      {"command_restore", &BackupWorkload::command_restore},
+      {"bypass_bitmaps", &BackupWorkload::bypass_bitmaps}};
   for (const auto& kind : kKinds) {
     Prng prng(prng_.next());
     if (!declared_ || prng.chance(300)) continue;
@@ -184,6 +186,14 @@ void BackupWorkload::job_faults(Prng& prng) {
   world_.faults = {share, share, share / 20, share, share / 40};
   cluster_.env().queue.after(between(prng, seconds(5), seconds(60)),
                              [this] { world_.faults = {}; });
+}
+
+void BackupWorkload::bypass_bitmaps(Prng& prng) {
+  const VmId vm = any_vm(prng);
+  SimWorld& world = cluster_.env().world;
+  for (const NodeId id : world.active_on(vm)) {
+    world_.bypass(world.host(id).domains.at(vm), prng.below(kSimBlocks));
+  }
 }
 
 // Random faults of hosts rarely hit a job, so these aim at one.

@@ -46,6 +46,7 @@ class BackupWorkload {
 
   void repository_fault(Prng& prng);
   void job_faults(Prng& prng);
+  void bypass_bitmaps(Prng& prng);
   void interrupt_job(Prng& prng);
   void command_job(Prng& prng);
   void command_vm_with_job(Prng& prng);

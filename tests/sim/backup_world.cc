@@ -35,6 +35,13 @@ void SimBackupWorld::write(const SimDomain& guest) {
   }
 }
 
+void SimBackupWorld::bypass(const SimDomain& guest, std::size_t block) {
+  const auto found = disks.find(boot_disk_of(guest.devices));
+  if (found == disks.end() || guest.on_overlay) return;
+  found->second.content.at(block) = ++last_write;
+  bypassed.emplace(last_write, std::nullopt);
+}
+
 void SimBackupWorld::qemu_ended(VmId vm, const SimDomain& guest, bool cleanly) {
   captures.erase(vm);
   const auto disk = disks.find(boot_disk_of(guest.devices));

@@ -53,6 +53,8 @@ struct SimPoint {
   ClusterTime time{};  // as in its request
   std::uint64_t version = 0;  // with two sites: the SimVersion that was read
   bool was_current = false;   // the VM might have booted from that version
+  ClusterTime order{};        // the cluster time of its job
+  std::optional<DiskDifference> difference{};
 };
 
 struct SimRepository {
@@ -82,6 +84,7 @@ struct SimJob {
   std::map<std::string, std::string> bases;  // the usable bitmaps, by point
   std::map<std::string, SimDirty> dirty;     // their content at that instant
   SimDirty to_read;
+  SimDirty to_compare{};
   SimPoint point;  // being stored or restored
   std::size_t next_block = 0;
   SimTime progressed{0};
@@ -120,9 +123,13 @@ struct SimBackupWorld {
   std::set<std::string> point_ids;              // every id that a backup was given
   std::map<VmId, std::int64_t> restores_asked;  // requests that have not destroyed data yet
   std::uint64_t last_write = 0;
+  // The writes that no bitmap has recorded, each with the time of the first point taken after it.
+  std::map<std::uint64_t, std::optional<ClusterTime>> bypassed;
 
   // Lets a guest write one block. A guest has no timer; it writes whenever that could matter.
   void write(const SimDomain& guest);
+  // Changes one block of a guest's disk as another program would. Needs a disk that a job has used.
+  void bypass(const SimDomain& guest, std::size_t block);
   // Applies the end of a QEMU process to its capture and its bitmaps.
   void qemu_ended(VmId vm, const SimDomain& guest, bool cleanly);
 };

@@ -99,6 +99,8 @@ struct BackupPolicy {
   std::string copy_to;                               // overrides Repository::copy_to
   Duration test_every{0};                            // 0: only on request
   Duration test_timeout = std::chrono::minutes(10);  // for the copy to boot and pass its checks
+  // Incremental backups compare all unchanged data with the disks within this time. 0: never.
+  Duration compare_every = std::chrono::hours(720);
 
   CLUSTERD_KEYS(Key("repository", s.repository, as::kName),
                 Key("every", s.every, as::duration(Duration(1000)).or_zero()),
@@ -106,7 +108,8 @@ struct BackupPolicy {
                 Key("quiesce", s.quiesce), Key("exclude_disks", s.exclude_disks, as::kName),
                 Key("copy_to", s.copy_to, as::kName),
                 Key("test_every", s.test_every, as::duration(Duration(1000)).or_zero()),
-                Key("test_timeout", s.test_timeout, as::duration(Duration(1000))));
+                Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
+                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()));
   friend bool operator==(const BackupPolicy&, const BackupPolicy&) = default;
 };
 

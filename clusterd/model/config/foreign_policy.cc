@@ -51,6 +51,7 @@ BackupPolicy filter_backup(const BackupPolicy& foreign, const BackupPolicy& trus
   backup.copy_to = foreign.copy_to;
   backup.test_every = foreign.test_every;
   backup.test_timeout = foreign.test_timeout;
+  backup.compare_every = foreign.compare_every;
   // A prune would also apply it to repositories whose password the forger does not have.
   if (foreign.keep == trusted.keep) backup.keep = foreign.keep;
   return backup;

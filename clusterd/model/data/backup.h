@@ -14,6 +14,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/utc_offsets.h"
+#include "clusterd/model/data/backup_comparison.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/definition.h"
@@ -140,12 +141,15 @@ struct BackupResult {
   DeviceChanges devices;
   std::optional<RemainingPoint> remaining;  // delete
   std::optional<CopyMark> copied;           // copy
+  std::string parent{};                     // backup: the id of the point on which it has built
+  std::uint64_t bytes_compared = 0;         // backup: the part of `bytes_read` that was compared
+  std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced, s.frozen_for,
       s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices, s.remaining,
-      s.copied);
+      s.copied, s.parent, s.bytes_compared, s.difference);
   }
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
@@ -221,12 +225,13 @@ struct RunBackupJob {
   std::set<std::string> kept_points;  // prune: the ids of points that stay in any case
   std::optional<CopyMark> copied;     // copy: from the last successful one
   ClusterId cluster{};  // a backup marks its point with this, and a prune removes no other points
+  ComparisonSchedule comparison{};  // backup
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
       s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
-      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster);
+      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster, s.comparison);
   }
 };
 

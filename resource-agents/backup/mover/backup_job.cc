@@ -10,6 +10,7 @@
 #include "clusterd/base/uuid.h"
 #include "resource-agents/backup/mover/catalog.h"
 #include "resource-agents/backup/mover/context.h"
+#include "resource-agents/backup/mover/disk_comparison.h"
 #include "resource-agents/backup/mover/jobs.h"
 #include "resource-agents/backup/mover/parent_point.h"
 #include "resource-agents/backup/mover/segment_files.h"
@@ -17,6 +18,9 @@
 
 namespace clusterd::mover {
 namespace {
+
+// A backup that has more to compare first checks that it can reach its repository.
+constexpr std::uint64_t kShortComparison = 256U << 20;
 
 // Returns the current second with random nanoseconds, so that a clock that was set back does not
 // repeat the stamp of another backup.
@@ -52,13 +56,16 @@ class BackupRun {
   // Returns the point, which is not sealed yet.
   Outcome<BackedUp> store(const std::optional<ParentPoint>& parent) {
     manifest_ = {request_.point.id, request_.point.vm, request_.point.vm_name, {}, request_.files};
+    manifest_.time = {order_of(request_.point)};
     reply_ = {request_.point, parent ? parent->manifest.point : "", {}};
     reply_.point.size = 0;
-    to_read_ = 0;
+    inherited_.clear();
     stop_ = false;
     for (std::size_t i = 0; i < sources_.size(); ++i) {
       if (auto failure = add_disk(request_.disks[i], sources_[i], parent)) return *failure;
     }
+    if (auto failure = parent ? compare(parent->manifest) : std::nullopt) return *failure;
+    reply_.difference = manifest_.difference = difference_;
     if (auto failure = run_restic(parent)) return *failure;
     return reply_;
   }
@@ -73,6 +80,7 @@ class BackupRun {
     ManifestDisk& now = manifest_.disks.emplace_back(
         ManifestDisk{disk.target, source.size(), segment_size_for(source.size()), {}});
     now.stamps.resize(segment_count(now.size, now.segment_size));
+    now.digests.resize(now.stamps.size());
     reply_.point.size += now.size;
     const ManifestDisk* before = parent ? parent->manifest.find_disk(disk.target) : nullptr;
     const auto bitmap = parent ? disk.bitmaps.find(parent->manifest.point) : disk.bitmaps.end();
@@ -85,6 +93,7 @@ class BackupRun {
       reply_.full_reads[disk.target] = FullRead::resized;
     } else {
       now.stamps = before->stamps;
+      now.digests = before->digests;
       dirty = source.dirty_segments(bitmap->second, now.segment_size);
     }
     if (!dirty) return source_failure(dirty.error());
@@ -93,12 +102,44 @@ class BackupRun {
     for (std::size_t i = 0; i < now.stamps.size(); ++i) {
       if (!dirty.value()[i]) continue;
       now.stamps[i] = zero.value()[i] ? kZeroSegment : stamp_;
-      if (now.stamps[i] != kZeroSegment) to_read_ += now.segment_length(i);
+      now.digests[i] = {};
     }
+    inherited_.emplace_back(dirty.value()).flip();
+    return std::nullopt;
+  }
+
+  // Returns the length of the segments that restic has to read.
+  std::uint64_t new_bytes() const {
+    std::uint64_t bytes = 0;
+    for (const ManifestDisk& disk : manifest_.disks) {
+      for (std::uint64_t i = 0; i < disk.stamps.size(); ++i) {
+        if (disk.stamps[i] == stamp_) bytes += disk.segment_length(i);
+      }
+    }
+    return bytes;
+  }
+
+  // Compares the unchanged segments that are due, and marks those that differ as new.
+  std::optional<Failure> compare(const Manifest& parent) {
+    const ComparedPoint point{parent.point, parent.time, parent.difference.has_value()};
+    const auto is_due = [&](std::uint64_t index) {
+      return is_comparison_due(request_.comparison, point, manifest_.time, index);
+    };
+    DiskComparison comparison(manifest_, stamp_, sources_, inherited_);
+    if (comparison.pending_bytes(is_due) > kShortComparison) {
+      const auto opened = restic_.run({.arguments = {"cat", "config", "--no-lock"}});
+      if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+    }
+    if (auto failure = comparison.run(is_due, new_bytes())) return failure;
+    reply_.bytes_compared = comparison.bytes_read();
+    if (has_unreported_difference(request_.comparison, point)) difference_ = parent.difference;
+    if (comparison.difference()) difference_ = comparison.difference();
     return std::nullopt;
   }
 
   std::optional<Failure> run_restic(const std::optional<ParentPoint>& parent) {
+    const std::uint64_t compared = reply_.bytes_compared;
+    const std::uint64_t to_read = new_bytes();
     SegmentFiles files(manifest_, stamp_, sources_, stop_);
     ResticCall call{.arguments = data_labels(request_.point),
                     .directory = fmt::format("{}/point", kPrivateDirectory)};
@@ -113,21 +154,26 @@ class BackupRun {
     };
     call.supervise = [&] {
       const std::uint64_t done = files.bytes_read();
-      send_progress({done, std::max(done, to_read_)});
+      send_progress({compared + done, compared + std::max(done, to_read)});
       return files.failure();
     };
     const auto outcome = restic_.run(call);
+    // restic reads an unchanged segment only if the repository has lost its data.
+    if (const auto found = files.difference(); found && parent) {
+      difference_ = found;
+      return Failure{FailureCode::repository_damaged, "the parent lacks some of its data"};
+    }
     if (auto failure = call.supervise()) return failure;
     if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
     if (summary["total_files_processed"] != files.file_count() ||
-        summary["total_bytes_processed"] != files.total_size() || files.bytes_read() < to_read_ ||
+        summary["total_bytes_processed"] != files.total_size() || files.bytes_read() < to_read ||
         !summary["snapshot_id"].is_string() || !summary["data_added"].is_number_unsigned()) {
       return Failure{FailureCode::internal,
                      "restic has not stored all files of the restore point: " + summary.dump()};
     }
     reply_.point.snapshot = summary["snapshot_id"].get<std::string>();
     reply_.point.bytes_added = summary["data_added"].get<std::uint64_t>();
-    reply_.point.bytes_read = files.bytes_read();
+    reply_.point.bytes_read = compared + files.bytes_read();
     return std::nullopt;
   }
 
@@ -138,7 +184,8 @@ class BackupRun {
   const Stamp stamp_ = new_stamp();
   Manifest manifest_;
   BackedUp reply_;
-  std::uint64_t to_read_ = 0;  // bytes
+  std::vector<std::vector<bool>> inherited_;  // by disk, the segments that no bitmap has marked
+  std::optional<DiskDifference> difference_;  // an attempt inherits it from the earlier ones
 };
 
 }  // namespace

@@ -15,6 +15,7 @@
 #include "resource-agents/backup/mover/jobs.h"
 #include "resource-agents/backup/mover/mounted_point.h"
 #include "resource-agents/backup/mover/segment_file.h"
+#include "resource-agents/block/nbd/nbd_source.h"
 
 namespace clusterd::mover {
 namespace {
@@ -74,12 +75,18 @@ class DiskRestore {
   DiskRestore(const TargetDisk& target, Restored& totals) : target_(target), totals_(totals) {}
 
   // QEMU drops a connection whose handshake is late, so this precedes any access to the repository.
-  [[nodiscard]] std::optional<Failure> connect() {
-    for (const int socket : target_.sockets) {
+  [[nodiscard]] std::optional<Failure> connect(Duration timeout) {
+    if (target_.sockets.size() < 2) {
+      return Failure{FailureCode::internal, "the request has too few connections"};
+    }
+    auto reader = block::NbdSource::connect({target_.target, "", {target_.sockets[0]}, {}}, timeout,
+                                            cancelled);
+    if (!reader) return Failure{FailureCode::target_failed, reader.error().message};
+    reader_.emplace(std::move(reader).value());
+    for (const int socket : std::span(target_.sockets).subspan(1)) {
       nbd_handle* nbd = handles_.emplace_back(nbd_create(), &nbd_close).get();
       if (nbd == nullptr || nbd_connect_socket(nbd, socket) != 0) return failed("open");
     }
-    if (handles_.empty()) return Failure{FailureCode::internal, "the request has no connection"};
     return std::nullopt;
   }
 
@@ -93,8 +100,12 @@ class DiskRestore {
                      fmt::format("{} has less than {} bytes", target_.target, disk_->size)};
     }
     const std::vector<bool> changed = changed_segments(point);
+    // A disk that cannot report its holes is written in full, which may repair it.
+    auto holes = reader_->zero_segments(changed, disk_->segment_size);
+    holes_ = holes ? std::move(holes).value() : std::vector<bool>(changed.size(), false);
     for (std::uint64_t index = 1; index < changed.size(); ++index) {
-      if (changed[index]) segments_.push_back(index);
+      const bool stays_empty = holes_[index] && disk_->stamps[index] == kZeroSegment;
+      if (changed[index] && !stays_empty) segments_.push_back(index);
     }
     return std::nullopt;
   }
@@ -186,7 +197,11 @@ class DiskRestore {
       }
       // A block that cannot be read is written, which may repair it.
       char* present = buffers.present.data();
-      if (!target_.compare || nbd_pread(nbd, present, size, offset, 0) != 0) present = nullptr;
+      if (holes_[index]) {
+        std::fill_n(present, size, '\0');
+      } else if (!target_.compare || nbd_pread(nbd, present, size, offset, 0) != 0) {
+        present = nullptr;
+      }
       if (auto failure = write_piece(nbd, offset, wanted, present)) return failure;
       std::atomic_ref(totals_.bytes_read) += size;
     }
@@ -229,9 +244,11 @@ class DiskRestore {
 
   const TargetDisk& target_;
   Restored& totals_;
+  std::optional<block::NbdSource> reader_;
   std::vector<TargetHandle> handles_;
   std::string root_;
   const ManifestDisk* disk_ = nullptr;
+  std::vector<bool> holes_;  // for each segment, whether the disk certainly has zeros there
   std::vector<std::uint64_t> segments_;  // to write, except the first
   std::atomic<std::size_t> next_{0};     // in segments_
 };
@@ -241,8 +258,10 @@ class DiskRestore {
 Reply perform(const Restic& restic, const Restore& request) {
   Restored totals;
   std::deque<DiskRestore> disks;
+  const Duration timeout(restic.repository().stall_timeout_ms);
   for (const TargetDisk& target : request.disks) {
-    if (auto failure = disks.emplace_back(target, totals).connect()) return std::move(*failure);
+    auto failure = disks.emplace_back(target, totals).connect(timeout);
+    if (failure) return std::move(*failure);
   }
   auto opened = MountedPoint::open(restic, request.vm, request.point);
   if (auto* failure = std::get_if<Failure>(&opened)) return std::move(*failure);

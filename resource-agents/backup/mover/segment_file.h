@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstdint>
 #include <span>
@@ -16,19 +15,14 @@
 
 namespace clusterd::mover {
 
-// Fills `buffer` from `offset` in the segment file `path`, which stands for `length` bytes. Returns
-// 0 or an errno value. Only an empty file gives zeros: a missing or short one is an error.
+// Fills `buffer` from `offset` in the segment file `path`, which must have `length` bytes. Returns
+// 0 or an errno value. A missing, empty or short file is an error, and never gives zeros.
 [[nodiscard]] inline int read_segment(const std::string& path, std::uint64_t length,
                                       std::uint64_t offset, std::span<char> buffer) {
   const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
   struct stat status {};
   if (!file || ::fstat(file.get(), &status) != 0) return errno;
-  if (!S_ISREG(status.st_mode)) return EIO;
-  if (status.st_size == 0) {
-    std::fill(buffer.begin(), buffer.end(), '\0');
-    return 0;
-  }
-  if (static_cast<std::uint64_t>(status.st_size) != length) return EIO;
+  if (!S_ISREG(status.st_mode) || static_cast<std::uint64_t>(status.st_size) != length) return EIO;
   while (!buffer.empty()) {
     const ssize_t got =
         ::pread(file.get(), buffer.data(), buffer.size(), static_cast<off_t>(offset));

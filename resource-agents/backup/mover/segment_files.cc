@@ -8,11 +8,11 @@
 
 #include <algorithm>
 #include <charconv>
-#include <cstring>
 #include <map>
 #include <mutex>
 #include <set>
 #include <thread>
+#include <utility>
 
 #include "clusterd/base/digest.h"
 #include "clusterd/os/start_thread.h"
@@ -20,11 +20,15 @@
 
 namespace clusterd::mover {
 
+// restic reads two files at a time.
+constexpr std::size_t kMaxLoadedSegments = 16;
+
 // All callbacks run on one thread.
 struct SegmentFiles::State {
   struct Segment {
     std::size_t disk = 0;
     std::uint64_t index = 0;
+    auto operator<=>(const Segment&) const = default;
   };
   // The segments of a folder are not listed, because there are many.
   struct Folder {
@@ -32,15 +36,18 @@ struct SegmentFiles::State {
     std::optional<Segment> first;
   };
 
-  const Manifest& manifest;
+  Manifest& manifest;
   const Stamp stamp;
   std::vector<block::NbdSource>& sources;
   std::atomic<bool>& stop;
   std::map<std::string, std::string> files{};  // by absolute path
   std::map<std::string, Folder, std::less<>> folders{};
+  std::map<Segment, std::string> loaded{};  // until restic has read their last byte
+  bool has_all_digests = false;
   std::atomic<std::uint64_t> bytes_read{0};
   std::mutex mutex{};
-  std::optional<Failure> failure{};  // guarded by mutex
+  std::optional<Failure> failure{};  // guarded by mutex, as is `difference`
+  std::optional<DiskDifference> difference{};
   std::string directory{};
   fuse* session = nullptr;
   std::thread thread{};
@@ -68,16 +75,64 @@ struct SegmentFiles::State {
     std::uint64_t index = 0;
     const char* end = path.data() + path.size();
     if (std::from_chars(path.data() + slash + 1, end, index).ptr != end || index < first.index ||
-        index >= folder_end(first)) {
+        index >= folder_end(first) || !has_file({first.disk, index})) {
       return std::nullopt;
     }
     return Segment{first.disk, index};
   }
 
-  std::uint64_t length_of(const Segment& segment) const {
-    const ManifestDisk& disk = manifest.disks[segment.disk];
-    return disk.stamps[segment.index] == kZeroSegment ? 0 : disk.segment_length(segment.index);
+  bool has_file(const Segment& segment) const {
+    return manifest.disks[segment.disk].stamps[segment.index] != kZeroSegment;
   }
+
+  std::uint64_t length_of(const Segment& segment) const {
+    return manifest.disks[segment.disk].segment_length(segment.index);
+  }
+
+  void fail(Failure cause, std::optional<DiskDifference> found = std::nullopt) {
+    const std::lock_guard lock(mutex);
+    failure = std::move(cause);
+    difference = std::move(found);
+  }
+
+  // Reads a segment into `loaded`, unless it is there, and sets or checks its digest.
+  void load(const Segment& segment) {
+    if (failure || loaded.contains(segment)) return;
+    if (loaded.size() == kMaxLoadedSegments) {
+      return fail({FailureCode::internal, "restic has not read the segments in their order"});
+    }
+    ManifestDisk& disk = manifest.disks[segment.disk];
+    const std::uint64_t start = segment.index * disk.segment_size;
+    std::string& bytes = loaded[segment];
+    bytes.resize(length_of(segment));
+    if (const Status read = sources[segment.disk].read(bytes.data(), start, bytes.size()); !read) {
+      return fail(source_failure(read.error()));
+    }
+    bytes_read += bytes.size();
+    Digest& digest = disk.digests[segment.index];
+    if (digest == Digest{}) {
+      digest = digest_of(bytes);
+    } else if (digest != digest_of(bytes)) {
+      fail({FailureCode::source_failed,
+            fmt::format("the disk {} has changed unnoticed at byte {}", disk.target, start)},
+           DiskDifference{disk.target, start, bytes.size()});
+    }
+  }
+
+  // restic reads the manifest last, but may not have begun with the segments just before it.
+  void complete_manifest() {
+    if (std::exchange(has_all_digests, true)) return;
+    for (Segment at; at.disk < manifest.disks.size(); ++at.disk) {
+      const std::vector<Digest>& digests = manifest.disks[at.disk].digests;
+      for (at.index = 0; at.index < digests.size(); ++at.index) {
+        if (has_file(at) && digests[at.index] == Digest{}) load(at);
+      }
+    }
+    const std::lock_guard lock(mutex);
+    files[manifest_path()] = encode_manifest(manifest);
+  }
+
+  static std::string manifest_path() { return fmt::format("/{}", kManifestFile); }
 
   static void* initialize(fuse_conn_info*, fuse_config* config) {
     config->use_ino = 1;
@@ -117,6 +172,7 @@ struct SegmentFiles::State {
     std::set<std::string> names = found->second.names;
     if (const auto& first = found->second.first) {
       for (std::uint64_t index = first->index; index < self.folder_end(*first); ++index) {
+        if (!self.has_file({first->disk, index})) continue;
         const std::string segment = segment_path(self.manifest.disks[first->disk].target, index);
         names.insert(segment.substr(segment.rfind('/') + 1));
       }
@@ -131,41 +187,39 @@ struct SegmentFiles::State {
                        fuse_file_info*) {
     State& self = current();
     const auto offset = static_cast<std::uint64_t>(position);
-    const auto available = [&](std::uint64_t length) {
-      return offset < length ? std::min<std::uint64_t>(wanted, length - offset) : 0;
+    const auto copy_from = [&](std::string_view bytes) {
+      if (self.failure) return -EIO;  // only this thread writes it
+      return offset < bytes.size() ? static_cast<int>(bytes.copy(buffer, wanted, offset)) : 0;
     };
+    if (path == manifest_path()) self.complete_manifest();
     if (const auto file = self.files.find(path); file != self.files.end()) {
-      const std::size_t size = available(file->second.size());
-      if (size > 0) std::memcpy(buffer, file->second.data() + offset, size);
-      return static_cast<int>(size);
+      return copy_from(file->second);
     }
     const auto segment = self.find_segment(path);
     if (!segment) return -ENOENT;
-    if (self.failure) return -EIO;  // only this thread writes it
-    const std::size_t size = available(self.length_of(*segment));
-    const std::uint64_t start = segment->index * self.manifest.disks[segment->disk].segment_size;
-    if (const Status read = self.sources[segment->disk].read(buffer, start + offset, size); !read) {
-      const std::lock_guard lock(self.mutex);
-      self.failure = source_failure(read.error());
-      return -EIO;
-    }
-    self.bytes_read += size;
-    return static_cast<int>(size);
+    if (offset >= self.length_of(*segment)) return 0;
+    self.load(*segment);
+    const int size = copy_from(self.loaded[*segment]);
+    if (offset + wanted >= self.length_of(*segment)) self.loaded.erase(*segment);
+    return size;
   }
 };
 
-SegmentFiles::SegmentFiles(const Manifest& manifest, Stamp stamp,
-                           std::vector<block::NbdSource>& sources, std::atomic<bool>& stop)
+SegmentFiles::SegmentFiles(Manifest& manifest, Stamp stamp, std::vector<block::NbdSource>& sources,
+                           std::atomic<bool>& stop)
     : state_(new State{manifest, stamp, sources, stop}) {
-  state_->files[fmt::format("/{}", kManifestFile)] = encode_manifest(manifest);
+  state_->files[State::manifest_path()] = encode_manifest(manifest);
   for (const auto& [name, bytes] : manifest.files) state_->files["/files/" + name] = bytes;
   for (const auto& file : state_->files) state_->add_to_folders(file.first);
   for (std::size_t disk = 0; disk < manifest.disks.size(); ++disk) {
-    for (std::uint64_t i = 0; i < manifest.disks[disk].stamps.size(); i += kSegmentsPerFolder) {
+    for (std::uint64_t i = 0; i < manifest.disks[disk].stamps.size(); ++i) {
+      if (!state_->has_file({disk, i})) continue;
       const std::string path = "/" + segment_path(manifest.disks[disk].target, i);
       const std::string folder = path.substr(0, path.rfind('/'));
-      state_->folders[folder].first = State::Segment{disk, i};
+      const State::Segment first{disk, i - i % kSegmentsPerFolder};
+      state_->folders[folder].first = first;
       state_->add_to_folders(folder);
+      i = state_->folder_end(first) - 1;
     }
   }
 }
@@ -207,18 +261,17 @@ std::optional<Failure> SegmentFiles::mount(const std::string& directory) {
 
 std::uint64_t SegmentFiles::file_count() const {
   std::uint64_t count = state_->files.size();
-  for (const ManifestDisk& disk : state_->manifest.disks) count += disk.stamps.size();
+  for (const ManifestDisk& disk : state_->manifest.disks) {
+    for (const Stamp stamp : disk.stamps) count += stamp == kZeroSegment ? 0 : 1;
+  }
   return count;
 }
 
 std::uint64_t SegmentFiles::total_size() const {
   std::uint64_t size = 0;
+  const std::lock_guard lock(state_->mutex);
   for (const auto& file : state_->files) size += file.second.size();
-  for (std::size_t disk = 0; disk < state_->manifest.disks.size(); ++disk) {
-    for (std::uint64_t i = 0; i < state_->manifest.disks[disk].stamps.size(); ++i) {
-      size += state_->length_of({disk, i});
-    }
-  }
+  for (const ManifestDisk& disk : state_->manifest.disks) size += disk.data_bytes();
   return size;
 }
 
@@ -229,6 +282,11 @@ std::uint64_t SegmentFiles::bytes_read() const {
 std::optional<Failure> SegmentFiles::failure() const {
   const std::lock_guard lock(state_->mutex);
   return state_->failure;
+}
+
+std::optional<DiskDifference> SegmentFiles::difference() const {
+  const std::lock_guard lock(state_->mutex);
+  return state_->difference;
 }
 
 }  // namespace clusterd::mover

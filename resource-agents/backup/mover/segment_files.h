@@ -2,7 +2,8 @@
 // restore point (protocol/manifest.h).
 //
 // Every segment has its true content, also if it is unchanged. A restic that misses its parent
-// snapshot is therefore slow, but never wrong.
+// snapshot is therefore slow, but never wrong. A segment's digest is that of the bytes that restic
+// has received.
 #pragma once
 
 #include <atomic>
@@ -21,7 +22,8 @@ class SegmentFiles {
  public:
   // `sources` has one element for each disk of `manifest`. `stamp` is the modification time of the
   // files that are not segments. The destructor sets `stop`, which must interrupt the sources.
-  SegmentFiles(const Manifest& manifest, Stamp stamp, std::vector<block::NbdSource>& sources,
+  // The digests that are 0 are filled in, and are complete once the manifest's file has been read.
+  SegmentFiles(Manifest& manifest, Stamp stamp, std::vector<block::NbdSource>& sources,
                std::atomic<bool>& stop);
   // Unmounts the file system, and fails the reads that are in progress.
   ~SegmentFiles();
@@ -36,6 +38,8 @@ class SegmentFiles {
   [[nodiscard]] std::uint64_t bytes_read() const;  // from the disks
   // Returns the first failed read. All later reads fail too.
   [[nodiscard]] std::optional<Failure> failure() const;
+  // Returns the segment whose content did not match its digest, if that has caused the failure.
+  [[nodiscard]] std::optional<DiskDifference> difference() const;
 
  private:
   struct State;

@@ -42,13 +42,19 @@ Outcome<ServedDisk> start_nbdkit(const MountedPoint& point, const ManifestDisk& 
                                  const Serve& request) {
   const std::string socket = served_socket(request.directory, disk.target);
   const std::string pid_file = std::string(kPrivateDirectory) + "/" + disk.target + ".pid";
+  const std::string map_file = std::string(kPrivateDirectory) + "/" + disk.target + ".map";
+  std::string map;
+  for (const Stamp stamp : disk.stamps) map += stamp == kZeroSegment ? '0' : '1';
+  if (!(std::ofstream(map_file) << map << std::flush)) {
+    return Failure{FailureCode::internal, "cannot write " + map_file};
+  }
   ::unlink(socket.c_str());  // a killed server has left it
   auto started = spawn_bound(
       {.command = {"nbdkit", "--foreground", "--readonly", "--unix", socket, "--pidfile", pid_file,
                    "--filter=limit", helper::sibling_library("nbdkit-clusterd-plugin.so"),
                    request.exclusive ? "limit=1" : "limit=0", "root=" + point.root(),
                    "target=" + disk.target, "size=" + std::to_string(disk.size),
-                   "segment-size=" + std::to_string(disk.segment_size)}});
+                   "segment-size=" + std::to_string(disk.segment_size), "map=" + map_file}});
   if (auto* failure = std::get_if<Failure>(&started)) return std::move(*failure);
   return ServedDisk{socket, pid_file, std::move(std::get<ChildProcess>(started))};
 }

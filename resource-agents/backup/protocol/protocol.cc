@@ -32,6 +32,7 @@ void from_json(const nlohmann::json& json, Retention& keep) {
           Duration(json.value("min_age_ms", std::int64_t{0}))};
 }
 
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(DiskDifference, disk, offset, bytes)
 namespace block {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SourceDisk, target, export_name, sockets, bitmaps)
 }  // namespace block
@@ -45,6 +46,7 @@ using FileMap = std::map<std::string, std::string>;
 
 constexpr int kManifestFormat = 1;
 constexpr std::size_t kMaxManifestDisks = 1024;
+constexpr std::size_t kDigestDigits = 16;
 
 std::string one_line(const Json& json) {
   return json.dump(-1, ' ', false, Json::error_handler_t::replace);
@@ -81,6 +83,11 @@ FileMap files_from_json(const Json& json) {
     text = std::move(bytes);
   }
   return files;
+}
+
+std::optional<DiskDifference> difference_from_json(const Json& json) {
+  if (!json.contains("difference")) return std::nullopt;
+  return json.at("difference").get<DiskDifference>();
 }
 
 template <class... Ts>
@@ -161,17 +168,24 @@ NLOHMANN_JSON_SERIALIZE_ENUM(Suspicion::Kind, {{Suspicion::Kind::duplicated, "du
                                                {Suspicion::Kind::empty, "empty"},
                                                {Suspicion::Kind::added_key, "added_key"}})
 
-// The stamps are written as runs: pairs of a count and a stamp.
+// The stamps are written as runs: pairs of a count and a stamp. The digests of the segments that
+// have a file form one string of hexadecimal digits.
 void to_json(Json& json, const ManifestDisk& disk) {
   std::vector<std::pair<std::uint64_t, Stamp>> runs;
   for (const Stamp stamp : disk.stamps) {
     if (runs.empty() || runs.back().second != stamp) runs.emplace_back(0, stamp);
     ++runs.back().first;
   }
+  std::string digests;
+  for (std::size_t index = 0; index < disk.digests.size(); ++index) {
+    if (disk.stamps.at(index) == kZeroSegment) continue;
+    digests += fmt::format("{:0{}x}", disk.digests[index].value, kDigestDigits);
+  }
   json = {{"target", disk.target},
           {"size", disk.size},
           {"segment_size", disk.segment_size},
-          {"stamps", runs}};
+          {"stamps", runs},
+          {"digests", digests}};
 }
 
 void from_json(const Json& json, ManifestDisk& disk) {
@@ -188,12 +202,26 @@ void from_json(const Json& json, ManifestDisk& disk) {
     disk.stamps.insert(disk.stamps.end(), length, run.at(1).get<Stamp>());
   }
   if (disk.stamps.size() != count) throw std::invalid_argument("too few stamps");
+  std::string_view digits = json.at("digests").get_ref<const std::string&>();
+  disk.digests.resize(count);
+  for (std::size_t index = 0; index < count; ++index) {
+    if (disk.stamps[index] == kZeroSegment) continue;
+    if (digits.size() < kDigestDigits) throw std::invalid_argument("too few digests");
+    const char* end = digits.data() + kDigestDigits;
+    if (std::from_chars(digits.data(), end, disk.digests[index].value, 16).ptr != end) {
+      throw std::invalid_argument("a digest is not in hexadecimal");
+    }
+    digits.remove_prefix(kDigestDigits);
+  }
+  if (!digits.empty()) throw std::invalid_argument("too many digests");
 }
 
 void to_json(Json& json, const Manifest& manifest) {
   json = {{"format", kManifestFormat}, {"point", manifest.point},
           {"vm", manifest.vm},         {"vm_name", manifest.vm_name},
           {"disks", manifest.disks},   {"files", files_to_json(manifest.files)}};
+  json["time"] = manifest.time.ms;
+  if (manifest.difference) json["difference"] = *manifest.difference;
 }
 
 void from_json(const Json& json, Manifest& manifest) {
@@ -206,6 +234,8 @@ void from_json(const Json& json, Manifest& manifest) {
   json.at("vm_name").get_to(manifest.vm_name);
   json.at("disks").get_to(manifest.disks);
   manifest.files = files_from_json(json);
+  json.at("time").get_to(manifest.time.ms);
+  manifest.difference = difference_from_json(json);
   std::set<std::string> targets;
   for (const ManifestDisk& disk : manifest.disks) {
     if (!targets.insert(disk.target).second) throw std::invalid_argument("a target is repeated");
@@ -220,7 +250,6 @@ CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_re
 CLUSTERD_JSON_EMPTY(Done)
 CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)
-CLUSTERD_JSON(BackedUp, point, parent, full_reads)
 CLUSTERD_JSON(Seal, point)
 CLUSTERD_JSON(List, vm)
 CLUSTERD_JSON(Points, points, unreadable)
@@ -249,11 +278,26 @@ CLUSTERD_JSON(Verify, vm, point, targets)
 CLUSTERD_JSON(Verified, allocated)
 CLUSTERD_JSON(Restored, bytes_read, bytes_written)
 
+void to_json(Json& json, const BackedUp& value) {
+  NLOHMANN_JSON_EXPAND(
+      NLOHMANN_JSON_PASTE(CLUSTERD_JSON_TO, point, parent, full_reads, bytes_compared))
+  if (value.difference) json["difference"] = *value.difference;
+}
+
+void from_json(const Json& json, BackedUp& value) {
+  NLOHMANN_JSON_EXPAND(
+      NLOHMANN_JSON_PASTE(CLUSTERD_JSON_FROM, point, parent, full_reads, bytes_compared))
+  value.difference = difference_from_json(json);
+}
+
 void to_json(Json& json, const Backup& backup) {
   json = {{"point", backup.point},
           {"disks", backup.disks},
           {"files", files_to_json(backup.files)},
-          {"seal", backup.seal}};
+          {"seal", backup.seal},
+          {"rotation_ms", backup.comparison.rotation.count()},
+          {"previous_ms", backup.comparison.previous.ms},
+          {"previous_parent", backup.comparison.previous_parent}};
 }
 
 void from_json(const Json& json, Backup& backup) {
@@ -261,6 +305,9 @@ void from_json(const Json& json, Backup& backup) {
   json.at("disks").get_to(backup.disks);
   backup.files = files_from_json(json);
   backup.seal = json.value("seal", true);
+  backup.comparison = {Duration(json.value("rotation_ms", std::int64_t{0})),
+                       ClusterTime{json.value("previous_ms", std::int64_t{0})},
+                       json.value("previous_parent", "")};
 }
 
 std::string encode_manifest(const Manifest& manifest) {

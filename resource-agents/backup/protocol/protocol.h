@@ -110,6 +110,8 @@ struct BackedUp {
   Point point;
   std::string parent;                          // empty if there was none
   std::map<std::string, FullRead> full_reads;  // by target
+  std::uint64_t bytes_compared = 0;            // a part of Point::bytes_read
+  std::optional<DiskDifference> difference{};  // it is repaired in this point
 };
 struct Backup {
   static constexpr const char* kKind = "backup";
@@ -118,6 +120,7 @@ struct Backup {
   std::vector<SourceDisk> disks;
   std::map<std::string, std::string> files;  // see Manifest
   bool seal = true;                          // otherwise the point does not exist before Seal
+  ComparisonSchedule comparison{};           // its times are those of Point::order
 };
 struct Seal {
   static constexpr const char* kKind = "seal";
@@ -303,8 +306,8 @@ struct ReadChanges {
 
 struct TargetDisk {
   std::string target;
-  // Inherited sockets that are connected to a writable default export, before the handshake. Each
-  // gets a thread.
+  // Inherited sockets that are connected to a writable default export, before the handshake. The
+  // first is used to find the holes, and each of the others gets a thread.
   std::vector<int> sockets;
   bool compare = false;  // each block is read first, and written only if it differs
   // If one of these points is in the repository, the segments that cannot differ are skipped.

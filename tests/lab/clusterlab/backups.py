@@ -133,9 +133,14 @@ def _seal(key, text):
 
 def _join_segments(folder, disk):
     content = bytearray()
-    for path in sorted(glob.glob(os.path.join(folder, "disks", disk["target"], "*", "*"))):
-        with open(path, "rb") as file:
-            content += file.read() or bytes(min(disk["segment_size"], disk["size"] - len(content)))
+    stamps = [stamp for count, stamp in disk["stamps"] for _ in range(count)]
+    for number, stamp in enumerate(stamps):
+        if stamp == 0:
+            content += bytes(min(disk["segment_size"], disk["size"] - len(content)))
+            continue
+        name = f"{number // 256:04}/{number:06}"
+        with open(os.path.join(folder, "disks", disk["target"], name), "rb") as file:
+            content += file.read()
     if len(content) != disk["size"]:
         raise LabError(f"{disk['target']} has {len(content)} bytes instead of {disk['size']}")
     return bytes(content)

@@ -81,9 +81,9 @@ def _accepts(path):
         return client.connect_ex(path) == 0
 
 
-def connect(stack, path):
+def connect(stack, path, count=CONNECTIONS):
     """Returns the descriptors of new connections to a Unix socket, which `stack` closes."""
-    clients = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(CONNECTIONS)]
+    clients = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(count)]
     for client in clients:
         client.connect(path)
     return [client.fileno() for client in clients]
@@ -184,7 +184,8 @@ class Store:
     def restore(self, point, image, vm=VM, settings=None, **disk):
         """Writes the point's disk with the image's target to the image. Returns the reply."""
         with contextlib.ExitStack() as stack:
-            sockets = connect(stack, stack.enter_context(image.exported("--discard=unmap")))
+            path = stack.enter_context(image.exported("--discard=unmap"))
+            sockets = connect(stack, path, CONNECTIONS + 1)
             return self.start("restore", settings, sockets, vm=vm, point=point,
                               disks=[{"target": image.target, "sockets": sockets, **disk}]).reply()
 

@@ -188,12 +188,15 @@ TEST_CASE("formats: the packets of the watchdog grow only at their end") {
 }
 
 TEST_CASE("formats: the manifest of a released restore point is read") {
-  const mover::Manifest manifest{
-      .point = "p1",
-      .vm = numbered_uuid(3, 1).str(),
-      .vm_name = "web1",
-      .disks = {{.target = "vda", .size = 3 << 20, .segment_size = 1 << 20, .stamps = {5, 5, 0}}},
-      .files = {{"domain.xml", "<domain/>"}, {"nvram", "\x01\xff"}}};
+  const mover::Manifest manifest{.point = "p1",
+                                 .vm = numbered_uuid(3, 1).str(),
+                                 .vm_name = "web1",
+                                 .disks = {{.target = "vda",
+                                            .size = 3 << 20,
+                                            .segment_size = 1 << 20,
+                                            .stamps = {5, 5, 0},
+                                            .digests = {Digest(1), Digest(2), Digest(0)}}},
+                                 .files = {{"domain.xml", "<domain/>"}, {"nvram", "\x01\xff"}}};
   for_each_released("manifest.hex", {{mover::encode_manifest(manifest)}},
                     [&](const Sample& sample) {
                       CHECK(accepted(mover::decode_manifest(sample.at(0))) == manifest);

@@ -93,6 +93,26 @@ TEST_CASE("backup checkers: D2 and D5 catch a point that differs from its instan
   CHECK(bench.rule() == (was_read ? "D2" : "D5"));
 }
 
+TEST_CASE("backup checkers: D5 catches a false difference, and a bypassed write that stays") {
+  Bench bench;
+  SimJob& job = bench.run(1, BackupJobKind::backup);
+  SECTION("a false difference") {
+    job.point.difference.emplace();
+  }
+  SECTION("a write that is not found in time") {
+    bench.state.vms[vm_id(1)].name = "vm1";
+    VmDeclaration& declared = bench.state.config.vms["vm1"];
+    declared.domain.uuid = vm_id(1);
+    declared.policy.backup = {.repository = "vault", .every = hours(1), .compare_every = hours(3)};
+    bench.backups.bypassed[job.instant[3] = 7];
+    bench.checkers.on_point_sealed(job);
+    CHECK(bench.rule().empty());
+    job.request.time = job.request.time + hours(2);
+  }
+  bench.checkers.on_point_sealed(job);
+  CHECK(bench.rule() == "D5");
+}
+
 TEST_CASE("backup checkers: D5 catches a point id that is used again") {
   Bench bench;
   bench.backups.point_ids.insert("1");

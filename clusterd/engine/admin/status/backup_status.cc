@@ -13,6 +13,7 @@
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/time_window.h"
+#include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_status.h"
 
 namespace clusterd {
@@ -340,6 +341,10 @@ void report_backup_alarms(StatusReport& report) {
   };
   const BackupReport& backups = report.backups;
   for (const VmBackupReport& vm : backups.vms) {
+    if (const auto& newest = vm.backup.success; newest && newest->result->difference) {
+      report.alarms.push_back(
+          notice::alarm_backup_difference(vm.name, describe_difference(vm.name, *newest->result)));
+    }
     if (!vm.frozen_since) continue;
     report.alarms.push_back(notice::backup_guest_frozen(vm.name, report.time - *vm.frozen_since));
   }

@@ -77,6 +77,19 @@ void keep_points_of_restores(const ClusterState& state, RunBackupJob& prune) {
   }
 }
 
+ComparisonSchedule comparison_schedule(const BackupPolicy& policy, const BackupSeries* series) {
+  ComparisonSchedule schedule;
+  // A segment that has become due waits for up to one interval for the next backup.
+  if (policy.compare_every != Duration(0)) {
+    schedule.rotation = std::max(policy.compare_every - policy.every, Duration(1));
+  }
+  if (series == nullptr || !series->success) return schedule;
+  schedule.previous = series->success->started;
+  const BackupResult& last = series->success->result;
+  if (!last.full_read && !last.difference) schedule.previous_parent = last.parent;
+  return schedule;
+}
+
 void prepare_copy(const ClusterState& state, const BackupTask& task, RunBackupJob& request) {
   request.copy_to = access_to(state, task.copy_to, task.kind);
   const BackupSeries* series = series_of(state, task);
@@ -119,6 +132,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   if (task.kind == BackupJobKind::backup) {
     request.active = job.run->active;
     request.exclude_disks = policy.exclude_disks;
+    request.comparison = comparison_schedule(policy, series_of(state, task));
     const auto intent = state.backups.freezes.find(*task.vm);
     if (intent != state.backups.freezes.end() && intent->second.job == id) {
       request.quiesce = policy.quiesce == Quiesce::require ? Quiesce::require : Quiesce::attempt;

@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_comparison.h"
 
 namespace clusterd {
 namespace {
@@ -83,12 +84,15 @@ void fall_back_to_remaining_point(const ClusterState& state, VmBackups& record,
   }
   const ClusterTime taken = std::clamp(remaining->time + -calendar_offset(state), ClusterTime{},
                                        record.backup.success->started);
+  // The remaining point is no better than the deleted one, so the alarm stays.
+  const auto difference = record.backup.success->result.difference;
   record.backup.success = BackupOutcome{
       .task =
           {BackupJobKind::backup, deletion.task.vm, deletion.task.repository, {}, remaining->id},
       .started = taken,
       .ended = taken,
       .result = {.point = remaining->id, .quiesced = remaining->quiesced}};
+  record.backup.success->result.difference = difference;
   // The copy of the deleted point has included all earlier ones.
   auto& copied = record.copy.success;
   if (copied && copied->task.point == deletion.result.point) copied->task.point = remaining->id;
@@ -190,6 +194,12 @@ BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result) {
   return outcome;
 }
 
+Notice describe_difference(const std::string& vm, const BackupResult& result) {
+  const DiskDifference& found = *result.difference;
+  return notice::backup_difference_repaired(vm, found.disk, Bytes{found.offset},
+                                            Bytes{found.bytes});
+}
+
 std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutcome& outcome) {
   const BackupTask& task = outcome.task;
   const BackupResult& result = outcome.result;
@@ -213,6 +223,7 @@ std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutc
   if (result.full_read && result.full_read != FullRead::first_backup) {
     notices.push_back(notice::backup_full_read(subject, yaml_value(*result.full_read)));
   }
+  if (result.difference) notices.push_back(describe_difference(subject, result));
   if (!result.quiesced && !result.detail.empty()) {
     notices.push_back(notice::backup_not_quiesced(subject, result.detail));
   }

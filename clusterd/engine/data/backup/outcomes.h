@@ -28,4 +28,7 @@ void update_backup_records(ClusterState& state);
 // Returns how a job counts as a task.
 [[nodiscard]] TaskOutcome task_outcome(const BackupResult& result);
 
+// Returns the notice about `result.difference`, which must be set. `vm` is the VM's name.
+[[nodiscard]] Notice describe_difference(const std::string& vm, const BackupResult& result);
+
 }  // namespace clusterd

@@ -205,11 +205,14 @@ TEST_CASE("Unlocking removes no live lock, and signals no other program") {
 }
 
 TEST_CASE("A manifest survives encoding, and one that does not cover its disks is rejected") {
-  const Manifest manifest{"p1",
-                          kVm,
-                          "web",
-                          {{"vda", (2U << 20) + 512, 1U << 20, {7, 7, 0}}},
-                          {{"nvram", std::string("\0\xff\n", 3)}}};
+  const Manifest manifest{
+      "p1",
+      kVm,
+      "web",
+      {{"vda", (2U << 20) + 512, 1U << 20, {7, 7, 0}, {Digest(1), Digest(UINT64_MAX), Digest(0)}}},
+      {{"nvram", std::string("\0\xff\n", 3)}},
+      ClusterTime{5},
+      DiskDifference{"vda", 0, 512}};
   const std::string text = encode_manifest(manifest);
   CHECK(decode_manifest(text).value() == manifest);
   const auto accepts = [&](const char* pointer, const json& value) {
@@ -223,8 +226,45 @@ TEST_CASE("A manifest survives encoding, and one that does not cover its disks i
   CHECK_FALSE(accepts("/disks/0/segment_size", 0));
   CHECK_FALSE(accepts("/disks/0/stamps/0/0", 1));
   CHECK_FALSE(accepts("/disks/0/stamps/0/0", UINT64_MAX));
+  for (const std::string& digests :
+       {std::string(16, '0'), std::string(48, '0'), std::string(32, 'g')}) {
+    CHECK_FALSE(accepts("/disks/0/digests", digests));
+  }
   CHECK_FALSE(accepts("/files/..", "00"));
   CHECK_FALSE(accepts("/files/nvram", "0g"));
+}
+
+TEST_CASE("Irregular backups compare every segment once in a rotation, and in even shares") {
+  const ComparisonSchedule schedule{.rotation = Duration(1000)};
+  std::vector<int> compared(10'000);
+  ComparedPoint parent{"p", ClusterTime{7777}};
+  for (const int gap : {10, 300, 90, 600}) {
+    const ClusterTime now = parent.time + Duration(gap);
+    int due = 0;
+    for (std::size_t segment = 0; segment < compared.size(); ++segment) {
+      if (!is_comparison_due(schedule, parent, now, segment)) continue;
+      ++due;
+      ++compared[segment];
+    }
+    CHECK(std::abs(due - 10 * gap) < 10);
+    parent.time = now;
+  }
+  CHECK(compared == std::vector<int>(compared.size(), 1));
+}
+
+TEST_CASE("Everything is compared after a difference, and when the time has gone back") {
+  ComparisonSchedule schedule{.rotation = Duration(1'000'000)};
+  ComparedPoint parent{"p", ClusterTime{10}};
+  CHECK_FALSE(is_comparison_due(schedule, parent, ClusterTime{20}, 0));
+  CHECK(is_comparison_due(schedule, parent, ClusterTime{5}, 0));
+  parent.had_difference = true;
+  CHECK(is_comparison_due(schedule, parent, ClusterTime{20}, 0));
+  CHECK(has_unreported_difference(schedule, parent));
+  schedule.previous = ClusterTime{15};
+  schedule.previous_parent = "p";
+  CHECK_FALSE(is_comparison_due(schedule, parent, ClusterTime{20}, 0));
+  CHECK_FALSE(has_unreported_difference(schedule, parent));
+  CHECK_FALSE(is_comparison_due({}, parent, ClusterTime{5}, 0));
 }
 
 TEST_CASE("Segments double in size above 256 GiB") {

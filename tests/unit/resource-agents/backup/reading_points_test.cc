@@ -55,7 +55,7 @@ struct Bench {
 
 constexpr std::uint64_t kSize = 1U << 20;
 
-TEST_CASE("Only an empty segment file stands for zeros") {
+TEST_CASE("A missing, short or empty segment file is an error") {
   const test::TemporaryFolder folder;
   const std::string path = folder.path + "/segment";
   std::string buffer = "??";
@@ -66,8 +66,7 @@ TEST_CASE("Only an empty segment file stands for zeros") {
   CHECK(mover::read_segment(path, 4, 1, buffer) == 0);
   CHECK(buffer == "bc");
   std::ofstream(path) << "";
-  CHECK(mover::read_segment(path, 4, 1, buffer) == 0);
-  CHECK(buffer == std::string(2, '\0'));
+  CHECK(mover::read_segment(path, 4, 1, buffer) == EIO);
 }
 
 TEST_CASE_METHOD(Bench, "A restore refuses a disk that the operator has not seen") {

@@ -4,6 +4,7 @@
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_status.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/catch.h"
@@ -119,6 +120,16 @@ TEST_CASE("backup status: a missing policy and a point that is not quiesced rais
   CHECK_FALSE(site.alarms(2h, notice::alarm_vm_without_backup));
   site.vm("web");
   CHECK(site.alarms(2h, notice::alarm_vm_without_backup));
+}
+
+TEST_CASE("backup status: a difference is an alarm until a later backup succeeds without one") {
+  Site site;
+  site.record().backup.success = site.outcome(Kind::backup, 1h);
+  site.record().backup.success->result.difference = DiskDifference{"vda", 0, 512};
+  site.record().backup.failure = site.outcome(Kind::backup, 2h, BackupError::timed_out);
+  CHECK(site.alarms(3h, notice::alarm_backup_difference));
+  site.record().backup.success = site.outcome(Kind::backup, 3h);
+  CHECK_FALSE(site.alarms(4h, notice::alarm_backup_difference));
 }
 
 TEST_CASE("backup status: the alarm points to the node that lacks a secret or a mount") {
