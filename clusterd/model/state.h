@@ -71,6 +71,8 @@ struct NodeState {
   NodeConditions conditions;  // as this node reports them
   // What alerts and operators have set, by name. The node derives conditions from it.
   std::map<std::string, DisplayText> external_faults;
+  // The daemon has left a running cluster at `daemon_down_since`, so the node is not booting.
+  bool daemon_died = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -78,7 +80,7 @@ struct NodeState {
       s.power_on_attempts, s.settle_until, s.device_status, s.maintenance, s.unclean_exits,
       s.fence_requested, s.correlated_failure, s.drained_boot, s.watchdog, s.storages,
       s.daemon_down_since, s.replaced, s.devices_polled_at, s.resources, s.listed_name, s.checks,
-      s.conditions, s.external_faults);
+      s.conditions, s.external_faults, s.daemon_died);
   }
   friend bool operator==(const NodeState&, const NodeState&) = default;
 };

@@ -67,6 +67,7 @@ struct Registration {
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "clusterd/notices/site_test.h"
+#include "clusterd/notices/standby_rules.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/storage.h"
 #include "clusterd/notices/tasks.h"

@@ -67,6 +67,7 @@ void expire_clean_shutdowns(ClusterState& state) {
 void restart_daemon_wait(const ClusterState& state, NodeState& node) {
   if (!node.daemon_down_since) return;
   node.daemon_down_since = state.time;
+  node.daemon_died = false;
   node.settle_until = std::max(node.settle_until, state.time);
 }
 

@@ -9,6 +9,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
+#include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
@@ -395,8 +396,11 @@ std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
                           : stuck_start_fence(state, body.target.node, state.time)
                               ? notice::fence_started_stuck_start
                               : notice::fence_started_daemon_down;
+    const auto due = daemon_down_fence(state, body.target.node, state.time);
     record(state, EventKind::fence_started, body.target.node, std::nullopt,
-           started(name, executor_name));
+           for_daemon && due && !due->plan.empty()
+               ? notice::fence_started_receiving_node(name, executor_name, due->plan)
+               : started(name, executor_name));
   }
   return {};
 }

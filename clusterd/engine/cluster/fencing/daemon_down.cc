@@ -6,6 +6,7 @@
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
+#include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
@@ -25,6 +26,33 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
   return fence_blocker(state, now);
 }
 
+// Returns whether the node ran nothing that a fence would end, when its daemon last reported.
+bool has_no_guests(const ClusterState& state, NodeId id) {
+  const NodeState& node = state.nodes.at(id);
+  return node.facts.undeclared.empty() && node.resources.empty() &&
+         std::ranges::none_of(state.vms.on(id), [&](const auto& vm) {
+           return vm.second.holders.contains({id, node.boot});
+         });
+}
+
+// The helpers of a dead daemon, or the threads of a hung one, may still write the replica disks.
+// Only the end of the boot proves that they do not. Guests are given up for that only if the policy
+// is `fence`, and ahead of their time only if the recovery of other VMs waits.
+std::optional<PendingFence> receiving_node_fence(const ClusterState& state, NodeId id,
+                                                 ClusterTime now) {
+  const NodeState& node = state.nodes.at(id);
+  const ClusterSettings& settings = state.config.cluster;
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (node.loss || plan.receiving_node != NodeBoot{id, node.boot}) continue;
+    const bool may_end_guests = settings.on_daemon_death == OnDaemonDeath::fence && plan.is_owner();
+    if (!may_end_guests && !has_no_guests(state, id)) continue;
+    const Duration wait = node.daemon_died ? kReceivingDaemonWait
+                                           : std::max(kReceivingDaemonWait, settings.startup_wait);
+    return PendingFence{*node.daemon_down_since + wait, daemon_down_blocker(state, id, now), name};
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId id,
@@ -34,15 +62,16 @@ std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId 
     auto stuck = stuck_start_fence(state, id, now);
     if (stuck && !stuck->blocked_by) return stuck;
   }
-  const bool enabled = state.config.cluster.on_daemon_death == OnDaemonDeath::fence;
   // A clean shutdown or a drain means that an operator is working on the node.
-  if (!enabled || !node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};
+  if (!node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};
+  const auto for_plan = receiving_node_fence(state, id, now);
+  if (state.config.cluster.on_daemon_death != OnDaemonDeath::fence) return for_plan;
   const bool helps = std::ranges::any_of(state.vms.on(id), [&](const auto& vm) {
     return vm.second.holders.contains({id, node.boot}) && should_run(vm.second);
   });
-  if (!helps) return {};
-  return PendingFence{*node.daemon_down_since + state.config.cluster.timers.rejoin_timeout,
-                      daemon_down_blocker(state, id, now)};
+  const ClusterTime due = *node.daemon_down_since + state.config.cluster.timers.rejoin_timeout;
+  if (!helps || (for_plan && for_plan->due < due)) return for_plan;
+  return PendingFence{due, daemon_down_blocker(state, id, now)};
 }
 
 Notice describe_daemon_down(const ClusterState& state, NodeId id, ClusterTime now) {
@@ -50,8 +79,10 @@ Notice describe_daemon_down(const ClusterState& state, NodeId id, ClusterTime no
   const auto fence = daemon_down_fence(state, id, now);
   if (!fence) return outlook;
   if (fence->blocked_by) return notice::daemon_down_fence_blocked(outlook, *fence->blocked_by);
-  const Duration remaining = std::max(fence->due - now, Duration(0));
-  return notice::daemon_down_fence_due(outlook, std::chrono::ceil<std::chrono::seconds>(remaining));
+  const auto remaining =
+      std::chrono::ceil<std::chrono::seconds>(std::max(fence->due - now, Duration(0)));
+  if (fence->plan.empty()) return notice::daemon_down_fence_due(outlook, remaining);
+  return notice::receiving_node_fence_due(outlook, remaining, fence->plan);
 }
 
 }  // namespace clusterd

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/failover_records.h"
@@ -196,7 +197,8 @@ Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) 
   if (!was_member) return notice::node_daemon_not_started(name);
   const Notice outlook = daemon_loss_outlook(state, id);
   return state.config.cluster.on_daemon_death == OnDaemonDeath::fence ||
-                 stuck_start_fence(state, id, state.time)
+                 stuck_start_fence(state, id, state.time) ||
+                 daemon_down_fence(state, id, state.time)
              ? notice::node_daemon_died(name, outlook)
              : notice::node_daemon_died_no_fence(name, outlook);
 }
@@ -208,6 +210,8 @@ FlatSet<NodeId> classify_absent_nodes(ClusterState& state, const ActiveView& bef
   FlatSet<NodeId> lost;
   for (auto& [id, node] : state.nodes) {
     const bool daemon_down = state.view.daemon_down.contains(id);
+    node.daemon_died =
+        daemon_down && !cold_start && (node.daemon_died || before.members.contains(id));
     if (!daemon_down) {
       node.daemon_down_since.reset();
     } else if (!node.daemon_down_since) {
