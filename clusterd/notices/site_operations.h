@@ -140,7 +140,5 @@ CLUSTERD_NOTICE(progress_site_requesting, (site), "Site {site} is stopping the V
 CLUSTERD_NOTICE(progress_site_activating, (vms), "Recovering the disks of {vms}");
 CLUSTERD_NOTICE(progress_site_starting, (vms), "Starting {vms}");
 CLUSTERD_NOTICE(progress_site_retrying, (vm, error), "{vm} is being retried: {error}");
-CLUSTERD_NOTICE(progress_site_node_absent, (node),
-                "Waiting until {node}, which writes the replica disks, is back or confirmed dead");
 
 }  // namespace clusterd::notice

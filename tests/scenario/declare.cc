@@ -408,7 +408,14 @@ void Player::bootstrap() {
   options_.adjust = [this](Declarations& all) {
     for (const Words& words : declared_) declare(all, words);
   };
-  if (recovery_options_) sim::make_home_site(options_);
+  if (recovery_options_) {
+    sim::make_home_site(options_);
+    recovery_options_->adjust = [this](Declarations& all) {
+      for (const Words& words : declared_) {
+        if (words[0] == "repository") declare(all, words);
+      }
+    };
+  }
   make_cluster();
   if (recovery_options_) sites_ = std::make_unique<sim::SimSitePair>(*cluster_, *recovery_options_);
   const std::string problem = sites_ ? sites_->bootstrap() : cluster_->bootstrap();

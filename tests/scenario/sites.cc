@@ -12,13 +12,26 @@ sim::SimSite& Player::site() const {
   return *cluster().env().site;
 }
 
-// plan shop vm1,vm2 [vm1]: the second list has the VMs with an after_start command.
+// plan shop vm1,vm2 [vm1] [labels=rack:row]: the second list has the VMs with an after_start
+// command.
 void Player::declare_plan(Declarations& all, const Words& words) {
-  all.recovery_plans[word(words, 1)] = {.site = sim::kRecoverySite,
-                                        .vms = name_set(word(words, 2))};
-  if (words.size() <= 3) return;
-  for (const std::string& vm : name_set(words[3])) {
-    all.recovery_plans[words[1]].after_start[vm] = {"/sbin/readdress"};
+  RecoveryPlan& plan = all.recovery_plans[word(words, 1)] = {.site = sim::kRecoverySite,
+                                                             .vms = name_set(word(words, 2))};
+  for (std::size_t i = 3; i < words.size(); ++i) {
+    if (words[i].find('=') == std::string::npos) {
+      for (const std::string& vm : name_set(words[i])) plan.after_start[vm] = {"/sbin/readdress"};
+      continue;
+    }
+    const auto [key, value] = key_and_value(words[i]);
+    if (key == "rules") {
+      plan.placement.rules = value_of<StandbyRules>(value);
+      continue;
+    }
+    auto& mapping =
+        either(key, "labels", "repositories") ? plan.placement.labels : plan.repositories;
+    for (const std::string& pair : name_set(value)) {
+      mapping[pair.substr(0, pair.find(':'))] = pair.substr(pair.find(':') + 1);
+    }
   }
 }
 
@@ -99,6 +112,9 @@ std::string Player::check_site(const Words& condition) const {
     const auto vm = plan->vms.find(sim::vm_id(vm_number(word(condition, 3))));
     const auto role = value_of<DiskRole>(word(condition, 4));
     holds = vm != plan->vms.end() && vm->second.disks == role;
+  } else if (what == "received-by") {
+    holds =
+        plan->receiving_node && plan->receiving_node->node.value == node_number(word(condition, 3));
   } else if (what == "cleared") {
     holds = plan->cleared;
   } else if (what == "testing") {

@@ -209,6 +209,11 @@ void Checkers::on_point_removed(const SimHost& host, const RunBackupJob& request
                                 const std::string& point) {
   const DaemonView view = view_of_(host.id);
   if (!view.known || !view.local.active) return;
+  // No simulated site has a `backup_keep`, so each keeps all points of the other site's VMs.
+  for (const auto& [name, plan] : view.state->sites.plans) {
+    if (request.kind != BackupJobKind::prune || plan.home || !plan.vms.contains(vm)) continue;
+    fail("D8", name_of(host.id) + " prunes a point of " + name_of(vm) + " for the other site");
+  }
   for (const auto& [id, restored] : view.state->vms.in(VmSet::restoring)) {
     const VmRestore& restore = *restored.disks.restore;
     const RestoreOrder& order = restore.order;

@@ -77,6 +77,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   Checkers(SimEnv& env, ViewOf view, Together together)
       : env_(env), view_of_(std::move(view)), together_(std::move(together)) {}
   void set_rules(HardRules rules) { rules_ = std::move(rules); }
+  // Adds a host that must never run a VM which the cluster does not declare by itself (S4).
+  void bar(VmId vm, NodeId node, std::string why) { rules_.barred[vm][node] = std::move(why); }
 
   // Makes the checkers of the other site keep the first violation of both, with the prefix.
   void report_to(Checkers& other, std::string prefix);

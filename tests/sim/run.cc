@@ -452,7 +452,7 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
   // Late messages still arrive, and commands that are in progress still take effect.
   home.run_for(minutes(4));
   if (!sites_converge(sites, runs, workload)) return;
-  runs[0].backups.check_backups();
+  for (SiteRun& run : runs) run.backups.check_backups();
   workload.check_switchovers();
   home.run_for(minutes(1));
   for (SiteRun& run : runs) check_idle(run.cluster);
@@ -492,6 +492,7 @@ RunResult run_two_sites(const RunOptions& options) {
   SimOptions recovery_options = draw_site(options, prng, vms);
   const std::uint64_t backups = prng.next();
   for (SimOptions* site : {&home_options, &recovery_options}) draw_backups(*site, backups, 600);
+  draw_mappings(home_options, recovery_options, backups + 2);
   if (home_options.nodes > 1 && prng.chance(400)) {
     home_options.backups = 1;
     home_options.adjust = [before = std::move(home_options.adjust)](Declarations& all) {

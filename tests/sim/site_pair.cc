@@ -19,6 +19,9 @@ void name_site(SimOptions& options, const char* own, const char* other) {
     if (before) before(all);
     all.sites[other] = {
         .addresses = {"192.0.2.1"}, .journal_dir = "/journal", .allow_paths = {"/san/"}};
+    for (const auto& [name, repository] : all.repositories) {
+      all.sites[other].allow_repositories.insert(name);
+    }
   };
 }
 

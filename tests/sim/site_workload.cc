@@ -4,8 +4,12 @@
 
 #include <algorithm>
 #include <iterator>
+#include <set>
 #include <utility>
 
+#include "clusterd/engine/admin/status/backup_status.h"
+#include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -53,9 +57,34 @@ void draw_plans(SimOptions& sim, std::uint64_t seed) {
   };
 }
 
+void draw_mappings(SimOptions& home, SimOptions& recovery, std::uint64_t seed) {
+  const bool selects = recovery.nodes > 2 && Prng(seed).chance(600);
+  home.adjust = [before = std::move(home.adjust), seed, selects](Declarations& all) {
+    before(all);
+    Prng prng(seed + 1);
+    for (auto& [name, plan] : all.recovery_plans) {
+      for (const auto& one : all.repositories) plan.repositories[one.first] = one.first;
+      plan.placement.labels = {{"disk", "tier"}, {"disk=ssd", "fast"}};
+    }
+    for (auto& [name, node] : all.nodes) node.labels["disk"] = "ssd";
+    for (auto& [name, vm] : all.vms.edit_all()) {
+      if (selects && prng.chance(600)) vm.policy.placement->node_selector["disk"] = {"ssd"};
+    }
+  };
+  recovery.adjust = [before = std::move(recovery.adjust)](Declarations& all) {
+    if (before) before(all);
+    for (auto& [name, node] : all.nodes) node.labels["tier"] = name == "n1" ? "slow" : "fast";
+  };
+}
+
 SiteWorkload::SiteWorkload(SimSitePair& sites, std::uint64_t seed)
     : sites_(sites), home_(sites.home().cluster()), prng_(seed) {
-  for (const auto& [name, plan] : home_.declarations().recovery_plans) plans_.push_back(name);
+  const Declarations all = home_.declarations();
+  for (const auto& [name, plan] : all.recovery_plans) plans_.push_back(name);
+  for (const auto& [name, vm] : all.vms) {
+    if (vm.policy.placement->node_selector.empty()) continue;
+    sites.recovery().cluster().checkers().bar(vm.domain.uuid, NodeId(1), "lacks the mapped label");
+  }
 }
 
 void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
@@ -76,7 +105,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"test_plan", &SiteWorkload::test_plan, 10, 500},
       {"change_plan", &SiteWorkload::change_plan, 30, 300},
       {"delete_member", &SiteWorkload::delete_member, 60, 300},
-      {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200}};
+      {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200},
+      {"receiving_daemon_dies", &SiteWorkload::receiving_daemon_dies, 60, 400}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -145,6 +175,18 @@ void SiteWorkload::adapter_faults(Prng& prng) {
   faults.adapter_slow = static_cast<std::uint32_t>(prng.between(0, 700));
   later(between(prng, seconds(5), seconds(60)),
         [&faults] { faults.task_fails = faults.adapter_slow = 0; });
+}
+
+// The host remains the writer of its replicas, so D6 fails if another node takes over too early.
+void SiteWorkload::receiving_daemon_dies(Prng& prng) {
+  SimSite& site = any_site(prng);
+  const PlanState* plan = plan_at(site, any_plan(prng));
+  if (plan == nullptr || !plan->receiving_node) return;
+  SimNode& node = site.cluster().node(plan->receiving_node->node);
+  if (!node.running()) return;
+  node.kill_daemon(true);
+  later(between(prng, seconds(10), seconds(150)), [&node] { node.start_daemon(); });
+  if (prng.chance(400)) cut_power(site.peer(), prng);
 }
 
 // Random faults rarely hit an operation, so these aim at one.
@@ -319,10 +361,12 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
   RecoveryPlan declared{.site = kRecoverySite};
   for (const auto& [vm, member] : state.sites.plans.at(name).vms) declared.vms.insert(name_of(vm));
   if (declared.vms.empty()) return;
+  const Declarations original = home_.declarations();
+  declared.placement = original.recovery_plans.at(name).placement;
+  declared.repositories = original.recovery_plans.at(name).repositories;
   const auto stored = state.config.recovery_plans.find(name);
   if (stored != state.config.recovery_plans.end() && stored->second.vms == declared.vms) return;
   ApplyConfiguration change{.base = state.config.version};
-  const Declarations original = home_.declarations();
   for (const std::string& vm : declared.vms) {
     if (state.config.vms.contains(vm)) continue;
     const Digest xml = (change.upsert.vms[vm] = original.vms.at(vm)).domain.xml;
@@ -419,10 +463,36 @@ void SiteWorkload::switch_over(const std::string& plan) {
   }
 }
 
+// In a settled site, no backup of a replica is expected, and no node receives two plans while
+// another one could take one of them.
+void SiteWorkload::check_standby(SimSite& site) {
+  const SimNode* best = site.cluster().authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  Checkers& checkers = site.cluster().checkers();
+  for (const VmBackupReport& vm : report_backups(state, true, best->cluster_time()).vms) {
+    if (!site.disk(state.config.vms.at(vm.name).domain.uuid).writer || !vm.backup.deadline)
+      continue;
+    checkers.fail("L1", "a backup of the replica of " + vm.name + " is expected");
+  }
+  const auto is_available = [&](const auto& node) {
+    return is_fit_for_replication(state, node.first) && !quarantined_until(node.second, state.time);
+  };
+  // With needs, the nodes may have different storage.
+  if (!home_.env().needs.empty() || std::ranges::count_if(state.nodes, is_available) < 2) return;
+  std::set<NodeBoot> receiving;
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (!plan.receiving_node || open_site_test(state, name) != nullptr) continue;
+    if (receiving.insert(*plan.receiving_node).second) continue;
+    checkers.fail("L1", name_of(plan.receiving_node->node) + " receives both plans");
+  }
+}
+
 void SiteWorkload::check_switchovers() {
   for (const std::string& plan : plans_) {
     for (int turn = 0; turn < 2; ++turn) {
       home_.run_for(minutes(1));
+      for (SimSite* site : sites_.both()) check_standby(*site);
       if (!home_.violated() && plan_at(sites_.home(), plan) != nullptr) switch_over(plan);
     }
   }

@@ -16,6 +16,11 @@ namespace clusterd::sim {
 // Divides all VMs among one or two plans.
 void draw_plans(SimOptions& sim, std::uint64_t seed);
 
+// Maps the repositories of the plans. In some runs, VMs also select a label, which the plans map
+// and which the first node of the recovery site lacks. Call it after draw_plans() and
+// draw_backups().
+void draw_mappings(SimOptions& home, SimOptions& recovery, std::uint64_t seed);
+
 class SiteWorkload {
  public:
   SiteWorkload(SimSitePair& sites, std::uint64_t seed);
@@ -41,11 +46,13 @@ class SiteWorkload {
                                                  const std::string& name) const;
   void reuse_disk(const std::string& name);
   void switch_over(const std::string& plan);
+  void check_standby(SimSite& site);
 
   void site_power_loss(Prng& prng);
   void link_cut(Prng& prng);
   void link_faults(Prng& prng);
   void adapter_faults(Prng& prng);
+  void receiving_daemon_dies(Prng& prng);
   void next_operation(Prng& prng);
   void any_operation(Prng& prng);
   void interrupted_operation(Prng& prng);

@@ -108,6 +108,11 @@ std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id) {
   return notice::plan_disks_not_current(vm->second.name, *name);
 }
 
+bool is_away(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  return vm != state.vms.end() && vm->second.restraints.plan == PlanGate::evicted;
+}
+
 bool after_start_pending(const ClusterState& state, const VmId& vm) {
   if (!state.sites.records.after_start.contains(vm)) return false;
   const auto known = state.vms.find(vm);
@@ -119,6 +124,10 @@ void update_gates(ClusterState& state, const PlanState& plan) {
     const auto found = state.vms.find(id);
     const PlanGate gate = gate_of(plan, member);
     if (found == state.vms.end() || found->second.restraints.plan == gate) continue;
+    const auto backups = state.backups.vms.find(id);
+    if (found->second.restraints.plan == PlanGate::evicted && backups != state.backups.vms.end()) {
+      backups->second.arrived = state.time;
+    }
     found->second.restraints.plan = gate;
     found->second.eligible_since = state.time;
   }

@@ -40,6 +40,8 @@ namespace clusterd {
 [[nodiscard]] Notice why_not_cleared(const ClusterState& state, const std::string& name);
 // Returns why its recovery plan keeps the VM from starting at this site, or nullopt.
 [[nodiscard]] std::optional<Notice> plan_blocker(const ClusterState& state, const VmId& id);
+// Returns whether the VM's disks at this site are a replica or have diverged.
+[[nodiscard]] bool is_away(const ClusterState& state, const VmId& id);
 // Returns whether the VM should run, and its plan's `after_start` command has not succeeded yet.
 [[nodiscard]] bool after_start_pending(const ClusterState& state, const VmId& vm);
 

@@ -1,6 +1,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/requests.h"
 
 #include <algorithm>
@@ -83,12 +84,15 @@ std::string vm_name(const ClusterState& state, const VmId& id) {
 }
 
 std::vector<VmId> vms_of_group(const ClusterState& state, const std::string& group) {
-  std::vector<VmId> members;
+  std::vector<VmId> own;
+  std::vector<VmId> received;
   for (const auto& [name, vm] : state.config.vms) {
     const std::string* of = effective_value(state.config, vm, &VmPolicy::group);
-    if (of != nullptr && *of == group) members.push_back(vm.domain.uuid);
+    if (of == nullptr || *of != group) continue;
+    (received_plan_of(state.config, name) != nullptr ? received : own).push_back(vm.domain.uuid);
   }
-  return members;
+  // Another site must not add its VMs to a group of this one.
+  return own.empty() ? received : own;
 }
 
 const NodeDeclaration* node_declaration(const ClusterState& state, NodeId node) {

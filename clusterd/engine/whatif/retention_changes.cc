@@ -66,6 +66,9 @@ std::vector<Finding> retention_findings(const Configuration& before, const Confi
     const auto old = before.sites.find(name);
     if (old == before.sites.end()) continue;
     compare("sites." + name + ".min_point_age", old->second.min_point_age, site.min_point_age);
+    const auto keys = shortened_keys(old->second.backup_keep, site.backup_keep);
+    if (keys.empty()) continue;
+    warnings.emplace("sites." + name + ".backup_keep", notice::retention_shortened(keys));
   }
   std::vector<Finding> findings;
   for (auto& [path, warning] : warnings) {

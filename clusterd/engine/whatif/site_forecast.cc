@@ -5,11 +5,13 @@
 
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
@@ -31,6 +33,17 @@ void add_doubts(const ClusterState& after, const VmState& vm, FailoverFindings& 
     auto& list = reason == notice::need_check_timeout ? findings.problems : findings.doubts;
     list.push_back(notice::plan_vm_unready(vm.name, node_name(after, host->node), reason));
   }
+}
+
+// The scheduler would take each node without the label for a failure domain of its own.
+std::optional<Notice> missing_domain_label(const Configuration& config, const std::string& vm) {
+  const auto* rules = effective_value(config, config.vms.at(vm), &VmPolicy::placement);
+  if (rules == nullptr || rules->anti_affinity_by.empty()) return std::nullopt;
+  for (const auto& [name, node] : config.nodes) {
+    if (node.labels.contains(rules->anti_affinity_by)) continue;
+    return notice::plan_label_missing(vm, rules->anti_affinity_by, name);
+  }
+  return std::nullopt;
 }
 
 FailoverFindings findings_of_plan(const ClusterState& state, const std::string& name,
@@ -55,6 +68,7 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
     if (by_storage && domain.firmware_state) {
       problems.push_back(notice::plan_firmware_not_replicated(vm));
     }
+    if (auto missing = missing_domain_label(state.config, vm)) problems.push_back(*missing);
     const VmState& known = state.vms.at(domain.uuid);
     if (plan.received && known.commanded.value_or(known.declared) != known.declared &&
         known.declared == DesiredState::running) {
@@ -130,6 +144,7 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan, Cluster
     if (status != nullptr && status->accepted) problems.clear();  // the older result
     current = failover_findings(state, known->site, now).at(plan);
     problems.insert(problems.end(), current.problems.begin(), current.problems.end());
+    if (auto absent = receiving_node_blocker(state, *known)) problems.push_back(*absent);
   } else if (!known->home) {
     return {false, {notice::plan_check_elsewhere(plan, known->site)}};
   } else if (!site_reachable(state, known->site)) {

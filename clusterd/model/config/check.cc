@@ -15,6 +15,7 @@
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 
@@ -80,13 +81,15 @@ class Checker {
   }
 
   // A node without the label would be in no failure domain, although it shares the fate of one.
-  void require_label(const std::string& path, const std::string& label) {
+  void require_label(const std::string& path, const std::string& label,
+                     Severity severity = Severity::error) {
     std::vector<std::string_view> nodes;
     for (const auto& [name, node] : config_.nodes) {
       if (!node.labels.contains(label)) nodes.push_back(name);
     }
     if (nodes.empty()) return;
-    error(path, notice::config_label_missing(label, abbreviated_list(std::move(nodes))));
+    findings_.push_back(
+        {path, notice::config_label_missing(label, abbreviated_list(std::move(nodes))), severity});
   }
 
   void check_reserve_and_timers() {
@@ -214,10 +217,13 @@ class Checker {
     const auto item = [&](const char* key, const std::string& name) {
       return path + "." + key + "[" + name + "]";
     };
+    const auto node_severity = [&] {
+      return self != nullptr ? severity_of_unmet_rule(config_, *self) : Severity::error;
+    };
     const auto check_node_names = [&](const char* key, const Names& names) {
       for (const auto& name : names) {
         if (config_.nodes.contains(name)) continue;
-        error(item(key, name), notice::config_unknown_node(name));
+        findings_.push_back({item(key, name), notice::config_unknown_node(name), node_severity()});
       }
     };
     const auto check_vm_names = [&](const char* key, const Names& names) {
@@ -240,7 +246,7 @@ class Checker {
     }
     if (!rules.anti_affinity_by.empty()) {
       const std::string key = path + ".placement.anti_affinity_by";
-      require_label(key, rules.anti_affinity_by);
+      require_label(key, rules.anti_affinity_by, node_severity());
       if (rules.anti_affinity.empty()) warn(key, notice::config_anti_affinity_by_unused());
     }
     check_vm_names("placement.anti_affinity", rules.anti_affinity);
@@ -322,6 +328,10 @@ class Checker {
 };
 
 }  // namespace
+
+Severity severity_of_unmet_rule(const Configuration& config, const std::string& vm) {
+  return received_plan_of(config, vm) != nullptr ? Severity::warning : Severity::error;
+}
 
 std::vector<Finding> check(const Configuration& config, Purpose purpose) {
   return Checker(config, config.vms, purpose).run();

@@ -29,6 +29,11 @@ enum class Purpose : std::uint8_t {
   offer,    // like `replica`, for a change that the home site of a recovery plan has sent
 };
 
+// Returns the severity of a placement rule of the VM that the declared nodes cannot meet. For the
+// VM of another site it is a warning: that site must not prevent changes of this one, and the VM
+// must still be replicated. The check of its plan reports the problem to both sites.
+[[nodiscard]] Severity severity_of_unmet_rule(const Configuration& config, const std::string& vm);
+
 // Returns all findings, sorted by path. Accepts any configuration and cannot fail.
 [[nodiscard]] std::vector<Finding> check(const Configuration& config,
                                          Purpose purpose = Purpose::apply);

@@ -62,7 +62,8 @@ Indices intersection(const Indices& a, const Indices& b) {
 
 class PlacementChecker {
  public:
-  PlacementChecker(const Configuration& config, const std::map<std::string, ResolvedVm>& vms) {
+  PlacementChecker(const Configuration& config, const std::map<std::string, ResolvedVm>& vms)
+      : config_(config) {
     for (const auto& [name, node] : config.nodes) {
       Node& known = nodes_.emplace_back(Node{&name, &node, {}});
       if (!node.capacity) continue;
@@ -90,6 +91,11 @@ class PlacementChecker {
     findings_.push_back({"vms." + *vm.name + key, std::move(problem), severity});
   }
 
+  // Reports a problem that other nodes would solve.
+  void report_unmet(const Vm& vm, const std::string& key, Notice problem) {
+    report(vm, key, std::move(problem), severity_of_unmet_rule(config_, *vm.name));
+  }
+
   std::optional<std::uint32_t> find(const std::string& name) const {
     const auto at = std::lower_bound(vms_.begin(), vms_.end(), name,
                                      [](const Vm& vm, const auto& n) { return *vm.name < n; });
@@ -112,13 +118,13 @@ class PlacementChecker {
     if (nodes_.empty()) {
       report(vm, "", notice::config_no_nodes());
     } else if (vm.allowed.empty()) {
-      report(vm, ".placement",
-             notice::config_no_allowed_node(*vm.name, exclusive_nodes({vm_index(vm)})));
+      report_unmet(vm, ".placement",
+                   notice::config_no_allowed_node(*vm.name, exclusive_nodes({vm_index(vm)})));
     } else if (providing.empty()) {
-      report(vm, "",
-             notice::config_requirements_unmet(rules.requires_, names_of(nodes_, vm.allowed)));
+      report_unmet(
+          vm, "", notice::config_requirements_unmet(rules.requires_, names_of(nodes_, vm.allowed)));
     } else if (vm.fits.empty()) {
-      report(vm, "", notice::config_vm_too_large(names_of(nodes_, providing)));
+      report_unmet(vm, "", notice::config_vm_too_large(names_of(nodes_, providing)));
     }
   }
 
@@ -232,17 +238,17 @@ class PlacementChecker {
         restrictions.push_back(
             notice::config_eligible_nodes(*one.name, names_of(nodes_, one.allowed)));
       }
-      report(vm, key,
-             notice::config_group_no_allowed_node(names_of(vms_, group), restrictions,
-                                                  exclusive_nodes(group)));
+      report_unmet(vm, key,
+                   notice::config_group_no_allowed_node(names_of(vms_, group), restrictions,
+                                                        exclusive_nodes(group)));
     } else if (providing.empty()) {
-      report(vm, key,
-             notice::config_group_requirements_unmet(names_of(vms_, group), needs,
-                                                     names_of(nodes_, allowed)));
+      report_unmet(vm, key,
+                   notice::config_group_requirements_unmet(names_of(vms_, group), needs,
+                                                           names_of(nodes_, allowed)));
     } else if (large_enough(group, providing).empty()) {
-      report(vm, key,
-             notice::config_group_too_large(names_of(vms_, running_members(group)),
-                                            names_of(nodes_, providing)));
+      report_unmet(vm, key,
+                   notice::config_group_too_large(names_of(vms_, running_members(group)),
+                                                  names_of(nodes_, providing)));
     }
   }
 
@@ -366,10 +372,10 @@ class PlacementChecker {
     const Indices& nodes = items[groups.front()].nodes;
     const bool same = std::all_of(groups.begin(), groups.end(),
                                   [&](std::uint32_t item) { return items[item].nodes == nodes; });
-    report(first_with_anti_affinity(groups), ".placement.anti_affinity",
-           !by.empty() ? notice::config_anti_affinity_too_few_domains(vms, by)
-           : same      ? notice::config_anti_affinity_too_few_nodes(vms, names_of(nodes_, nodes))
-                       : notice::config_anti_affinity_unsatisfiable(vms, restrictions));
+    report_unmet(first_with_anti_affinity(groups), ".placement.anti_affinity",
+                 !by.empty() ? notice::config_anti_affinity_too_few_domains(vms, by)
+                 : same ? notice::config_anti_affinity_too_few_nodes(vms, names_of(nodes_, nodes))
+                        : notice::config_anti_affinity_unsatisfiable(vms, restrictions));
   }
 
   // Returns the first VM, by name, that declares anti-affinity with a VM in one of the groups.
@@ -390,6 +396,7 @@ class PlacementChecker {
     return first == nullptr ? vms_[groups_[groups.front()].front()] : *first;
   }
 
+  const Configuration& config_;
   std::vector<Node> nodes_;  // sorted by name
   std::vector<Vm> vms_;      // sorted by name
   std::vector<Indices> groups_;

@@ -1,14 +1,17 @@
 #include "clusterd/model/config/check_sites.h"
 
+#include <algorithm>
 #include <map>
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/text.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/data/site_offer.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
@@ -64,6 +67,9 @@ class SiteChecker {
       if (config_.repositories.contains(repository)) continue;
       error(path + ".allow_repositories", notice::repository_unknown(repository));
     }
+    if (site.backup_keep.last != 0) {
+      error(path + ".backup_keep.last", notice::config_site_keeps_by_count());
+    }
   }
 
   // Returns another site that has an allowed path or its journal below `prefix`, or nullptr.
@@ -97,6 +103,7 @@ class SiteChecker {
       for (const std::string& disk : encrypted_disks(declared->second.domain.devices)) {
         findings_.push_back({item, notice::config_journal_decrypted(vm, disk), Severity::warning});
       }
+      check_rules(item, vm, declared->second, plan);
       const auto* dependencies = effective_value(config_, declared->second, &VmPolicy::start_after);
       if (dependencies == nullptr || plan.received) continue;
       for (const std::string& dependency : *dependencies) {
@@ -117,7 +124,34 @@ class SiteChecker {
     }
   }
 
+  void check_rules(const std::string& item, const std::string& name, const VmDeclaration& vm,
+                   const RecoveryPlan& plan) {
+    if (plan.received) {
+      const auto* backup = effective_value(config_, vm, &VmPolicy::backup);
+      if (backup == nullptr || backup->keep == Retention{}) return;
+      return findings_.push_back({"vms." + name + ".backup.keep",
+                                  notice::config_standby_keep_unused(name, plan.site),
+                                  Severity::warning});
+    }
+    // An empty `allow` would let the VM run on every node of the recovery site.
+    const auto* rules = effective_value(config_, vm, &VmPolicy::placement);
+    const auto is_mapped = [&](const auto& node) { return plan.placement.nodes.contains(node); };
+    if (rules != nullptr && !rules->allow.empty() && plan.placement.rules == StandbyRules::keep &&
+        std::ranges::none_of(rules->allow, is_mapped)) {
+      error(item, notice::config_allowed_nodes_unmapped(name, rules->allow));
+    }
+  }
+
   void check_mappings(const std::string& path, const RecoveryPlan& plan) {
+    for (const auto& [from, to] : plan.placement.labels) {
+      const std::string label = from.substr(0, from.find('='));
+      if (is_name(label) && (label != from || is_name(to))) continue;
+      error(path + ".placement.labels", notice::config_label_mapping_invalid(from, to));
+    }
+    for (const auto& [from, to] : plan.repositories) {
+      if (plan.received || config_.repositories.contains(from)) continue;
+      error(path + ".repositories." + from, notice::repository_unknown(from));
+    }
     for (const auto& [from, to] : plan.disks) {
       if (!from.starts_with('/') && from.find(':') == from.npos) {
         error(path + ".disks", notice::config_mapping_invalid(from));
@@ -135,6 +169,13 @@ class SiteChecker {
     };
     require("allow_adapters", site.allow_adapters, plan.storage_adapter);
     require("allow_repositories", site.allow_repositories, plan.seed_from);
+    for (const auto& [from, to] : plan.repositories) {
+      require("allow_repositories", site.allow_repositories, to);
+    }
+    // A rule that names an exclusive node opens that node for the VM.
+    for (const auto& [from, to] : plan.placement.nodes) {
+      require("allow_nodes", site.allow_nodes, to);
+    }
   }
 
   // Through its console log, a guest could otherwise write another disk, or the header of its own.

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
+#include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/keys.h"
 
 namespace clusterd {
@@ -30,7 +31,9 @@ struct Site {
   std::set<std::string> allow_paths;  // prefixes of files, of devices, or of the form rbd:POOL/
   std::set<std::string> allow_bridges;
   std::set<std::string> allow_adapters;
-  std::set<std::string> allow_repositories;  // for `seed_from`
+  std::set<std::string> allow_repositories;  // for `seed_from` and `repositories`
+  std::set<std::string> allow_nodes{};       // that their placement rules may name
+  Retention backup_keep{};  // of the restore points that this site makes of that site's VMs
   // How the VMs of that site open RBD images here. Empty values select Ceph's defaults.
   std::string ceph_config;
   std::string ceph_user;
@@ -46,10 +49,30 @@ struct Site {
       Key("allow_bridges", s.allow_bridges, as::kName.items(256)),
       Key("allow_adapters", s.allow_adapters, as::kName.items(16)),
       Key("allow_repositories", s.allow_repositories, as::kName.items(16)),
-      Key("ceph.config", s.ceph_config, as::kPath), Key("ceph.user", s.ceph_user, as::kName),
-      Key("ceph.secret", s.ceph_secret, as::kName),
+      Key("allow_nodes", s.allow_nodes, as::kName.items(limits::kNodes)),
+      Key("backup_keep", s.backup_keep), Key("ceph.config", s.ceph_config, as::kPath),
+      Key("ceph.user", s.ceph_user, as::kName), Key("ceph.secret", s.ceph_secret, as::kName),
       Key("description", s.description, as::kDescription));
   friend bool operator==(const Site&, const Site&) = default;
+};
+
+// Whether the hard placement rules of a plan's VMs apply at the recovery site. `relax` drops the
+// rules about nodes, and makes anti-affinity a preference.
+enum class StandbyRules : std::uint8_t { keep, relax };
+constexpr auto yaml_values(StandbyRules) {
+  return schema::values_up_to<StandbyRules::relax>("keep", "relax");
+}
+
+// Translates the placement rules of a plan's VMs from the home site to the recovery site.
+struct PlanPlacement {
+  StandbyRules rules = StandbyRules::keep;
+  std::map<std::string, std::string> nodes{};  // a node without an entry leaves the rules
+  // Maps LABEL to a label, and LABEL=VALUE to a value. Those without an entry stay the same.
+  std::map<std::string, std::string> labels{};
+
+  CLUSTERD_KEYS(Key("rules", s.rules), Key("nodes", s.nodes, as::kName),
+                Key("labels", s.labels, as::text(limits::kName).text_keys()));
+  friend bool operator==(const PlanPlacement&, const PlanPlacement&) = default;
 };
 
 // VMs that run at one of two sites. The home site declares the plan. The recovery site stores a
@@ -72,6 +95,9 @@ struct RecoveryPlan {
   bool received = false;
   // If `received`: the kernels, logs and other files of its VMs that are not disks.
   std::set<std::string> files;
+  PlanPlacement placement{};
+  // Maps to those of the recovery site. A VM whose repository has no entry has no backups there.
+  std::map<std::string, std::string> repositories{};
   std::string description{};
   // All data of the replicas is compared with the VMs' disks within this time. 0: never.
   Duration compare_every = std::chrono::hours(720);
@@ -86,7 +112,9 @@ struct RecoveryPlan {
                 Key("test_timeout", s.test_timeout, as::duration(Duration(1000))),
                 Key("seed_from", s.seed_from, as::kName),
                 Key("storage_adapter", s.storage_adapter, as::kName), NoKey(s.received),
-                NoKey(s.files), Key("description", s.description, as::kDescription),
+                NoKey(s.files), Key("placement", s.placement),
+                Key("repositories", s.repositories, as::kName),
+                Key("description", s.description, as::kDescription),
                 Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()));
   friend bool operator==(const RecoveryPlan&, const RecoveryPlan&) = default;
 };

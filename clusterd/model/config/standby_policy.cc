@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <iterator>
+#include <map>
+#include <utility>
 
 #include "clusterd/model/config/foreign_policy.h"
 
@@ -9,6 +11,7 @@ namespace clusterd {
 namespace {
 
 using NameSet = std::set<std::string>;
+using NameMapping = std::map<std::string, std::string>;
 
 NameSet within_plan(const NameSet& names, const RecoveryPlan& plan) {
   NameSet kept;
@@ -16,35 +19,109 @@ NameSet within_plan(const NameSet& names, const RecoveryPlan& plan) {
   return kept;
 }
 
-PlacementRules standby_placement(const PlacementRules& offered, const RecoveryPlan& plan) {
-  PlacementRules rules;
-  rules.affinity = within_plan(offered.affinity, plan);
-  rules.prefer.affinity = within_plan(offered.prefer.affinity, plan);
-  // A recovery site may have a single host, where a hard rule would keep a VM down.
-  rules.prefer.anti_affinity = within_plan(offered.anti_affinity, plan);
-  rules.prefer.anti_affinity.merge(within_plan(offered.prefer.anti_affinity, plan));
+std::string mapped_or(const NameMapping& mapping, const std::string& key, std::string otherwise) {
+  const auto found = mapping.find(key);
+  return found == mapping.end() ? otherwise : found->second;
+}
+
+// A node without a mapping becomes the empty name, because the same name would be another node.
+template <class Nodes>
+Nodes mapped_nodes(const Nodes& nodes, const NameMapping& mapping) {
+  NameSet mapped;
+  for (const std::string& node : nodes) mapped.insert(mapped_or(mapping, node, ""));
+  return {mapped.begin(), mapped.end()};
+}
+
+PlacementRules mapped_placement(PlacementRules rules, const PlanPlacement& mapping) {
+  rules.allow = mapped_nodes(rules.allow, mapping.nodes);
+  rules.avoid = mapped_nodes(rules.avoid, mapping.nodes);
+  for (auto& tier : rules.prefer.nodes) tier = mapped_nodes(tier, mapping.nodes);
+  const NameMapping& labels = mapping.labels;
+  for (const auto& [label, values] : std::exchange(rules.node_selector, {})) {
+    NameSet mapped;
+    for (const std::string& one : values) mapped.insert(mapped_or(labels, label + "=" + one, one));
+    // Two labels that become one must both still match.
+    NameSet& accepted =
+        rules.node_selector.try_emplace(mapped_or(labels, label, label), mapped).first->second;
+    std::erase_if(accepted, [&](const std::string& one) { return !mapped.contains(one); });
+  }
+  rules.anti_affinity_by = mapped_or(labels, rules.anti_affinity_by, rules.anti_affinity_by);
   return rules;
+}
+
+// Returns the policy with the names of the recovery site.
+VmPolicy mapped_policy(VmPolicy policy, const RecoveryPlan& plan) {
+  if (policy.placement) policy.placement = mapped_placement(*policy.placement, plan.placement);
+  if (auto& backup = policy.backup) {
+    backup->repository = mapped_or(plan.repositories, backup->repository, backup->repository);
+    backup->copy_to = mapped_or(plan.repositories, backup->copy_to, backup->copy_to);
+    backup->keep = {};
+  }
+  return policy;
+}
+
+// Anti-affinity is symmetric, so a rule about another VM would restrict this site's own VMs.
+void restrict_placement(PlacementRules& rules, const RecoveryPlan& plan) {
+  for (NameSet* vms : {&rules.affinity, &rules.anti_affinity, &rules.prefer.affinity,
+                       &rules.prefer.anti_affinity}) {
+    *vms = within_plan(*vms, plan);
+  }
+  rules.allow.erase("");
+  rules.avoid.erase("");
+  for (auto& tier : rules.prefer.nodes) std::erase(tier, "");
+  std::erase_if(rules.prefer.nodes, [](const auto& tier) { return tier.empty(); });
+  if (plan.placement.rules == StandbyRules::relax) {
+    rules.allow.clear();
+    rules.avoid.clear();
+    rules.node_selector.clear();
+    rules.prefer.anti_affinity.merge(std::exchange(rules.anti_affinity, {}));
+  }
+  if (rules.anti_affinity.empty()) rules.anti_affinity_by.clear();
+}
+
+void restrict_backup(std::optional<BackupPolicy>& backup, const BackupPolicy& offered,
+                     const RecoveryPlan& plan) {
+  if (offered.repository.empty()) {
+    backup.emplace();  // backups are turned off on purpose
+  } else if (!plan.repositories.contains(offered.repository)) {
+    backup.reset();
+  } else if (!plan.repositories.contains(offered.copy_to) ||
+             backup->copy_to == backup->repository) {
+    backup->copy_to.clear();
+  }
 }
 
 }  // namespace
 
 VmPolicy standby_policy(const VmPolicy& offered, const RecoveryPlan& plan, NameSet& omitted) {
-  VmPolicy policy = filter_policy(offered);
-  // These settings refer to the nodes, groups, repositories and addresses of the other site.
+  const VmPolicy mapped = mapped_policy(offered, plan);
+  VmPolicy policy = filter_policy(mapped);
+  // It names the storage of the other site. Here, failures of the VM would count against the own
+  // VMs that require the same name.
   policy.requires_.reset();
-  policy.failback.reset();
-  policy.rto.reset();
-  policy.group.reset();
-  policy.backup.reset();
   policy.description.reset();
   policy.labels.reset();
   if (policy.health) policy.health->networks.clear();
   if (policy.start_after) policy.start_after = within_plan(*policy.start_after, plan);
-  if (policy.placement) policy.placement = standby_placement(*policy.placement, plan);
+  if (policy.placement) restrict_placement(*policy.placement, plan);
+  if (policy.backup) restrict_backup(policy.backup, *offered.backup, plan);
   if (policy.state == DesiredState::unmanaged) policy.state.reset();
-  omitted.merge(dropped_keys(offered, policy));
+  omitted.merge(dropped_keys(mapped, policy));
   if (policy.state == DesiredState::running) policy.state.reset();  // the default
   return policy;
+}
+
+const RecoveryPlan* received_plan_of(const Configuration& config, const std::string& vm) {
+  for (const auto& [name, plan] : config.recovery_plans) {
+    if (plan.received && plan.vms.contains(vm)) return &plan;
+  }
+  return nullptr;
+}
+
+const Retention& retention_of(const Configuration& config, const std::string& vm,
+                              const BackupPolicy& policy) {
+  const RecoveryPlan* plan = received_plan_of(config, vm);
+  return plan != nullptr ? config.sites.at(plan->site).backup_keep : policy.keep;
 }
 
 }  // namespace clusterd

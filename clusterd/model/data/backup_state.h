@@ -121,10 +121,11 @@ struct VmBackups {
   BackupSeries test;
   BackupSeries copy;
   BackupTotals totals;
+  std::optional<ClusterTime> arrived{};  // when its recovery plan last made its disks live here
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.since, s.backup, s.test, s.copy, s.totals);
+    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived);
   }
   friend bool operator==(const VmBackups&, const VmBackups&) = default;
 };

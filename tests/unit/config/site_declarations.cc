@@ -5,9 +5,11 @@
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/model/config/check_sites.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/standby_rules.h"
 #include "tests/support/catch.h"
 #include "tests/support/notices.h"
 
@@ -43,6 +45,48 @@ Notice only_finding(const Configuration& config) {
 }
 
 }  // namespace
+
+TEST_CASE("sites: a received plan uses only the nodes and repositories that its site is allowed") {
+  Configuration config = two_sites();
+  config.repositories["vault"];
+  config.repositories["own"];
+  Site& site = config.sites.at("south");
+  site.allow_repositories = {"vault"};
+  site.allow_nodes = {"r1"};
+  RecoveryPlan& plan = config.recovery_plans.at("shop");
+  plan.received = true;
+  plan.repositories = {{"theirs", "vault"}};
+  plan.placement.nodes = {{"n1", "r1"}};
+  CHECK(check_sites(config).empty());
+  SECTION("a repository") {
+    plan.repositories["more"] = "own";
+    CHECK(only_finding(config) == notice::config_not_allowed_for_site);
+  }
+  SECTION("a node") {
+    plan.placement.nodes["n2"] = "r2";
+    CHECK(only_finding(config) == notice::config_not_allowed_for_site);
+  }
+  SECTION("the retention is that of the site, and does not count points") {
+    site.backup_keep.daily = 30;
+    const BackupPolicy policy{.repository = "vault", .keep = {.last = 1}};
+    config.vms["db1"].policy.backup = policy;
+    CHECK(retention_of(config, "db1", policy) == site.backup_keep);
+    CHECK(retention_of(config, "other", policy) == policy.keep);
+    CHECK(only_finding(config) == notice::config_standby_keep_unused);
+    config.vms["db1"].policy.backup.reset();
+    site.backup_keep.last = 7;
+    CHECK(only_finding(config) == notice::config_site_keeps_by_count);
+  }
+}
+
+TEST_CASE("sites: a label maps to a label, and a value to any text") {
+  Configuration config = two_sites();
+  auto& labels = config.recovery_plans.at("shop").placement.labels;
+  labels = {{"rack", "row"}, {"rack=a", "first floor"}};
+  CHECK(check_sites(config).empty());
+  labels["disk"] = "tier=fast";
+  CHECK(only_finding(config) == notice::config_label_mapping_invalid);
+}
 
 TEST_CASE("sites: the sections load, and are valid") {
   const Configuration config = two_sites();

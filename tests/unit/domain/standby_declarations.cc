@@ -406,6 +406,26 @@ TEST_CASE("standby: the policy keeps the order and the checks, and nothing that 
   CHECK(offered.accepted(domain_text('a', "")).declarations.vms.at("a").policy == expected);
 }
 
+TEST_CASE("standby: rules and backups get the names of this site, and only losses are reported") {
+  Offered offered;
+  offered.plan.placement.nodes = {{"n1", "r1"}, {"n2", "r2"}};
+  offered.plan.placement.labels = {{"disk", "tier"}, {"disk=ssd", "fast"}};
+  offered.plan.repositories = {{"vault", "south-vault"}};
+  offered.policy.group = "web";
+  offered.policy.placement = PlacementRules{
+      .allow = {"n1"}, .avoid = {"n2", "n3"}, .node_selector = {{"disk", {"nvme", "ssd"}}}};
+  offered.policy.backup = BackupPolicy{.repository = "vault", .keep = {.last = 1}, .copy_to = "x"};
+  const StandbyPlan standby = offered.accepted(domain_text('a', ""));
+  const VmPolicy& policy = standby.declarations.vms.at("a").policy;
+  CHECK(policy.group == "web");
+  CHECK(policy.placement == PlacementRules{.allow = {"r1"},
+                                           .avoid = {"r2"},
+                                           .node_selector = {{"tier", {"fast", "nvme"}}}});
+  CHECK(policy.backup == BackupPolicy{.repository = "south-vault"});
+  const std::set<std::string> lost{"backup.copy_to", "placement.avoid"};
+  CHECK(standby.omissions == std::vector{notice::offer_omitted("a", lost)});
+}
+
 TEST_CASE("standby: damaged XML never yields a disk outside of the allowed paths") {
   const Offered offered;
   const std::string intact =

@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/backup/schedule.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/model/config/resolve.h"
@@ -150,8 +151,9 @@ class BackupReporter {
     const VmBackups& record = found == state_.backups.vms.end() ? none : found->second;
     report.totals = record.totals;
     const BackupPolicy* policy = backup_policy(state_.config, declaration);
+    const bool away = is_away(state_, id);
     if (policy == nullptr) {
-      if (effective_value(state_.config, declaration, &VmPolicy::backup) == nullptr) {
+      if (!away && effective_value(state_.config, declaration, &VmPolicy::backup) == nullptr) {
         report.backup.state = BackupStatus::no_policy;
       }
       return report;
@@ -170,8 +172,23 @@ class BackupReporter {
       return Expectation{task,  name, record.since,
                          every, by,   first_run_deadline(past, kind, pace, window)};
     };
-    report.backup = series(record.backup, expect(BackupJobKind::backup, policy->every,
-                                                 backup_deadline(record, *policy, window)));
+    Expectation backup =
+        expect(BackupJobKind::backup, policy->every, backup_deadline(record, *policy, window));
+    if (record.arrived) {
+      // No backup was possible while the VM was at the other site.
+      const auto& last = record.backup.success;
+      const ClusterTime first =
+          next_in_window(window, *record.arrived) + backup_grace(policy->every, record.backup);
+      if (!last || last->started < *record.arrived) {
+        backup.first_run_by = std::max(backup.first_run_by.value_or(first), first);
+      }
+    }
+    if (away) {
+      report.backup.reason = plan_blocker(state_, id);
+      if (record.backup.success) report.backup.success = job(*record.backup.success);
+    } else {
+      report.backup = series(record.backup, backup);
+    }
     if (!report.backup.reason && policy->every != Duration(0) && state_.vms.contains(id)) {
       report.backup.reason = stopped_vm_problem(state_, state_.vms.at(id));
     }

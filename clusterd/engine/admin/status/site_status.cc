@@ -57,6 +57,7 @@ std::optional<Notice> access_problem(const ClusterState& state, const PlanState&
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || !plan.vms.contains(id) || !vm->second.holders.empty()) return {};
   if (plan.vms.at(id).disks == DiskRole::live) return disk_copy_blocker(state, vm->second);
+  if (auto absent = receiving_node_blocker(state, plan)) return absent;
   return replica_blocker(state, plan, id);
 }
 

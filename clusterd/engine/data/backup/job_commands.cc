@@ -2,6 +2,7 @@
 
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/backup.h"
 
@@ -27,7 +28,8 @@ std::variant<BackupCommandEntry, Notice> entry_for(const ClusterState& state,
     if (task.copy_to.empty()) return notice::backup_no_copy_target(request.vm);
   }
   if (task.kind == BackupJobKind::backup) {
-    // This job would wait until the VM is started.
+    // This job would wait until the VM returns to this site, or is started.
+    if (is_away(state, *task.vm)) return plan_blocker(state, *task.vm).value();
     if (auto problem = stopped_vm_problem(state, state.vms.at(*task.vm))) return *problem;
   }
   return BackupCommandEntry{task};

@@ -8,6 +8,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/model/config/standby_policy.h"
 
 namespace clusterd {
 
@@ -60,7 +61,7 @@ std::map<VmId, Retention> retention_in(const ClusterState& state, const std::str
     // A VM without rules is included, so that the data of its interrupted backups is removed.
     if (policy == nullptr) continue;
     if (policy->repository == repository || copy_target(state.config, *policy) == repository) {
-      rules[vm.domain.uuid] = policy->keep;
+      rules[vm.domain.uuid] = retention_of(state.config, name, *policy);
     }
   }
   return rules;

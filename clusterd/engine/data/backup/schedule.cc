@@ -6,6 +6,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 
 namespace clusterd {
 namespace {
@@ -34,6 +35,7 @@ std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind
                                         const VmBackups& record) {
   BackupTask task{kind, vm, policy.repository};
   if (kind == BackupJobKind::backup) {
+    if (is_away(state, vm)) return std::nullopt;
     return periodic_job(std::move(task), record.backup, record.since, policy.every,
                         window_of(state, policy.window));
   }

@@ -20,7 +20,6 @@ VmPolicy offered_policy(const ClusterState& state, const VmDeclaration& vm) {
   }
   const VmState& known = state.vms.at(vm.domain.uuid);
   policy.state = known.commanded.value_or(known.declared);
-  policy.backup.reset();
   return without_annotations(std::move(policy));
 }
 

@@ -259,9 +259,7 @@ std::optional<Notice> operation_blocker(const ClusterState& state, const std::st
   const SiteOperation& operation = *plan.operation;
   if (auto blocker = plan.is_owner() ? start_blocker(state) : std::nullopt) return blocker;
   if (plan.is_owner() && !plan.cleared) return why_not_cleared(state, name);
-  if (plan.receiving_node && !in_view(state, *plan.receiving_node)) {
-    return notice::progress_site_node_absent(node_name(state, plan.receiving_node->node));
-  }
+  if (auto absent = receiving_node_blocker(state, plan)) return absent;
   const bool local =
       operation.phase == SitePhase::activating || operation.phase == SitePhase::starting;
   if (!local && !site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);

@@ -2,14 +2,18 @@
 
 #include <algorithm>
 #include <tuple>
+#include <utility>
+#include <vector>
 
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/ownership.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
@@ -25,6 +29,37 @@ std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& 
   return static_cast<std::size_t>(std::ranges::count_if(plan.vms, [&](const auto& member) {
     return replica_exclusion(state, plan, member.first, node, Detail::omit).has_value();
   }));
+}
+
+using PlanCounts = std::map<NodeId, std::size_t>;  // for each synced member
+
+// Lower is better, and {0, false} is the best.
+std::pair<std::size_t, bool> receiving_handicap(const ClusterState& state, const PlanState& plan,
+                                                NodeId node) {
+  return {count_excluded_replicas(state, plan, node), !is_fit_for_replication(state, node)};
+}
+
+bool is_unsteady(const ClusterState& state, NodeId node) {
+  return quarantined_until(state.nodes.at(node), state.time).has_value();
+}
+
+// Returns whether the plan has a receiving node, and no other node suits it better.
+bool keeps_receiving(const ClusterState& state, const PlanState& plan, const PlanCounts& counts) {
+  if (!plan.receiving_node || !counts.contains(plan.receiving_node->node)) return false;
+  const auto own = receiving_handicap(state, plan, plan.receiving_node->node);
+  return own == decltype(own)() || std::ranges::none_of(counts, [&](const auto& other) {
+           return receiving_handicap(state, plan, other.first) < own;
+         });
+}
+
+// Precondition: `counts` is not empty.
+NodeId best_receiving_node(const ClusterState& state, const PlanState& plan,
+                           const PlanCounts& counts) {
+  const auto rank = [&](const auto& node) {
+    return std::tuple(receiving_handicap(state, plan, node.first), is_unsteady(state, node.first),
+                      node.second);
+  };
+  return std::ranges::min_element(counts, {}, rank)->first;
 }
 
 }  // namespace
@@ -50,18 +85,43 @@ bool is_fit_for_replication(const ClusterState& state, NodeId node) {
          record.facts.problem.empty();
 }
 
-bool should_receive(const ClusterState& state, const PlanState& plan, NodeId node) {
-  const auto rank = [&](NodeId one) {
-    const bool has_role = plan.receiving_node && plan.receiving_node->node == one;
-    const bool fit = is_fit_for_replication(state, one);
-    return std::tuple(count_excluded_replicas(state, plan, one), !fit, !has_role, one);
-  };
-  if (synced_member(state, node) == nullptr) return false;
-  const auto own = rank(node);
-  if (own == std::tuple(std::size_t{0}, false, false, node)) return true;
-  return std::ranges::none_of(state.view.members, [&](const auto& member) {
-    return member.second.phase == MemberPhase::synced && rank(member.first) < own;
-  });
+std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) {
+  PlanCounts counts;
+  for (const auto& [node, member] : state.view.members) {
+    if (member.phase == MemberPhase::synced) counts[node] = 0;
+  }
+  std::map<std::string, NodeId> chosen;
+  std::vector<std::string> unassigned;
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (counts.empty() || !needs_receiving_node(plan)) continue;
+    if (keeps_receiving(state, plan, counts)) {
+      ++counts.at(chosen[name] = plan.receiving_node->node);
+    } else {
+      unassigned.push_back(name);
+    }
+  }
+  for (const std::string& name : unassigned) {
+    ++counts.at(chosen[name] = best_receiving_node(state, state.sites.plans.at(name), counts));
+  }
+  if (!unassigned.empty()) return chosen;
+  // One plan moves at a time. Each move makes the counts more even, so none is ever reversed.
+  const auto fewest = std::ranges::min_element(counts, {}, &PlanCounts::value_type::second);
+  for (auto& [name, node] : chosen) {
+    const PlanState& plan = state.sites.plans.at(name);
+    const auto tests = state.sites.tests.find(name);
+    const bool busy = plan.operation || (tests != state.sites.tests.end() && tests->second.open);
+    if (busy || counts.at(node) < fewest->second + 2) continue;
+    const NodeId best = best_receiving_node(state, plan, counts);
+    if (counts.at(node) < counts.at(best) + 2 || is_unsteady(state, best)) continue;
+    node = best;
+    break;
+  }
+  return chosen;
+}
+
+std::optional<Notice> receiving_node_blocker(const ClusterState& state, const PlanState& plan) {
+  if (!plan.receiving_node || in_view(state, *plan.receiving_node)) return std::nullopt;
+  return notice::receiving_node_absent(node_name(state, plan.receiving_node->node));
 }
 
 std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState& plan,

@@ -2,6 +2,7 @@
 // when it has stopped writing or is confirmed dead (D6).
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 
@@ -20,9 +21,13 @@ namespace clusterd {
 // Returns whether a synced member is fit for work with disks: it is neither drained nor leaving,
 // and has no problem.
 [[nodiscard]] bool is_fit_for_replication(const ClusterState& state, NodeId node);
-// Returns whether `node` is to take the role of the plan's receiving node, or to keep it if it has
-// it. The role goes to a synced member that can open the most replicas, and preferably a fit one.
-[[nodiscard]] bool should_receive(const ClusterState& state, const PlanState& plan, NodeId node);
+// Returns the node that is to take or to keep the role, for each plan that needs one. That is a
+// synced member that can open the most replicas, preferably a fit one, and then the one with the
+// fewest plans. Takes O(members of all plans), times the nodes for a plan whose node changes.
+[[nodiscard]] std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state);
+// Returns why the role is neither performed nor free, or nullopt.
+[[nodiscard]] std::optional<Notice> receiving_node_blocker(const ClusterState& state,
+                                                           const PlanState& plan);
 // Returns why the receiving node must not open the replica of this member, or nullopt (R33).
 [[nodiscard]] std::optional<Notice> replica_blocker(const ClusterState& state,
                                                     const PlanState& plan, const VmId& id);

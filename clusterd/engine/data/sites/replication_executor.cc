@@ -79,6 +79,7 @@ void ReplicationExecutor::reconcile(StepContext& context, bool fenced) {
   if (state.config.sites.empty() && state.sites.plans.empty() && revision_ == 0) return;
   if (std::exchange(assigned_at_, state.position) != state.position) {
     assigned_ = assignment_of(state, context.self_boot());
+    receiving_nodes_ = choose_receiving_nodes(state);
     board_.forget_outdated(state);
   }
   if (context.may_act() && !fenced) choose_role(context);
@@ -105,11 +106,12 @@ void ReplicationExecutor::choose_role(StepContext& context) {
     return plan == nullptr || plan->receiving_node != self;
   });
   for (const auto& [name, plan] : state.sites.plans) {
+    const auto chosen = receiving_nodes_.find(name);
+    const bool receives =
+        !context.stopping() && chosen != receiving_nodes_.end() && chosen->second == self.node;
     if (plan.receiving_node == self) {
-      const bool stays = should_receive(state, plan, self.node);
-      if (context.stopping() || !stays || !needs_receiving_node(plan)) leaving_.insert(name);
-    } else if (!plan.receiving_node && !context.stopping() && !view_blocker(state) &&
-               needs_receiving_node(plan) && should_receive(state, plan, self.node)) {
+      if (!receives) leaving_.insert(name);
+    } else if (receives && !plan.receiving_node && !view_blocker(state)) {
       context.propose(ChangeReceivingNode{name, true});
     }
   }

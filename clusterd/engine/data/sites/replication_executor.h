@@ -40,7 +40,8 @@ class ReplicationExecutor {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.assigned_, s.assigned_at_, s.configured_, s.informed_, s.revision_, s.confirmed_,
-      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_, s.reads_, s.read_count_);
+      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_, s.reads_, s.read_count_,
+      s.receiving_nodes_);
   }
 
  private:
@@ -74,6 +75,7 @@ class ReplicationExecutor {
   void report_points(StepContext& context);
 
   Assignment assigned_;  // by the state at `assigned_at_`
+  std::map<std::string, NodeId> receiving_nodes_;  // as chosen in that state, by plan
   Position assigned_at_;
   Assignment configured_;  // the part of it that the port has
   bool informed_ = false;  // the port has the list of all members
