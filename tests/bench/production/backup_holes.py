@@ -4,10 +4,14 @@ The figures are the processor seconds of clusterd-mover, restic and qemu-nbd tog
 scattered in pieces of 1 MiB, so that the larger segments of the large disk count against it.
 """
 
+import json
 import os
 import resource
+import sys
 import tempfile
+import types
 
+from clusterlab import platforms
 from clusterlab.mover import Image, Store, succeeded
 from clusterlab.system import run
 
@@ -27,8 +31,8 @@ def processor_seconds(action):
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
-def measure_disk(options, folder, size, pieces):
-    store = Store(options.bin, folder, "vault")
+def measure_disk(binaries, folder, size, pieces):
+    store = Store(binaries, folder, "vault")
     store.require("initialize")
     disk = Image.create(folder, "vda", size)
     disk.io(*(f"write -s {path} {number * size // PIECES} {MIB}"
@@ -44,13 +48,35 @@ def measure_disk(options, folder, size, pieces):
     return seconds
 
 
+def measure_disks(binaries, folder):
+    """Returns the result of measure_disk() for each of SIZES."""
+    pieces = [os.path.join(folder, f"piece{number}") for number in range(PIECES)]
+    for path in pieces:
+        with open(path, "wb") as file:
+            file.write(os.urandom(MIB))
+    return [measure_disk(binaries, tempfile.mkdtemp(dir=folder), size, pieces) for size in SIZES]
+
+
+def enter_platform(options, folder):
+    """Returns the prefix that runs a command with the platform's programs."""
+    if not options.platform:
+        return []
+    machine = types.SimpleNamespace(
+        directory=folder, bin_directory=options.bin, node_directory=lambda _: folder,
+        platform_of=lambda _: options.platform,
+        platform_roots={options.platform: platforms.root_of(options.platform)})
+    platforms.add_libraries(machine, options.platform)
+    return ["unshare", "--mount", *platforms.enter(machine, "")]
+
+
 def measure(options):
     with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
-        pieces = [os.path.join(folder, f"piece{number}") for number in range(PIECES)]
-        for path in pieces:
-            with open(path, "wb") as file:
-                file.write(os.urandom(MIB))
-        large, small = (measure_disk(options, tempfile.mkdtemp(dir=folder), size, pieces)
-                        for size in SIZES)
+        large, small = json.loads(run(
+            [*enter_platform(options, folder), "env", "PYTHONPATH=" + ":".join(sys.path[:2]),
+             "python3", "-B", "-m", __name__, options.bin, folder], timeout=900.0).stdout)
     return [Ratio(f"{name}: 1 TiB against 16 GiB", large[name], small[name], "CPU s", 2.0)
             for name in large]
+
+
+if __name__ == "__main__":
+    print(json.dumps(measure_disks(*sys.argv[1:])))
