@@ -71,7 +71,9 @@ NodeAdapters::NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics,
       store_(make_store()),
       fencer_(events_),
       prober_(prober_options(metrics), hypervisor_, events_),
-      heartbeat_(loop, events_, heartbeat_options(metrics)) {}
+      heartbeat_(loop, events_, heartbeat_options(metrics)) {
+  bitmaps_->use(jobs_);
+}
 
 std::unique_ptr<store::FileStore> NodeAdapters::make_store() {
   store::FileStoreOptions options;
@@ -102,7 +104,11 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
     loop_.post([this, line] { hooks_.log(qb::LogLevel::info, line); });
   };
   options.domain_started = [this](VmId vm) { disks_.on_domain_started(vm); };
-  options.io_error = [this](VmId vm, const std::string& alias) { disks_.on_io_error(vm, alias); };
+  options.io_error = [this](VmId vm, const std::string& alias) {
+    disks_.on_io_error(vm, alias);
+    bitmaps_->on_io_error(vm);
+  };
+  options.change_carrier = bitmaps_;
   options.called = [this](const char* function) { metrics_.count_libvirt_call(function); };
   options.returned = [this](const char* function, double seconds, bool failed) {
     metrics_.observe(metrics::Timed::libvirt_call, function, seconds);

@@ -17,6 +17,7 @@
 #include "fencing/watchdog/watchdog_client.h"
 #include "resource-agents/backup/backup_adapter.h"
 #include "resource-agents/backup/restore_destination.h"
+#include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/load/libvirt_load_sampler.h"
@@ -77,6 +78,7 @@ class NodeAdapters {
   // Each of these may use the earlier ones until it is destroyed.
   EventQueue events_;
   disks::DiskWatcher disks_;
+  const std::shared_ptr<block::BitmapCarrier> bitmaps_ = std::make_shared<block::BitmapCarrier>();
   libvirt::LibvirtHypervisor hypervisor_;
   std::unique_ptr<store::FileStore> store_;
   agent::AgentFencer fencer_;

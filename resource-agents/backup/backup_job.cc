@@ -161,14 +161,15 @@ class BackupRun {
   Status open_image(const std::string& target) {
     const auto image = block::find_disk_image(context_.session, xml_, target);
     const auto node =
-        image ? block::inspect_tracked_image(context_, image.value(), kBackupBitmapPrefix)
+        image ? block::inspect_tracked_image(context_, image.value(), kBackupBitmapPrefix,
+                                             job_.vm.changed_blocks)
               : image.error();
     if (!node) return node.error();
     std::map<std::string, std::string> bases;
     if (!shared_.contains(target)) {
       bases = usable_bitmaps(node.value().bitmaps, kBackupBitmapPrefix, target);
     }
-    return images_.add(context_, image.value(), bases);
+    return images_.add(context_, image.value(), bases, job_.vm.changed_blocks);
   }
 
   Status add_sources(Result<std::vector<block::CapturedDisk>> connected) {

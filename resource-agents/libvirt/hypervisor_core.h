@@ -71,7 +71,9 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
                  [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
                    const OperationContext context{core->grants, core->stops, core->agents, ticket,
                                                   core->firmware};
-                   VmOperationEnded ended = execute(session, context, request, until);
+                   const auto run = [&] { return execute(session, context, request, until); };
+                   const auto& carrier = core->options.change_carrier;
+                   VmOperationEnded ended = carrier ? carrier->around(request, run) : run();
                    ended.diagnostics = set_name;
                    if constexpr (std::is_same_v<Request, DispatchStart>) {
                      // After an unknown outcome, the VM may run too.

@@ -24,6 +24,7 @@
 #include "clusterd/model/vm/health.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/sink.h"
+#include "resource-agents/libvirt/change_carrier.h"
 #include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guest_agent.h"
 
@@ -49,6 +50,7 @@ struct LibvirtOptions {
   std::function<void(VmId vm, const std::string& alias)> io_error;  // see EventHandlers
   std::uint64_t diagnostics_size = 256ULL << 20;                    // bytes; 0 disables diagnostics
   FirmwareOptions firmware;
+  std::shared_ptr<ChangeCarrier> change_carrier;  // may be null
   Duration query_timeout{5000};
   Duration list_timeout{20000};
   Duration agent_timeout{3000};  // of the ping that detects a newly connected guest agent

@@ -99,6 +99,9 @@ void Player::add_backups() {
       world().bypass(hosts.host(id).domains.at(vm), number(word(w, 2)) % sim::kSimBlocks);
     }
   };
+  commands_["foreign-writes"] = [world](const Words& w) {
+    world().faults.foreign_write = either(word(w, 1), "on", "off") ? 1000 : 0;
+  };
   commands_["freezes"] = [world](const Words& w) {
     world().faults.freeze_late = either(word(w, 1), "late", "work") ? 1000 : 0;
   };

@@ -62,7 +62,9 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
                !world_.captures.contains(vm);
   }
   if (!possible) return end(serial, BackupError::capture_failed);
-  const SimDisk& disk = world_.disks[job.disk];
+  SimDisk disk = world_.disks[job.disk];
+  if (!request.active)
+    disk.bitmaps.merge(world_.recorded_bitmaps(request.vm.changed_blocks, job.disk, true));
   job.instant = disk.content;
   job.instant_partial = disk.partial;
   if (!request.active) job.bases = usable_bitmaps(disk.list_bitmaps(), kBackupBitmapPrefix, "vda");

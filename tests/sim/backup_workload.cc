@@ -183,7 +183,7 @@ void BackupWorkload::repository_fault(Prng& prng) {
 
 void BackupWorkload::job_faults(Prng& prng) {
   const auto share = static_cast<std::uint32_t>(prng.between(50, 900));
-  world_.faults = {share, share, share / 20, share, share / 40};
+  world_.faults = {share, share, share / 20, share, share / 40, share};
   cluster_.env().queue.after(between(prng, seconds(5), seconds(60)),
                              [this] { world_.faults = {}; });
 }

@@ -14,6 +14,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/capture_plan.h"
+#include "clusterd/model/vm/change_record.h"
 #include "tests/sim/queue.h"
 
 namespace clusterd::sim {
@@ -39,6 +40,8 @@ struct SimDisk {
   std::optional<SimContent> overlay;
   NodeId overlay_host;
   std::optional<SimContent> restored;  // the content after the last complete restore
+
+  std::map<std::string, SimBitmap> closed{};  // the bitmaps of a raw disk when QEMU last exited
 
   [[nodiscard]] std::vector<DirtyBitmap> list_bitmaps() const;
 };
@@ -105,6 +108,7 @@ struct SimBackupFaults {
   std::uint32_t mover_lingers =
       0;  // a killed mover takes half a minute to end, and may still write
   std::uint32_t scratch_fills = 0;  // at each block
+  std::uint32_t foreign_write = 0;  // another program writes to a raw disk before a start
 };
 
 struct SimBackupWorld {
@@ -132,6 +136,14 @@ struct SimBackupWorld {
   void bypass(const SimDomain& guest, std::size_t block);
   // Applies the end of a QEMU process to its capture and its bitmaps.
   void qemu_ended(VmId vm, const SimDomain& guest, bool cleanly);
+  // Returns the change record of a guest whose QEMU has just ended.
+  [[nodiscard]] ChangeRecord record_changes(const SimDomain& guest, bool stopped);
+  // Returns the bitmaps of a record for `disk`. That of a stopped VM needs an unchanged file.
+  [[nodiscard]] std::map<std::string, SimBitmap> recorded_bitmaps(const ChangeRecord& record,
+                                                                  const std::string& disk,
+                                                                  bool stopped);
+  // Gives the bitmaps of a record to the QEMU of `guest`, before that writes.
+  void continue_changes(const ChangeRecord& record, const SimDomain& guest, bool stopped);
 };
 
 }  // namespace clusterd::sim

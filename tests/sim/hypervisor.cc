@@ -142,7 +142,9 @@ void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
   host_.guest_shutdowns.erase(vm);
-  env_.world.domain_active(host_, vm, with_devices(SimDomain{.started_by = op}, vm, request));
+  const SimDomain guest = with_devices(SimDomain{.started_by = op}, vm, request);
+  if (request != nullptr) env_.world.backups.continue_changes(request->changed_blocks, guest, true);
+  env_.world.domain_active(host_, vm, guest);
   host_.domains.at(vm).firmware =
       host_.firmware.try_emplace(vm, SimFirmwareFile{0, env_.queue.now()}).first->second.version;
   changed(vm, StopCause::none);
@@ -280,10 +282,21 @@ void SimHypervisor::revoke(VmId vm, OpId op) {
 void SimHypervisor::finish_stop(const DispatchStop& request, std::uint64_t session) {
   revoke(request.vm, request.op);
   host_.incoming.erase(request.vm);
-  vanish(request.vm, StopCause::destroyed);
+  VmOperationEnded ended{request.op, request.vm, Outcome::done, DomainState::absent, ""};
+  ended.changed_blocks =
+      end_qemu(request.vm, StopCause::destroyed,
+               request.records_changes && request.shutdown_timeout > Duration(0));
   if (session != session_) return;
-  post_later(env_.between(milliseconds(1), milliseconds(20)),
-             VmOperationEnded{request.op, request.vm, Outcome::done, DomainState::absent, ""});
+  post_later(env_.between(milliseconds(1), milliseconds(20)), std::move(ended));
+}
+
+ChangeRecord SimHypervisor::end_qemu(VmId vm, StopCause cause, bool records_changes) {
+  const auto found = host_.domains.find(vm);
+  const bool records = records_changes && found != host_.domains.end();
+  const SimDomain guest = records ? found->second : SimDomain();
+  vanish(vm, cause);
+  if (!records) return {};
+  return env_.world.backups.record_changes(guest, cause != StopCause::migrated);
 }
 
 void SimHypervisor::vanish(VmId vm, StopCause cause) {

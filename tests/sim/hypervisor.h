@@ -165,6 +165,8 @@ class SimHypervisor final : public Hypervisor {
   void end(const DispatchStart& request, Outcome outcome, DomainState state, std::string detail,
            StartError error = StartError::timeout);
   void revoke(VmId vm, OpId op);
+  // Like vanish(), but returns the change record if `records_changes` is set.
+  [[nodiscard]] ChangeRecord end_qemu(VmId vm, StopCause cause, bool records_changes);
   void finish_stop(const DispatchStop& request, std::uint64_t session);
   void restore_firmware(const DispatchStart& request);
   void boot_guest(VmId vm);

@@ -124,11 +124,12 @@ void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t se
   }
   host_.outgoing.erase(job);
   env_.world.firmware_promises.erase(request.vm);  // the only complete state is now in the copy
-  vanish(request.vm, StopCause::migrated);
-  if (session != session_) return;
   const Outcome outcome = available_ ? Outcome::done : Outcome::unknown;
-  post_later(env_.between(milliseconds(11), milliseconds(50)),
-             VmOperationEnded{request.op, request.vm, outcome, DomainState::absent, ""});
+  VmOperationEnded ended{request.op, request.vm, outcome, DomainState::absent, ""};
+  ended.changed_blocks =
+      end_qemu(request.vm, StopCause::migrated, request.records_changes && available_);
+  if (session != session_) return;
+  post_later(env_.between(milliseconds(11), milliseconds(50)), std::move(ended));
 }
 
 // Resumes a source domain that was paused for the handover. Its copies become stale.
@@ -186,6 +187,7 @@ void SimHypervisor::resume_incoming(const FinishMigration& request, std::uint64_
       if (arrival.stale) observer_.on_stale_copy(host_, request.vm);
       env_.trace.log(
           [&] { return name_of(host_.id) + "      finishes migration of " + name_of(request.vm); });
+      env_.world.backups.continue_changes(request.changed_blocks, arrival.domain, false);
       env_.world.domain_active(host_, request.vm, arrival.domain);
       host_.firmware[request.vm] = {arrival.domain.firmware, env_.queue.now()};
       if (!arrival.domain.agent) boot_guest(request.vm);  // it was migrated while booting

@@ -17,6 +17,7 @@
 #include "clusterd/model/data/backup_comparison.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/firmware.h"
 
@@ -188,10 +189,11 @@ struct BackupSubject {
   FirmwareFiles firmware;
   // The VM with its profile, domain XML, resources and repositories, for the point's manifest.
   Declarations declarations;
+  ChangeRecord changed_blocks{};  // of a stopped VM
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations);
+    f(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks);
   }
 };
 

@@ -12,6 +12,7 @@
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/data/site.h"
+#include "clusterd/model/vm/change_record.h"
 
 namespace clusterd {
 
@@ -35,10 +36,11 @@ struct SentVm {
   // start it. What was read counts only after AcceptRead.
   bool active = false;
   Generation run;
+  ChangeRecord changed_blocks{};  // of a stopped VM
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.active, s.run);
+    f(s.vm, s.active, s.run, s.changed_blocks);
   }
   friend bool operator==(const SentVm&, const SentVm&) = default;
 };

@@ -10,6 +10,7 @@
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
@@ -103,10 +104,11 @@ struct DispatchMigration {
   NodeId target;
   std::string address;  // of the target's libvirt
   MigrationSettings settings;
+  bool records_changes = false;  // the result should have a change record
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.target, s.address, s.settings);
+    f(s.op, s.vm, s.target, s.address, s.settings, s.records_changes);
   }
 };
 
@@ -139,10 +141,11 @@ struct FinishMigration {
   OpId op;
   VmId vm;
   Duration timeout{0};
+  ChangeRecord changed_blocks{};  // from the source
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.timeout);
+    f(s.op, s.vm, s.timeout, s.changed_blocks);
   }
 };
 

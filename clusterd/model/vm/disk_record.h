@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "clusterd/model/data/restore.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/disks.h"
 
 namespace clusterd {
@@ -15,10 +16,11 @@ struct DiskRecord {
   std::optional<VmRestore> restore;     // that has not succeeded yet
   // The VM has once lost its backup policy or left a plan, so its images may have unused bitmaps.
   bool tracking_ended = false;
+  ChangeRecord changed_blocks{};  // from the last stop or migration, until the guest runs again
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.watched, s.restore, s.tracking_ended);
+    f(s.watched, s.restore, s.tracking_ended, s.changed_blocks);
   }
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };

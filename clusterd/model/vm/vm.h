@@ -13,6 +13,7 @@
 #include "clusterd/model/cause.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/hold.h"
@@ -183,11 +184,12 @@ struct VmOperationResult {
   ExternalMigration external = ExternalMigration::none;  // valid unless unknown
   std::optional<Notice>
       reason{};  // the daemon's own explanation, which is shown instead of `detail`
+  ChangeRecord changed_blocks{};  // of a stop or a migration that is done
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.diagnostics, s.start_error, s.external,
-      s.reason);
+      s.reason, s.changed_blocks);
   }
 };
 
@@ -204,11 +206,12 @@ struct VmOperationEnded {
   StartError start_error = StartError::timeout;
   ExternalMigration external = ExternalMigration::none;  // valid unless unknown
   std::optional<ObservedDevices> devices{};  // those that were saved, if the domain is absent
+  ChangeRecord changed_blocks{};             // see VmOperationResult
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external,
-      s.devices);
+    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external, s.devices,
+      s.changed_blocks);
   }
 };
 
@@ -233,10 +236,12 @@ struct DispatchStart {
   FirmwareFiles firmware{};  // restored first; the start fails if that is impossible
   DeviceChanges changes{};   // the hypervisor applies them to `xml`
   bool instant = false;      // the guest boots from the overlays of an instant restore
+  ChangeRecord changed_blocks{};  // from the last stop
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes, s.instant);
+    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes, s.instant,
+      s.changed_blocks);
   }
 };
 
@@ -261,10 +266,11 @@ struct DispatchStop {
   Duration destroy_timeout{0};
   Cause cause = Cause::desired;
   std::optional<DiagnosticsRequest> diagnostics{};  // if set, they are saved before the stop
+  bool records_changes = false;                     // the result should have a change record
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics);
+    f(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics, s.records_changes);
   }
 };
 

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "clusterd/base/digest.h"
+#include "resource-agents/block/capture/stopped_changes.h"
 
 namespace clusterd::block {
 namespace {
@@ -84,12 +85,15 @@ void require_anchors(BlockNode& node) {
   }
 }
 
+// Nothing shows whether any other backing image has changed while QEMU did not have it open.
+bool has_persistent_bitmaps(const BlockNode& node) {
+  return node.stores_bitmaps && std::ranges::all_of(node.backing_files, has_modification_time);
+}
+
 Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const std::string& bitmap,
-                           const std::string& helper) {
+                           const std::string& helper, const nlohmann::json& earlier) {
   using nlohmann::json;
-  // Nothing shows whether any other backing image has changed while QEMU did not have it open.
-  const bool persistent =
-      node.stores_bitmaps && std::ranges::all_of(node.backing_files, has_modification_time);
+  const bool persistent = has_persistent_bitmaps(node);
   const auto add = [&](const std::string& name, bool disabled) {
     return json{
         {"type", "block-dirty-bitmap-add"},
@@ -102,9 +106,13 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
   };
   const std::string anchor = anchor_name(node, bitmap);
   const json mark = {{"node", helper}, {"name", "end"}};
-  const json merge = {
-      {"type", "block-dirty-bitmap-merge"},
-      {"data", {{"node", node.name}, {"target", anchor}, {"bitmaps", json::array({mark})}}}};
+  const auto merge = [&](const std::string& target, const json& sources) {
+    return json{{"type", "block-dirty-bitmap-merge"},
+                {"data", {{"node", node.name}, {"target", target}, {"bitmaps", sources}}}};
+  };
+  json actions =
+      json::array({add(bitmap, false), add(anchor, true), merge(anchor, json::array({mark}))});
+  if (!earlier.empty()) actions.push_back(merge(bitmap, earlier));
   const std::string write = fmt::format("qemu-io {} \"write -q {} 1\"", helper,
                                         std::max<std::uint64_t>(node.size, 1) - 1);
   // No command marks a block. A node that has the disk's size and stores nothing takes a write.
@@ -113,8 +121,7 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
       {"block-dirty-bitmap-add",
        json{{"node", helper}, {"name", "end"}, {"granularity", kAnchorGranularity}}},
       {"human-monitor-command", json{{"command-line", write}}},
-      {"transaction",
-       json{{"actions", json::array({add(bitmap, false), add(anchor, true), merge})}}}};
+      {"transaction", json{{"actions", actions}}}};
   for (const auto& [command, arguments] : commands) {
     if (command == "human-monitor-command") {
       // If QEMU lacks the command, the anchor stays empty and the next capture reads everything.
@@ -127,7 +134,7 @@ Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node, const 
 }
 
 Result<BlockNode> inspect_tracked_image(const JobContext& context, DiskImage image,
-                                        const std::string& prefix) {
+                                        const std::string& prefix, const ChangeRecord& record) {
   const auto inspected = inspect_image(context, image);
   const auto files = inspected ? find_backing_files(context, image) : inspected.error();
   if (!files) return files.error();
@@ -154,6 +161,11 @@ Result<BlockNode> inspect_tracked_image(const JobContext& context, DiskImage ima
     }
   }
   require_anchors(node);
+  if (const DiskChanges* changes = proven_changes(record, image)) {
+    for (const auto& [name, ranges] : changes->bitmaps) {
+      node.bitmaps.push_back({name, changes->size == node.size});
+    }
+  }
   return node;
 }
 

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/vm/change_record.h"
 #include "resource-agents/block/guest/qmp.h"
 #include "resource-agents/block/image/disk_image.h"
 
@@ -37,14 +38,20 @@ inline constexpr std::uint64_t kAnchorGranularity = 64 * 1024;
 // Marks every bitmap of `node` as unusable whose anchor is not among `node.anchors`.
 void require_anchors(BlockNode& node);
 
+// Returns whether the bitmaps of `node` are stored in its image. Can block on the storage.
+[[nodiscard]] bool has_persistent_bitmaps(const BlockNode& node);
+
 // Adds `bitmap` and its anchor to `node` atomically. Also creates the block node `helper`, which
-// the caller must delete, even after a failure.
+// the caller must delete, even after a failure. The bitmap begins as the union of `earlier`,
+// a list as in block-dirty-bitmap-merge.
 [[nodiscard]] Status add_anchored_bitmap(const Monitor& monitor, const BlockNode& node,
-                                         const std::string& bitmap, const std::string& helper);
+                                         const std::string& bitmap, const std::string& helper,
+                                         const nlohmann::json& earlier = {});
 
 // Like inspect_image(), but also finds the backing files. A bitmap is usable only if its name
-// begins with `prefix` and it has an intact anchor.
+// begins with `prefix` and it has an intact anchor, or if `record` has it with proof.
 [[nodiscard]] Result<BlockNode> inspect_tracked_image(const JobContext& context, DiskImage image,
-                                                      const std::string& prefix);
+                                                      const std::string& prefix,
+                                                      const ChangeRecord& record = {});
 
 }  // namespace clusterd::block

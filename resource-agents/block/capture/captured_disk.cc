@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "resource-agents/block/capture/stopped_changes.h"
+
 namespace clusterd::block {
 
 SourceDisk pass_disk(const CapturedDisk& disk, std::vector<int>& descriptors) {
@@ -14,7 +16,12 @@ SourceDisk pass_disk(const CapturedDisk& disk, std::vector<int>& descriptors) {
 }
 
 Status ServedImages::add(const JobContext& context, DiskImage image,
-                         std::map<std::string, std::string> bases) {
+                         std::map<std::string, std::string> bases, const ChangeRecord& record) {
+  if (const DiskChanges* changes = bases.empty() ? nullptr : proven_changes(record, image)) {
+    auto overlay = with_bitmaps(context, image, *changes);
+    if (!overlay) return overlay.error();
+    image = std::move(overlay).value();
+  }
   image.options["force-share"] = true;
   std::vector<std::string> arguments{"--read-only"};
   for (const auto& [point, bitmap] : bases) arguments.push_back("--bitmap=" + bitmap);

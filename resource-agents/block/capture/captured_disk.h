@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/vm/change_record.h"
 #include "clusterd/os/descriptor.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/block/nbd/source_disk.h"
@@ -29,9 +30,10 @@ struct CapturedDisk {
 // no lock and writes nothing, because another node may start the VM at any time (D7).
 class ServedImages {
  public:
-  // `bases` are as in CapturedDisk. Fails if the image or one of these bitmaps cannot be opened.
+  // `bases` are as in CapturedDisk, and are in the image or in `record`. Fails if the image or one
+  // of these bitmaps cannot be opened.
   [[nodiscard]] Status add(const JobContext& context, DiskImage image,
-                           std::map<std::string, std::string> bases);
+                           std::map<std::string, std::string> bases, const ChangeRecord& record);
   // Call this once, right before the reader starts.
   [[nodiscard]] Result<std::vector<CapturedDisk>> connect(int connections);
 

@@ -263,7 +263,8 @@ class StoppedSource final : public DomainSource {
     std::vector<std::string> backing_files;
     const Status ran = run_job([&](JobContext& job) {
       for (const block::DiskImage& image : images_) {
-        const auto node = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix);
+        const auto node = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix,
+                                                       sent_.changed_blocks);
         if (!node) return void(inspected = node.error());
         add_disk(state, image.target, node.value());
         const std::vector<std::string>& files = node.value().backing_files;
@@ -306,7 +307,8 @@ class StoppedSource final : public DomainSource {
       if (!disk.bitmap.empty()) {
         bases[disk.bitmap] = disk_bitmap_name(kReplicationBitmapPrefix, disk.bitmap, disk.target);
       }
-      if (const Status added = served.add(job, images_[i], bases); !added) return added.error();
+      const Status added = served.add(job, images_[i], bases, sent_.changed_blocks);
+      if (!added) return added.error();
     }
     auto disks = served.connect(kSourceConnections);
     if (!disks) return disks.error();

@@ -180,6 +180,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
                      kRecordedXmlLimit + kFormerDisksLimit + kFormerStorageLimit + kRestoresLimit +
                      (kEndedTaskLimit + nodes) * kTaskAllowance + nodes * kNodeAllowance +
                      stored_size(config);
+  if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *

@@ -59,6 +59,7 @@ void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor
   }
   vm.generation = vm.generation.next();
   vm.holders.try_emplace(executor);
+  vm.disks.changed_blocks.clear();
   vm.definition.disks.insert(disks.begin(), disks.end());
   claim_resources(state, vm, executor.node);
   // The time that a job takes depends on the size of the disks, so this operation has no deadline.

@@ -141,7 +141,7 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
           declaration, plan.generation, share == work.bandwidth.end() ? 0 : share->second, {}};
     }
     request.sent.at(assigned.plan).vms[id] = {replicated_vm(state, id), assigned.active,
-                                              assigned.run};
+                                              assigned.run, state.vms.at(id).disks.changed_blocks};
   }
   request.members.emplace();
   for (const auto& [name, plan] : state.sites.plans) {

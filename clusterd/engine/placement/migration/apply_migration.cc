@@ -9,6 +9,7 @@
 #include "clusterd/engine/placement/scheduler/make_room.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
@@ -142,6 +143,7 @@ void close_transfer(ClusterState& state, const VmOperationResult& body, VmState&
     record_migration(state, body.op, TaskOutcome::failed, source.node, body.vm,
                      notice::migration_lost_guest(vm.name, result_reason(body)));
   }
+  keep_change_record(state, vm, VmOpKind::migrate, copied ? body.changed_blocks : ChangeRecord());
   leave_source(state, body.vm, vm, source,
                copied ? VmOpKind::migrate_finish : VmOpKind::migrate_cleanup);
 }

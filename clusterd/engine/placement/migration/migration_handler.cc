@@ -1,6 +1,7 @@
 #include "clusterd/engine/placement/migration/migration_handler.h"
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/migration.h"
@@ -69,7 +70,9 @@ void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperat
                             VmOpKind kind) {
   if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline) {
     const ClusterState& state = context.state();
-    context.emit(FinishMigration{operation.id, vm, start_timeout(state, state.vms.at(vm))});
+    const VmState& arrived = state.vms.at(vm);
+    context.emit(FinishMigration{operation.id, vm, start_timeout(state, arrived),
+                                 arrived.disks.changed_blocks});
   } else {
     context.emit(DispatchStop{operation.id, vm, Duration(0), context.timers().destroy_timeout});
   }
@@ -163,7 +166,7 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
     context.wake_at(local.cancel_at);
     context.emit(DispatchMigration{operation.id, id, target,
                                    has_address ? declaration->address : node_name(state, target),
-                                   settings});
+                                   settings, tracks_changes(state, id)});
     return;
   }
   // An earlier daemon may have begun the copy. RevokeAndQuery ends it before the query.

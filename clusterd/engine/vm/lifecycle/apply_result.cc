@@ -4,6 +4,7 @@
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
@@ -100,6 +101,7 @@ void close_stop(ClusterState& state, const VmOperationResult& body, VmState& vm,
   }
   if (body.state != DomainState::absent) return close_ineffective_stop(state, body, vm, operation);
   vm.last_host = host;
+  keep_change_record(state, vm, VmOpKind::stop, body.changed_blocks);
   if (cause == Cause::preempted || empties_node(cause)) vm.next_cause = cause;
   if (vm.restart_requested) vm.next_cause = Cause::restart_command;
   // A stop that an operator has also requested is not a failure.

@@ -69,6 +69,9 @@ void await_first_tier(const ClusterState& state, VmState& vm, NodeId node) {
 void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
                 ObservedState observed) {
   observed.at = state.time;
+  // The record lacks the writes of a guest that has run again. A migration's copy waits for it.
+  const bool is_copy = vm.operation && migrates_to(*vm.operation, host);
+  if (observed.state != DomainState::absent && !is_copy) vm.disks.changed_blocks.clear();
   ObservedState& current = vm.holders[host];
   const bool health_changed = current.health != observed.health;
   if (health_changed) update_correlated_failures(state, id, host, Moment::before_a_change);

@@ -8,6 +8,7 @@
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/vm.h"
 
@@ -65,6 +66,7 @@ void VmExecutor::on(StepContext& context, const VmOperationEnded& event) {
   local.result.diagnostics = event.diagnostics;
   local.result.start_error = event.start_error;
   local.result.external = event.external;
+  local.result.changed_blocks = event.changed_blocks;
   local.final_devices = event.devices;
   local.result.reason = local.cancel_reason;
   if (local.kind == VmOpKind::migrate) local.result.cause = domains_.stop_cause(event.vm);
@@ -243,6 +245,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
     if (!vm.restraints.forced_off) {
       stop.shutdown_timeout = effective_shutdown_timeout(state, vm, operation.cause);
       if (conditional) stop.diagnostics = health_.diagnostics(id, vm);
+      stop.records_changes = !conditional && tracks_changes(state, id);
       local.awaits_guest = true;
     }
     context.emit(std::move(stop));
@@ -270,6 +273,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
                       start_timeout(state, vm)};
   start.firmware = vm.firmware.files;
   start.changes = vm.definition.changes;
+  start.changed_blocks = vm.disks.changed_blocks;
   const VmRestore* restore = find_restore(state, id);
   start.instant = restore != nullptr && restore->boot == operation.id;
   context.emit(std::move(start));

@@ -1,5 +1,6 @@
 // The parts of a capture that need no running guest. tests/lab/scenarios/backup_capture.py tests
 // the rest.
+#include <fcntl.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -8,8 +9,11 @@
 
 #include "clusterd/os/tool.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/capture/capture_record.h"
+#include "resource-agents/block/capture/captured_disk.h"
 #include "resource-agents/block/capture/scratch_file.h"
+#include "resource-agents/block/capture/stopped_changes.h"
 #include "resource-agents/block/guest/qmp.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/block/job/job_directory.h"
@@ -180,6 +184,62 @@ TEST_CASE("a bitmap is unusable after a change of the disk that it cannot record
     std::fstream(base) << 'b';
   }
   CHECK_FALSE(is_usable());
+}
+
+TEST_CASE("QEMU continues the bitmaps of a change record, which count only after a clean close") {
+  const test::TemporaryFolder folder;
+  const std::string path = folder.path + "/bitmaps";
+  const std::uint64_t size = GENERATE(64 * kMebibyte + 512, kMebibyte << 20);
+  const std::uint64_t block = change_block_size(size);
+  const auto last = static_cast<std::uint32_t>((size - 1) / block);
+  const Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT, 0600));
+  const DiskChanges changes{size, {{"empty", {}}, {"older", {{7, 17}, {last, UINT32_MAX}}}}};
+  REQUIRE(write_bitmap_image(file.get(), changes, ImageData::internal));
+  REQUIRE(succeeds({"qemu-img", "check", path}));
+  const std::string write = "write " + std::to_string(3 * block) + " 512";
+  REQUIRE(succeeds({"qemu-io", "-c", write, path}));
+  const ChangedBlocks expected{{"empty", {{3, 4}}}, {"older", {{3, 4}, {7, 17}, {last, last + 1}}}};
+  CHECK(read_bitmap_image(file.get(), size).value() == expected);
+  CHECK_FALSE(read_bitmap_image(file.get(), size + 512));
+  CHECK_FALSE(succeeds({"qemu-io", "-c", write, "-c", "sigraise 9", path}));
+  CHECK_FALSE(read_bitmap_image(file.get(), size));
+}
+
+TEST_CASE("the change record of a stopped VM counts only while its file is unchanged (V6)") {
+  Bench bench;
+  const std::string path = bench.folder.path + "/disk";
+  std::ofstream(path) << std::string(kMebibyte, 'a');
+  const std::string xml = "<domain><devices><disk><source file='" + path +
+                          "'/><target dev='vda'/></disk></devices></domain>";
+  const DiskImage image = find_disk_image(bench.session, xml, "vda").value();
+  ChangeRecord record{{"vda", {kMebibyte, {{"point", {{1, 2}}}}, file_version(image)}}};
+  const auto is_usable = [&] {
+    const BlockNode node = inspect_tracked_image(bench.context, image, "point", record).value();
+    const bool served = ServedImages().add(bench.context, image, {{"", "point"}}, record).ok();
+    CHECK(std::ranges::any_of(node.bitmaps, &DirtyBitmap::usable) == served);
+    return served;
+  };
+  REQUIRE(is_usable());
+
+  SECTION("a program writes and restores the time of modification") {
+    const auto modified = std::filesystem::last_write_time(path);
+    std::fstream(path) << 'b';
+    std::filesystem::last_write_time(path, modified);
+  }
+  SECTION("the record is that of a migration") {
+    record.at("vda").file.reset();
+  }
+  CHECK_FALSE(is_usable());
+}
+
+TEST_CASE("a change record that is too large loses its shortest gaps, and no changed block") {
+  ChangeRecord record{{"vda", {kMebibyte, {{"a", {{0, 1}, {3, 4}, {6, 7}, {20, 21}}}}}},
+                      {"vdb", {kMebibyte, {{"a", {{0, 1}, {2, 3}, {5, 6}}}, {"b", {}}}}}};
+  coarsen(record, 5);
+  CHECK(record["vda"].bitmaps == ChangedBlocks{{"a", {{0, 4}, {6, 7}, {20, 21}}}});
+  CHECK(record["vdb"].bitmaps == ChangedBlocks{{"a", {{0, 3}, {5, 6}}}, {"b", {}}});
+  coarsen(record, 1);
+  CHECK(record["vda"].bitmaps == ChangedBlocks{{"a", {{0, 21}}}});
 }
 
 }  // namespace

@@ -1,0 +1,163 @@
+#include "resource-agents/block/handover/bitmap_carrier.h"
+
+#include <fmt/core.h>
+
+#include <condition_variable>
+#include <optional>
+#include <utility>
+
+#include "clusterd/domain/running_devices.h"
+#include "resource-agents/block/handover/handover.h"
+
+namespace clusterd::block {
+
+// The two points at which an operation and its steps wait for each other.
+class BitmapCarrier::Rendezvous {
+ public:
+  // For the operation.
+  VmOperationEnded perform(const Perform& operation) {
+    constexpr Duration kLongestWait{2000};
+    std::unique_lock lock(mutex_);
+    changed_.wait_for(lock, kLongestWait, [&] { return prepared_ || record_; });
+    lock.unlock();
+    VmOperationEnded ended = operation();
+    lock.lock();
+    done_ = ended.outcome == Outcome::done;
+    changed_.notify_all();
+    if (prepared_) changed_.wait_for(lock, kLongestWait, [&] { return record_.has_value(); });
+    ended.changed_blocks = record_.value_or(ChangeRecord());
+    return ended;
+  }
+
+  // Lets the operation begin. Returns true when it is done, and false if it is not, or if the
+  // daemon stops first.
+  bool await_operation(const JobRunner& runner) {
+    std::unique_lock lock(mutex_);
+    prepared_ = true;
+    changed_.notify_all();
+    while (!done_ && !runner.stopping()) changed_.wait_for(lock, Duration(100));
+    return done_.value_or(false);
+  }
+
+  // Lets the operation return. Only the first call has an effect.
+  void finish(ChangeRecord record) {
+    const std::lock_guard lock(mutex_);
+    if (!record_) record_ = std::move(record);
+    changed_.notify_all();
+  }
+
+ private:
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  bool prepared_ = false;
+  std::optional<bool> done_;
+  std::optional<ChangeRecord> record_;
+};
+
+namespace {
+
+// QEMU's replies can have any form, for which the JSON library throws.
+Status catch_invalid_reply(const std::function<Status()>& step) {
+  try {
+    return step();
+  } catch (const nlohmann::json::exception& error) {
+    return Error{error.what()};
+  }
+}
+
+}  // namespace
+
+void BitmapCarrier::on_io_error(VmId vm) {
+  const std::lock_guard lock(mutex_);
+  if (const auto found = had_io_error_.find(vm); found != had_io_error_.end()) found->second = true;
+}
+
+// A forced stop does not wait at all.
+VmOperationEnded BitmapCarrier::around(const DispatchStop& request, const Perform& perform) {
+  const bool wanted = request.records_changes && request.shutdown_timeout > Duration(0);
+  return wanted ? hand_over(request.vm, true, perform) : perform();
+}
+
+VmOperationEnded BitmapCarrier::around(const DispatchMigration& request, const Perform& perform) {
+  return request.records_changes ? hand_over(request.vm, false, perform) : perform();
+}
+
+// The guest is not held back. Its firmware runs for longer than track() takes.
+VmOperationEnded BitmapCarrier::around(const DispatchStart& request, const Perform& perform) {
+  if (request.changed_blocks.empty() || request.instant) return perform();
+  const auto steps = [request](JobRunner& runner, libvirt::Session& session,
+                               Rendezvous& rendezvous) -> Status {
+    IncomingChanges changes(session, request.vm, request.changed_blocks);
+    const auto xml = domain::apply_changes(request.xml, request.changes);
+    const Status checked = xml ? changes.check_files(xml.value()) : xml.error();
+    if (!checked || !rendezvous.await_operation(runner)) return checked;
+    const Status tracked = changes.track();
+    return tracked ? changes.complete() : tracked;
+  };
+  return run_beside(request.vm, steps, perform);
+}
+
+VmOperationEnded BitmapCarrier::around(const FinishMigration& request, const Perform& perform) {
+  if (request.changed_blocks.empty()) return perform();
+  const auto steps = [request](JobRunner& runner, libvirt::Session& session,
+                               Rendezvous& rendezvous) -> Status {
+    IncomingChanges changes(session, request.vm, request.changed_blocks);
+    const Status tracked = changes.track();
+    return tracked && rendezvous.await_operation(runner) ? changes.complete() : tracked;
+  };
+  return run_beside(request.vm, steps, perform);
+}
+
+VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& perform) {
+  const auto steps = [vm, stops](JobRunner& runner, libvirt::Session& session,
+                                 Rendezvous& rendezvous) -> Status {
+    OutgoingChanges changes(session, vm);
+    const auto needed = changes.inspect();
+    if (!needed || !needed.value()) return needed ? ok_status() : needed.error();
+    Status outcome = ok_status();
+    const auto record = [&](const std::string& directory) -> Status {
+      const Status begun = changes.begin(directory);
+      if (!begun || !rendezvous.await_operation(runner)) return begun;
+      auto collected = changes.collect(stops);
+      if (!collected) return collected.error();
+      rendezvous.finish(std::move(collected).value());
+      return ok_status();
+    };
+    // If the guest stays here, the operation also waits for the end of the mirror jobs.
+    const Status ran = runner.run_job(
+        session, [] { return false; },
+        [&](JobContext& job) {
+          outcome = catch_invalid_reply([&] { return record(job.directory); });
+        });
+    return ran ? outcome : ran;
+  };
+  std::unique_lock lock(mutex_);
+  had_io_error_[vm] = false;
+  lock.unlock();
+  VmOperationEnded ended = run_beside(vm, steps, perform);
+  lock.lock();
+  const auto error = had_io_error_.extract(vm);
+  if (!error || error.mapped()) ended.changed_blocks.clear();
+  return ended;
+}
+
+VmOperationEnded BitmapCarrier::run_beside(VmId vm, const Steps& steps, const Perform& perform) {
+  const std::shared_ptr<JobRunner> runner = runner_.lock();
+  if (!runner || runner->stopping()) return perform();
+  const auto rendezvous = std::make_shared<Rendezvous>();
+  const auto end = [runner, rendezvous, vm](const Status& outcome) {
+    rendezvous->finish({});
+    if (outcome) return;
+    runner->options().log(
+        fmt::format("The record of changed blocks of the VM {} is lost, so its next backup or "
+                    "replication reads the whole disk: {}",
+                    vm.str(), outcome.error().message));
+  };
+  const Status started = runner->start([=](libvirt::Session& session) {
+    end(catch_invalid_reply([&] { return steps(*runner, session, *rendezvous); }));
+  });
+  if (!started) end(started);
+  return rendezvous->perform(perform);
+}
+
+}  // namespace clusterd::block

@@ -1,0 +1,39 @@
+// BitmapCarrier: runs the steps of handover.h on a thread of their own, so that an operation waits
+// for them only briefly (D7). Steps that are late stay correct. Thread-safe.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <mutex>
+
+#include "resource-agents/block/job/job_runner.h"
+#include "resource-agents/libvirt/change_carrier.h"
+
+namespace clusterd::block {
+
+class BitmapCarrier final : public libvirt::ChangeCarrier {
+ public:
+  // Call this before the first operation. The runner itself needs the hypervisor.
+  void use(const std::shared_ptr<JobRunner>& runner) { runner_ = runner; }
+  // A failed write can change a part of a disk, but QEMU does not mirror it. This discards the
+  // record that is being made for the VM.
+  void on_io_error(VmId vm);
+
+  VmOperationEnded around(const DispatchStop& request, const Perform& perform) override;
+  VmOperationEnded around(const DispatchMigration& request, const Perform& perform) override;
+  VmOperationEnded around(const DispatchStart& request, const Perform& perform) override;
+  VmOperationEnded around(const FinishMigration& request, const Perform& perform) override;
+
+ private:
+  class Rendezvous;
+  using Steps = std::function<Status(JobRunner&, libvirt::Session&, Rendezvous&)>;
+
+  [[nodiscard]] VmOperationEnded hand_over(VmId vm, bool stops, const Perform& perform);
+  [[nodiscard]] VmOperationEnded run_beside(VmId vm, const Steps& steps, const Perform& perform);
+
+  std::weak_ptr<JobRunner> runner_;
+  std::mutex mutex_;
+  std::map<VmId, bool> had_io_error_;  // of the VMs that are being stopped or migrated
+};
+
+}  // namespace clusterd::block

@@ -1,0 +1,28 @@
+// ChangeCarrier: carries the dirty bitmaps that an image cannot store from one QEMU process to the
+// next. The block layer implements it.
+#pragma once
+
+#include <functional>
+
+#include "clusterd/model/placement/migration.h"
+#include "clusterd/model/vm/vm.h"
+
+namespace clusterd::libvirt {
+
+// Each function calls `perform` once, and returns its result. It waits at most two seconds before
+// and after that call, whatever QEMU and the storage do. A failure costs only the record.
+class ChangeCarrier {
+ public:
+  using Perform = std::function<VmOperationEnded()>;
+
+  virtual ~ChangeCarrier() = default;
+  // These add the change record to the result.
+  [[nodiscard]] virtual VmOperationEnded around(const DispatchStop&, const Perform& perform) = 0;
+  [[nodiscard]] virtual VmOperationEnded around(const DispatchMigration&,
+                                                const Perform& perform) = 0;
+  // These give the request's record to the new QEMU process.
+  [[nodiscard]] virtual VmOperationEnded around(const DispatchStart&, const Perform& perform) = 0;
+  [[nodiscard]] virtual VmOperationEnded around(const FinishMigration&, const Perform& perform) = 0;
+};
+
+}  // namespace clusterd::libvirt
