@@ -52,14 +52,13 @@ void add_argument(CLI::App& app, const Argument& argument) {
     };
     return app.add_option_function<std::string>(name, store, help);
   };
-  CLI::Option* option = std::visit(
-      overloaded{[&](bool* target) { return app.add_flag(name, *target, help); },
-                 [&](std::string* target) { return app.add_option(name, *target, help); },
-                 [&](std::set<std::string>* target) { return app.add_option(name, *target, help); },
-                 add_number, add_time},
-      argument.target);
+  CLI::Option* option =
+      std::visit(overloaded{[&](bool* target) { return app.add_flag(name, *target, help); },
+                            [&](auto* target) { return app.add_option(name, *target, help); },
+                            add_number, add_time},
+                 argument.target);
   option->required(argument.required);
-  if (!std::holds_alternative<bool*>(argument.target) && name != "--reason") {
+  if (!std::holds_alternative<bool*>(argument.target) && name != "--reason" && name != "program") {
     option->check(check_not_empty);
   }
   if (!argument.choices.empty()) option->check(CLI::IsMember(argument.choices));

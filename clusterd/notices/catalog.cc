@@ -25,6 +25,7 @@ struct Registration {
 #include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/calendar.h"
+#include "clusterd/notices/captures.h"
 #include "clusterd/notices/codec.h"
 #include "clusterd/notices/condition_alarms.h"
 #include "clusterd/notices/conditions.h"

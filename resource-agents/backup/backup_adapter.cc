@@ -45,7 +45,7 @@ BackupResult unstarted_job(BackupError error, const std::string& detail) {
 }
 
 Status remove_unused_bitmaps(block::JobContext& context, const RemoveBitmaps& request) {
-  if (!context.await_capture(request.vm, {})) return Error{"the job was cancelled"};
+  if (Status free = context.await_capture(request.vm, request.prefix, {}); !free) return free;
   const auto domain = block::find_active_domain(context.session, request.vm);
   if (!domain) return domain.error();
   if (!domain.value() || !block::is_guest_running(domain.value().get())) return ok_status();

@@ -119,7 +119,9 @@ class BackupRun {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
       std::this_thread::sleep_for(kSupervisionInterval * 5);
     }
-    if (!context_.await_capture(job_.vm.id, {})) return failed_job(BackupError::cancelled, "");
+    const Status admitted = context_.await_capture(job_.vm.id, kBackupBitmapPrefix, {});
+    if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
+    if (EarlyEnd end = end_unless(admitted, BackupError::capture_failed)) return end;
     block::Capture& capture = capture_.emplace(
         context_.session,
         block::CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point,

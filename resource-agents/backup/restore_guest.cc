@@ -11,10 +11,14 @@
 namespace clusterd::backup {
 namespace {
 
+constexpr Duration kRollbackCaptureWait{30'000};
+
 // The bitmaps of raw disks end with QEMU, so they are read through a capture of the paused guest.
 Result<mover::Changes> read_changes(block::JobContext& context, const mover::Repository& repository,
                                     VmId vm, const std::set<std::string>& targets) {
-  if (!context.await_capture(vm, {})) return Error{"the job was cancelled"};
+  // The guest is paused, so this wait has a limit.
+  const Status admitted = context.await_capture(vm, kBackupBitmapPrefix, kRollbackCaptureWait);
+  if (!admitted) return admitted.error();
   block::Capture capture(context.session, {.domain = vm,
                                            .directory = context.directory,
                                            .prefix = kBackupBitmapPrefix,

@@ -89,6 +89,7 @@ LAYERS = {
                            "clusterd/adapters/control/control_client.h",
                            "clusterd/adapters/corosync/corosync_settings.h",
                            "clusterd/os/child_process.h",
+                           "clusterd/os/pause_lock.h",
                            "clusterd/os/tool.h",
                            "clusterd/adapters/corosync/qdevice_status.h",
                            "clusterd/adapters/host/disk_locks.h",

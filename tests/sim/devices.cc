@@ -94,7 +94,10 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   RunningDevices& devices = domain->second.devices;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
   if (devices.empty() || migrating || domain->second.state != DomainState::running) return false;
-  if (domain->second.on_overlay || env_.world.backups.captures.contains(vm)) return false;
+  // Of these changes, QEMU accepts only an external snapshot during a capture.
+  const auto& backups = env_.world.backups;
+  const bool is_snapshot = key == kBootDisk && !source.empty() && !backups.disks.contains(source);
+  if (domain->second.on_overlay || (backups.captures.contains(vm) && !is_snapshot)) return false;
   env_.trace.log([&] {
     return name_of(host_.id) + "      virsh sets " + key + " of " + name_of(vm) + " to " +
            (source.empty() ? "nothing" : source);

@@ -32,5 +32,9 @@ namespace clusterd::ctl {
 [[nodiscard]] int command_vms(const Options& options, VmCommand request,
                               const NameSelection& selection);
 [[nodiscard]] Command vm_console_command();  // vm console
+[[nodiscard]] Command vm_pause_captures_command();  // vm pause-captures
+// Returns the URI of this host's libvirt if the domain is known to be active there.
+[[nodiscard]] std::optional<std::string> local_uri_of_domain(const Options& options,
+                                                             const std::string& uuid);
 
 }  // namespace clusterd::ctl

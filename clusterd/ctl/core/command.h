@@ -16,9 +16,10 @@ namespace clusterd::ctl {
 
 // A positional argument such as "name", or an option such as "-f,--file".
 struct Argument {
-  // A bool makes the option a flag, and a set makes it repeatable.
-  using Target = std::variant<bool*, std::string*, std::set<std::string>*,
-                              std::optional<std::uint64_t>*, std::optional<ClusterTime>*>;
+  // A bool makes the option a flag, and a set makes it repeatable. A vector keeps the order.
+  using Target =
+      std::variant<bool*, std::string*, std::set<std::string>*, std::vector<std::string>*,
+                   std::optional<std::uint64_t>*, std::optional<ClusterTime>*>;
 
   std::string name;
   Target target;  // receives the value, so it must have static storage duration

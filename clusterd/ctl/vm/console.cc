@@ -12,9 +12,7 @@
 #include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
-namespace {
 
-// Returns the URI of this host's libvirt if the domain is known to be active there.
 std::optional<std::string> local_uri_of_domain(const Options& options, const std::string& uuid) {
   const auto loaded = config::load_node_settings("/etc/clusterd/clusterd.yaml");
   const auto* settings = std::get_if<config::NodeSettings>(&loaded);
@@ -25,6 +23,8 @@ std::optional<std::string> local_uri_of_domain(const Options& options, const std
   if (active && active.value().output.find(uuid) != std::string::npos) return uri;
   return std::nullopt;
 }
+
+namespace {
 
 int open_console(const Options& options, const std::string& name, bool force) {
   const auto selected = query_selected(options, Selectable::vms, {{name}, ""});

@@ -153,6 +153,7 @@ Commands vm_commands() {
                 "Confirm that the disks of a VM were moved to the storage that a node has now",
                 "--node", "A node that has the current disks"),
       vm_console_command(),
+      vm_pause_captures_command(),
       vm_export_command(),
       vm_diff_command(),
       diagnostics_command()};

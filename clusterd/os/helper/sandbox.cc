@@ -169,6 +169,7 @@ Status filter_system_calls(SystemCalls calls) {
     add("clone", {{0, SCMP_CMP_MASKED_EQ, CLONE_THREAD, CLONE_THREAD}});
     add("tgkill", {{0, SCMP_CMP_EQ, static_cast<scmp_datum_t>(::getpid()), 0}});  // for abort()
     add("fcntl", {{1, SCMP_CMP_LE, F_SETFL, 0}});  // F_SETOWN could signal another process
+    add("fcntl", {{1, SCMP_CMP_EQ, F_SETLK, 0}});
   } else {
     add(kAdministrativeCalls);
     add("clone", {{0, SCMP_CMP_MASKED_EQ, CLONE_NEWUSER, CLONE_NEWUSER}});

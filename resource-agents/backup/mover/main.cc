@@ -1,5 +1,6 @@
 // clusterd-mover: moves the data of one backup job. docs/reference/man/clusterd-mover.8.md
 // describes it.
+#include <sys/resource.h>
 #include <sys/stat.h>
 
 #include <iostream>
@@ -12,6 +13,9 @@
 namespace clusterd::mover {
 namespace {
 
+// Guests and replication come before a backup. restic inherits this, and the I/O priority follows.
+constexpr int kBackupNice = 10;
+
 constexpr const char* kUsage = R"(Usage: clusterd-mover < REQUEST
 
 Reads one request as JSON, and prints its progress and its result as lines of JSON.
@@ -21,6 +25,9 @@ clusterd and clusterctl run this program.
 Reply handle(const std::string& input) {
   const auto request = decode_request(input);
   if (!request) return Failure{FailureCode::internal, request.error().message};
+  if (std::holds_alternative<Backup>(request.value().action)) {
+    ::setpriority(PRIO_PROCESS, 0, kBackupNice);
+  }
   const Status confined = helper::enter_sandbox(helper::mounting_sandbox());
   if (!confined) return Failure{FailureCode::internal, confined.error().message};
   if (auto failure = enter_private_namespace()) return *failure;

@@ -16,19 +16,33 @@
 
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/libvirt/external_migration.h"
 
 namespace clusterd::block {
 namespace {
 
 constexpr const char* kQemuStateDirectory = "/var/lib/libvirt/qemu";
-// libvirt numbers its descriptor sets from zero. Every capture uses the same numbers, because QEMU
-// closes the descriptors of a set only while the guest runs, and else at the next use of the set.
-constexpr std::size_t kFirstDescriptorSet = 1U << 30;
 constexpr Duration kHandshakeEnded{15'000};  // QEMU drops a handshake after 10 s
 constexpr Duration kJobEndTimeout{5000};
-constexpr Duration kJobPollInterval{20};
+constexpr Duration kExportEndTimeout{1000};
+constexpr Duration kJobPollInterval{5};
 // The largest reply to a reader, with room for the kernel's overhead.
 constexpr std::uint64_t kNeededSocketBuffer = 192 * 1024;
+
+// libvirt numbers its descriptor sets from zero. Every capture of a consumer uses the same numbers,
+// because QEMU closes the descriptors of a set only while the guest runs, and else at its next use.
+std::size_t first_descriptor_set(const std::string& prefix) {
+  return (1U << 30) + (prefix == kReplicationBitmapPrefix ? 1U << 16 : 0);
+}
+
+Error disks_changed() {
+  return {"the domain's disks have changed while the capture was prepared"};
+}
+
+// Returns whether an entry in QEMU's list of jobs or exports has an id that begins with `stem`.
+bool has_id(const nlohmann::json& entry, const std::string& stem) {
+  return entry.is_object() && entry.value("id", "").starts_with(stem);
+}
 
 // Returns the directory that libvirt has made for this run of the domain. QEMU may create a socket
 // there, whatever its user and its AppArmor profile are.
@@ -114,7 +128,13 @@ Status check_no_other_job(libvirt::Session& session, virDomainPtr domain) {
   }
   const auto block_jobs = Monitor(session, domain).run("query-jobs", {});
   if (!block_jobs) return block_jobs.error();
-  if (job.type == VIR_DOMAIN_JOB_NONE && block_jobs.value().empty()) return ok_status();
+  const auto is_capture = [](const auto& entry) {
+    return has_id(entry, kCaptureNameStem) && entry.value("type", "") == "backup";
+  };
+  if (job.type == VIR_DOMAIN_JOB_NONE &&
+      std::all_of(block_jobs.value().begin(), block_jobs.value().end(), is_capture)) {
+    return ok_status();
+  }
   return Error{"the domain has another job; see `virsh domjobinfo` and `virsh blockjob`"};
 }
 
@@ -123,7 +143,7 @@ bool has_connections(const std::string& socket) {
   std::ifstream table("/proc/net/unix");
   int found = 0;
   for (std::string line; std::getline(table, line);) found += line.ends_with(" " + socket) ? 1 : 0;
-  return found != 1;
+  return found > 1;
 }
 
 // Deleting an export closes its connections in QEMU's main thread, which is safe. Only then may the
@@ -141,6 +161,22 @@ Status disconnect_readers(const Monitor& monitor, const std::string& directory,
     }
   }
   return ok_status();
+}
+
+// Waits briefly until the capture's exports are gone, so that no connection closes during the next
+// drain. Returns whether another capture has an export.
+Result<bool> await_end_of_exports(const Monitor& monitor, const std::string& directory) {
+  const auto deadline = libvirt::Clock::now() + kExportEndTimeout;
+  for (;; std::this_thread::sleep_for(kJobPollInterval)) {
+    const auto exports = monitor.run("query-block-exports", {});
+    if (!exports) return exports.error();
+    const auto count = [&](const std::string& stem) {
+      return std::count_if(exports.value().begin(), exports.value().end(),
+                           [&](const auto& entry) { return has_id(entry, stem); });
+    };
+    const auto own = count(export_name(directory, ""));
+    if (own == 0 || libvirt::Clock::now() > deadline) return count(kCaptureNameStem) > own;
+  }
 }
 
 // QEMU's main loop hangs for good if the server is stopped during a handshake. Such a connection
@@ -166,9 +202,12 @@ Status delete_scratch_node(const Monitor& monitor, const std::string& node) {
   return Error{"QEMU has not ended the backup job yet"};
 }
 
-// The scratch nodes are the first objects that a capture creates, and the last that it deletes.
-// Without them, an NBD server belongs to another program.
-Status end_jobs(const Monitor& monitor, const std::string& directory, const CaptureRecord& record) {
+// A capture has scratch nodes before it uses the NBD server, and deletes them last. Without them,
+// a server is that of another capture or program. The last capture with an export stops it.
+Status end_jobs(const Monitor& monitor, const std::string& directory, const CaptureRecord& record,
+                CaptureGroup::Server& server) {
+  const auto server_is_used = await_end_of_exports(monitor, directory);
+  if (!server_is_used) return server_is_used.error();
   const auto nodes = monitor.block_nodes();
   if (!nodes) return nodes.error();
   std::vector<std::string> attached;
@@ -183,8 +222,9 @@ Status end_jobs(const Monitor& monitor, const std::string& directory, const Capt
     const auto cancelled = monitor.attempt("job-cancel", {{"id", node}});
     if (!cancelled) return cancelled.error();
   }
-  if (!attached.empty() && !record.socket.empty()) {
+  if (!attached.empty() && !record.socket.empty() && !server_is_used.value()) {
     if (Status stopped = stop_server(monitor, record.socket); !stopped) return stopped;
+    server = {};
   }
   for (const std::string& node : attached) {
     if (Status deleted = delete_scratch_node(monitor, node); !deleted) return deleted;
@@ -195,7 +235,7 @@ Status end_jobs(const Monitor& monitor, const std::string& directory, const Capt
 // The QEMU of a paused guest keeps the files open, so they are emptied to free their space.
 Status release_scratch_files(const Monitor& monitor, const std::string& directory,
                              const CaptureRecord& record) {
-  std::size_t set = kFirstDescriptorSet;
+  std::size_t set = first_descriptor_set(record.prefix);
   for (const std::string& target : record.targets) {
     const auto removed = monitor.attempt("remove-fd", {{"fdset-id", set++}});
     if (!removed) return removed.error();
@@ -308,20 +348,9 @@ Status Capture::reserve() {
 }
 
 Status Capture::track() {
-  std::size_t set = kFirstDescriptorSet;
-  for (const Disk& disk : disks_) {
-    if (Status attached = attach_scratch(disk, set++); !attached) return attached;
-  }
-  // From now on, QEMU rejects snapshots and copies of the disks. Until now it did not.
-  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
-  const auto live = inspect_disks(session_, domain_.get());
-  if (!live) return live.error();
-  const Error changed{"the domain's disks have changed while the capture was prepared"};
-  if (image_indexes(live.value().xml) != image_indexes(xml_)) return changed;
+  const CaptureGroup::Turn turn(CaptureGroup::of(request_.domain));
+  if (!turn.status()) return turn.status();
   for (Disk& disk : disks_) {
-    const auto node = live.value().nodes.find(disk.target);
-    if (node == live.value().nodes.end() || node->second.size != disk.node.size) return changed;
-    disk.node = node->second;
     if (request_.shared.contains(disk.target)) continue;
     if (Status tracked = track_disk(disk); !tracked) return tracked;
   }
@@ -336,10 +365,13 @@ Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
   const nlohmann::json file = {{"driver", "file"},
                                {"filename", fmt::format("/dev/fdset/{}", descriptor_set)},
                                {"locking", "off"}};
+  // QEMU rejects a snapshot of a node that is a backing image, so a filter stands in between.
+  // Without rules, blkdebug does nothing. A `raw` node would hide the disk's backing chain.
+  const nlohmann::json backing = {{"driver", "blkdebug"}, {"image", disk.node.name}};
   const auto added = monitor().run("blockdev-add", {{"driver", "qcow2"},
                                                     {"node-name", disk.scratch_node},
                                                     {"file", file},
-                                                    {"backing", disk.node.name}});
+                                                    {"backing", backing}});
   return added ? ok_status() : added.error();
 }
 
@@ -366,7 +398,17 @@ Status Capture::track_disk(Disk& disk) {
                              helper_name(disk.scratch_node));
 }
 
+// Both halves need one turn. If another capture began between them, its filter would come between
+// the scratch node and the disk, and QEMU could not insert this capture's filter below it.
 Status Capture::begin() {
+  const CaptureGroup::Turn turn(CaptureGroup::of(request_.domain));
+  if (!turn.status()) return turn.status();
+  std::size_t set = first_descriptor_set(request_.prefix);
+  for (const Disk& disk : disks_) {
+    if (Status attached = attach_scratch(disk, set++); !attached) return attached;
+  }
+  // From now on, QEMU rejects commits and copies of the disks. Until now it did not.
+  if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
   nlohmann::json actions = nlohmann::json::array();
   for (const Disk& disk : disks_) {
     const nlohmann::json job = {{"job-id", disk.scratch_node},
@@ -379,19 +421,41 @@ Status Capture::begin() {
   return begun ? ok_status() : begun.error();
 }
 
-Result<Descriptor> Capture::start_server() {
+// After a snapshot or a resize before the instant, the bitmaps lack changes that the capture has.
+Status Capture::check_disks_unchanged() {
+  const auto live = inspect_disks(session_, domain_.get());
+  if (!live) return live.error();
+  if (image_indexes(live.value().xml) != image_indexes(xml_)) return disks_changed();
+  for (const Disk& disk : disks_) {
+    const auto node = live.value().nodes.find(disk.target);
+    if (node == live.value().nodes.end() || node->second.size != disk.node.size) {
+      return disks_changed();
+    }
+    const auto usable = usable_bitmaps(node->second.bitmaps, request_.prefix, disk.target);
+    if (!std::ranges::includes(usable, disk.bases)) return disks_changed();
+  }
+  return ok_status();
+}
+
+// Starts the NBD server, unless another capture has done so.
+Status Capture::join_server(CaptureGroup::Server& server) {
   const auto directory = private_directory(domain_.get());
   if (!directory) return directory.error();
   record_.socket = directory.value() + "/capture.sock";
   const Status recorded = write_capture_record(request_.directory, record_);
   if (!recorded) return recorded.error();
   const nlohmann::json address = {{"type", "unix"}, {"data", {{"path", record_.socket}}}};
-  // QEMU's default of 100 connections would limit a VM to 25 disks.
-  const std::size_t connections = disks_.size() * request_.connections;
+  // QEMU's default of 100 connections would limit a VM to 16 disks. Zero means no limit.
   const auto started =
-      monitor().attempt("nbd-server-start", {{"addr", address}, {"max-connections", connections}});
+      monitor().attempt("nbd-server-start", {{"addr", address}, {"max-connections", 0}});
   if (!started) return started.error();
-  if (started.value()) return take_socket(record_.socket);
+  if (started.value()) {
+    server = {};
+    auto file = take_socket(record_.socket);
+    if (!file) return file.error();
+    server = {record_.socket, std::move(file).value()};
+  }
+  if (server.path == record_.socket) return ok_status();
   const Error rejected{"QEMU cannot start an NBD server at " + std::exchange(record_.socket, "") +
                        "; another program may be running a backup"};
   const Status noted = write_capture_record(request_.directory, record_);
@@ -426,9 +490,30 @@ Status Capture::add_export(const Disk& disk) {
   return exported ? ok_status() : exported.error();
 }
 
+// An administrator's snapshot drains the disks too. libvirt rewrites the domain's status file when
+// it begins that job, and delays monitor commands until the job has ended.
+Status Capture::watch_libvirt_jobs() {
+  if (xml_.find("iothread") == std::string::npos) return ok_status();
+  const std::string file = std::string(virDomainGetName(domain_.get())) + ".xml";
+  const auto on_change = [this, file](const std::string&, const std::set<std::string>& names) {
+    if (!names.empty() && !names.contains(file) && !names.contains(file + ".new")) return;
+    const CaptureGroup::Pause pause(CaptureGroup::of(request_.domain));
+    (void)monitor().attempt("query-status", {});  // a capture does not need libvirt to continue
+  };
+  try {
+    job_watcher_.emplace(Duration(0), on_change).watch(libvirt::kStatusDirectory);
+  } catch (const std::system_error& error) {
+    return Error{error.what()}.in("cannot watch libvirt's jobs");
+  }
+  return ok_status();
+}
+
 Result<std::vector<CapturedDisk>> Capture::connect() {
-  const auto socket_file = start_server();
-  if (!socket_file) return socket_file.error();
+  const CaptureGroup::Turn turn(CaptureGroup::of(request_.domain));
+  if (!turn.status()) return turn.status().error();
+  if (const Status same = check_disks_unchanged(); !same) return same.error();
+  if (const Status watched = watch_libvirt_jobs(); !watched) return watched.error();
+  if (const Status joined = join_server(turn.server()); !joined) return joined.error();
   std::vector<CapturedDisk> captured;
   for (const Disk& disk : disks_) {
     if (const Status added = add_export(disk); !added) return added.error();
@@ -436,13 +521,15 @@ Result<std::vector<CapturedDisk>> Capture::connect() {
   }
   for (CapturedDisk& disk : captured) {
     for (int i = 0; i < request_.connections; ++i) {
-      auto connection = connect_socket(fmt::format("/proc/self/fd/{}", socket_file.value().get()));
+      auto connection = connect_socket(fmt::format("/proc/self/fd/{}", turn.server().file.get()));
       if (!connection) return connection.error();
       // Before the handshake, a connection is in QEMU's main thread, and may be closed safely.
       const auto parked =
           monitor().run("getfd", {{"fdname", parked_name(request_.directory, disk.target, i)}},
                         connection.value().get());
       if (!parked) return parked.error();
+      const Status added = turn.add_reader(request_.directory, connection.value().get());
+      if (!added) return added.error();
       disk.connections.push_back(std::move(connection).value());
     }
   }
@@ -468,14 +555,21 @@ Status end_capture(libvirt::Session& session, const std::string& directory) {
   const CaptureRecord& record = *read.value();
   if (Status up = session.ensure(libvirt::Clock::now() + std::chrono::seconds(2)); !up) return up;
   const libvirt::Domain domain = libvirt::find_domain(session, record.domain);
-  if (!domain) {
-    if (libvirt::last_error_code() == VIR_ERR_NO_DOMAIN) return ok_status();
+  if (!domain && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
     return libvirt::last_error("cannot find the domain");
   }
-  if (virDomainIsActive(domain.get()) == 0) return ok_status();
+  CaptureGroup& group = CaptureGroup::of(record.domain);
+  // This continues even if a reader cannot be paused, because the guest must not wait for it.
+  const CaptureGroup::Turn turn(group);
+  if (!domain || virDomainIsActive(domain.get()) == 0) {
+    group.remove_readers(directory);
+    turn.server() = {};
+    return ok_status();
+  }
   const Monitor monitor(session, domain.get());
   if (Status closed = disconnect_readers(monitor, directory, record); !closed) return closed;
-  if (Status ended = end_jobs(monitor, directory, record); !ended) return ended;
+  group.remove_readers(directory);
+  if (Status ended = end_jobs(monitor, directory, record, turn.server()); !ended) return ended;
   if (Status freed = release_scratch_files(monitor, directory, record); !freed) return freed;
   if (Status settled = settle_bitmaps(monitor, record); !settled) return settled;
   const auto xml = live_xml(session, domain.get());

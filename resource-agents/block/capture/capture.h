@@ -10,6 +10,10 @@
 // reader or of the daemon disconnects nothing. A reader has these obligations:
 // - It never sends NBD_CMD_DISC or an invalid request, and never calls shutdown(2).
 // - It has one command in flight on each connection, whose reply has at most 128 KiB.
+// - It locks the socket while it sends a command; see capture_group.h.
+//
+// A VM can have one capture for each consumer at a time. A capture permits an external snapshot,
+// but QEMU rejects a commit, a block copy and a resize from begin() on (decision 0098).
 #pragma once
 
 #include <cstdint>
@@ -22,6 +26,8 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/directory_watcher.h"
+#include "resource-agents/block/capture/capture_group.h"
 #include "resource-agents/block/capture/capture_record.h"
 #include "resource-agents/block/capture/captured_disk.h"
 #include "resource-agents/block/capture/scratch_file.h"
@@ -51,15 +57,15 @@ class Capture {
   Capture(libvirt::Session& session, CaptureRequest request)
       : session_(session), request_(std::move(request)) {}
 
-  // Finds the disks. Fails if one is missing, or if the domain has another job.
+  // Finds the disks. Fails if one is missing, or if the domain has a job that is no capture.
   [[nodiscard]] Status inspect();
   // Creates the scratch files. Fails if there is not enough space.
   [[nodiscard]] Status reserve();
-  // Gives the scratch files to QEMU, adds the bitmaps of the new point, and removes those that
-  // cannot be trusted.
+  // Adds the bitmaps of the new point, and removes those that cannot be trusted.
   [[nodiscard]] Status track();
   // Fixes the instant. This is the only step for which a guest needs to be frozen.
   [[nodiscard]] Status begin();
+  // Fails if a disk was switched or resized since inspect().
   [[nodiscard]] Result<std::vector<CapturedDisk>> connect();
   // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
   // scratch space runs short, and the capture must then be ended at once.
@@ -83,7 +89,9 @@ class Capture {
   [[nodiscard]] Monitor monitor() const { return {session_, domain_.get()}; }
   [[nodiscard]] Status track_disk(Disk& disk);
   [[nodiscard]] Status attach_scratch(const Disk& disk, std::size_t descriptor_set);
-  [[nodiscard]] Result<Descriptor> start_server();  // returns the socket's file
+  [[nodiscard]] Status check_disks_unchanged();
+  [[nodiscard]] Status join_server(CaptureGroup::Server& server);
+  [[nodiscard]] Status watch_libvirt_jobs();
   [[nodiscard]] Status add_export(const Disk& disk);
 
   libvirt::Session& session_;
@@ -92,6 +100,7 @@ class Capture {
   std::string xml_;
   CaptureRecord record_;
   std::vector<Disk> disks_;
+  std::optional<DirectoryWatcher> job_watcher_;  // its thread uses the members above
 };
 
 struct LiveDisks {

@@ -27,7 +27,7 @@ std::string scratch_name(const std::string& directory, std::size_t disk) {
 }
 
 std::string export_name(const std::string& directory, const std::string& target) {
-  return fmt::format("clusterd-{:016x}-{}", digest_of(directory).value, target);
+  return fmt::format("{}{:016x}-{}", kCaptureNameStem, digest_of(directory).value, target);
 }
 
 std::string parked_name(const std::string& directory, const std::string& target, int connection) {

@@ -13,6 +13,7 @@
 namespace clusterd::block {
 
 inline constexpr int kConnectionsPerDisk = 4;
+inline constexpr const char* kCaptureNameStem = "clusterd-";  // of all names of captures in QEMU
 
 struct CaptureRecord {
   VmId domain;
@@ -20,7 +21,7 @@ struct CaptureRecord {
   std::string point;
   std::set<std::string> targets;
   std::vector<std::string> images;  // libvirt's indexes; each precedes its backing file
-  std::string socket;               // of the NBD server, once the capture may have started it
+  std::string socket;               // of the NBD server, once the capture may use it
   bool confirmed = false;
   int connections = kConnectionsPerDisk;
 

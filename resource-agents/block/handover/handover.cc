@@ -205,6 +205,8 @@ Status IncomingChanges::check_files(const std::string& xml) {
 }
 
 Status IncomingChanges::track() {
+  const CaptureGroup::Turn turn(CaptureGroup::of(vm_));
+  if (!turn.status()) return turn.status();
   auto found = find_active_domain(session_, vm_);
   if (!found) return found.error();
   domain_ = std::move(found).value();
@@ -243,6 +245,8 @@ Status IncomingChanges::track() {
 }
 
 Status IncomingChanges::complete() {
+  const CaptureGroup::Turn turn(CaptureGroup::of(vm_));
+  if (!turn.status()) return turn.status();
   Status outcome = ok_status();
   for (const auto& [target, changes] : record_) {
     const BlockNode& node = live_.nodes.at(target);

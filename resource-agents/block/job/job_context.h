@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 #include "resource-agents/libvirt/firmware_store.h"
@@ -47,9 +48,11 @@ struct JobContext {
   // Calls the function with the daemon's guest agent, unless the daemon is stopping.
   std::function<void(const std::function<void(libvirt::GuestAgent&)>&)> with_agent;
   std::function<void(const std::string&)> log;
-  // Waits until no other job may capture the VM, because QEMU has only one NBD server. From then on
-  // the others wait for this job. Returns false after the timeout, or if the job is cancelled.
-  std::function<bool(VmId, std::optional<Duration> timeout)> await_capture;
+  // Waits until no other job of the consumer with this prefix of bitmaps captures the VM, and no
+  // administrator has paused its captures. From then on, both wait for this job. Fails after the
+  // timeout, or if the job is cancelled. Call it at most once.
+  std::function<Status(VmId, const std::string& prefix, std::optional<Duration> timeout)>
+      await_capture;
 };
 
 }  // namespace clusterd::block

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 #include <system_error>
+#include <thread>
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/pause_lock.h"
 #include "clusterd/os/start_thread.h"
 #include "resource-agents/block/job/job_directory.h"
 #include "resource-agents/libvirt/helper_domains.h"
@@ -74,11 +76,24 @@ Status JobRunner::run_job(libvirt::Session& session, const Cancelled& cancelled,
     if (!closed_) use(agent_);
   };
   context.log = options_.log;
-  context.await_capture = [&](VmId vm, std::optional<Duration> timeout) {
+  std::optional<Descriptor> prevents_pause;  // until the capture has ended
+  context.await_capture = [&](VmId vm, const std::string& prefix,
+                              std::optional<Duration> timeout) -> Status {
     const auto begun = libvirt::Clock::now();
-    return await(
-        [&] { return capturing_.try_emplace(vm, directory.path).first->second == directory.path; },
-        [&] { return cancelled() || (timeout && libvirt::Clock::now() - begun > *timeout); });
+    const auto gives_up = [&] {
+      return context.cancelled() || (timeout && libvirt::Clock::now() - begun > *timeout);
+    };
+    const auto is_first = [&] {
+      return capturing_.try_emplace({vm, prefix}, directory.path).first->second == directory.path;
+    };
+    if (!await(is_first, gives_up)) return Error{"the previous capture of the VM has not ended"};
+    for (;; std::this_thread::sleep_for(kCancellationPoll)) {
+      auto work = try_begin_work(capture_pause_file(options_.run_dir, vm.str()));
+      if (!work) return work.error();
+      prevents_pause = std::move(work).value();
+      if (prevents_pause) return ok_status();
+      if (gives_up()) return Error{"`clusterctl vm pause-captures` is running for the VM"};
+    }
   };
   body(context);
   directory.lock.reset();

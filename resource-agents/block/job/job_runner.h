@@ -10,6 +10,7 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "clusterd/base/result.h"
@@ -73,7 +74,8 @@ class JobRunner : public std::enable_shared_from_this<JobRunner> {
   int threads_ = 0;                  // guarded by mutex_, as are the following
   bool cleaned_up_ = false;
   std::vector<std::shared_ptr<void>> held_;
-  std::map<VmId, std::string> capturing_;  // the directory of the job that may capture a VM
+  // The directory of the job that may capture a VM for the consumer with a prefix.
+  std::map<std::pair<VmId, std::string>, std::string> capturing_;
 };
 
 }  // namespace clusterd::block

@@ -1,10 +1,13 @@
 #include "resource-agents/block/nbd/nbd_source.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
 #include <libnbd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <chrono>
+#include <thread>
 #include <utility>
 
 namespace clusterd::block {
@@ -135,10 +138,12 @@ Status NbdSource::scan(nbd_handle* handle, const std::string& context,
     }
     ExtentReply reply{context, {}};
     const std::uint64_t length = std::min(skipping ? kMaxNbdSkip : window, limit - offset);
-    const std::int64_t cookie =
-        nbd_aio_block_status(handle, length, offset, {ExtentReply::receive, &reply, nullptr}, {},
-                             skipping ? LIBNBD_CMD_FLAG_REQ_ONE : 0);
-    if (Status done = await_command(handle, cookie); !done) return done;
+    const auto cookie = send(handle, [&] {
+      return nbd_aio_block_status(handle, length, offset, {ExtentReply::receive, &reply, nullptr},
+                                  {}, skipping ? LIBNBD_CMD_FLAG_REQ_ONE : 0);
+    });
+    if (!cookie) return cookie.error();
+    if (Status done = await_command(handle, cookie.value()); !done) return done;
     const std::uint64_t before = offset;
     for (std::size_t i = 0; i + 1 < reply.entries.size() && offset < limit; i += 2) {
       const std::uint64_t end = std::min(limit, offset + reply.entries[i]);
@@ -173,10 +178,13 @@ Result<ByteRange> NbdSource::next_extent(nbd_handle* handle, const std::string& 
                                          std::uint64_t begin, std::uint64_t end) {
   while (begin < end) {
     ExtentReply reply{context, {}};
-    const std::int64_t cookie =
-        nbd_aio_block_status(handle, std::min(kMaxNbdSkip, end - begin), begin,
-                             {ExtentReply::receive, &reply, nullptr}, {}, LIBNBD_CMD_FLAG_REQ_ONE);
-    if (const Status done = await_command(handle, cookie); !done) return done.error();
+    const auto cookie = send(handle, [&] {
+      return nbd_aio_block_status(handle, std::min(kMaxNbdSkip, end - begin), begin,
+                                  {ExtentReply::receive, &reply, nullptr}, {},
+                                  LIBNBD_CMD_FLAG_REQ_ONE);
+    });
+    if (!cookie) return cookie.error();
+    if (const Status done = await_command(handle, cookie.value()); !done) return done.error();
     if (reply.entries.size() < 2 || reply.entries[0] == 0) {
       return failure("the server has sent no block status");
     }
@@ -197,10 +205,12 @@ Status NbdSource::read(char* buffer, std::uint64_t offset, std::size_t size) {
       const auto ignore = [](void*, const void*, std::size_t, std::uint64_t, unsigned, int*) {
         return 0;
       };
-      cookies.push_back(nbd_aio_pread_structured(handle, buffer + done,
-                                                 std::min(kMaxNbdRead, size - done), offset + done,
-                                                 {ignore, nullptr, nullptr}, {}, flags));
-      if (cookies.back() < 0) return failure(nbd_get_error());
+      const auto cookie = send(handle, [&] {
+        return nbd_aio_pread_structured(handle, buffer + done, std::min(kMaxNbdRead, size - done),
+                                        offset + done, {ignore, nullptr, nullptr}, {}, flags);
+      });
+      if (!cookie) return cookie.error();
+      cookies.push_back(cookie.value());
     }
     for (std::size_t i = 0; i < cookies.size(); ++i) {
       if (Status read = await_command(connections_[i].get(), cookies[i]); !read) return read;
@@ -209,8 +219,26 @@ Status NbdSource::read(char* buffer, std::uint64_t offset, std::size_t size) {
   return ok_status();
 }
 
+Result<std::int64_t> NbdSource::send(nbd_handle* handle,
+                                     const std::function<std::int64_t()>& issue) {
+  const int socket = nbd_aio_get_fd(handle);
+  if (socket < 0) return failure(nbd_get_error());
+  struct flock whole = {F_WRLCK, SEEK_SET, 0, 0, 0};
+  const auto deadline = std::chrono::steady_clock::now() + timeout_;
+  while (::fcntl(socket, F_SETLK, &whole) != 0) {
+    if (errno != EAGAIN) return failure("cannot lock the connection");
+    if (cancelled_()) return Error{"the job was cancelled"};
+    if (std::chrono::steady_clock::now() > deadline) return failure("libvirt does not respond");
+    std::this_thread::sleep_for(Duration(2));
+  }
+  const std::int64_t cookie = issue();
+  if (cookie < 0) return failure(nbd_get_error());  // closing the socket releases the lock
+  whole.l_type = F_UNLCK;
+  if (::fcntl(socket, F_SETLK, &whole) != 0) return failure("cannot unlock the connection");
+  return cookie;
+}
+
 Status NbdSource::await_command(nbd_handle* handle, std::int64_t cookie) {
-  if (cookie < 0) return failure(nbd_get_error());
   return await(handle, [&] {
     return nbd_aio_command_completed(handle, static_cast<std::uint64_t>(cookie));
   });

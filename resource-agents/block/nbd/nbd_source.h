@@ -72,6 +72,10 @@ class NbdSource {
                             std::uint64_t begin, const ExtentHandler& on_extent);
   [[nodiscard]] Result<ByteRange> next_extent(nbd_handle* handle, const std::string& context,
                                               std::uint64_t begin, std::uint64_t end);
+  // Calls `issue`, which sends one command and returns its cookie, once the capture's readers are
+  // not paused (capture_group.h).
+  [[nodiscard]] Result<std::int64_t> send(nbd_handle* handle,
+                                          const std::function<std::int64_t()>& issue);
   // Polls until `state` returns 1 for success or -1 for an error.
   [[nodiscard]] Status await(nbd_handle* handle, const std::function<int()>& state);
   [[nodiscard]] Status await_command(nbd_handle* handle, std::int64_t cookie);

@@ -205,9 +205,8 @@ class ActiveSource final : public DomainSource {
 
  private:
   Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
-    if (!job.await_capture(id_, kCaptureWait)) {
-      return Error{"a backup is reading the VM; replication continues after it"};
-    }
+    const Status admitted = job.await_capture(id_, kReplicationBitmapPrefix, kCaptureWait);
+    if (!admitted) return admitted.error();
     block::CaptureRequest request{.domain = id_,
                                   .directory = job.directory,
                                   .prefix = kReplicationBitmapPrefix,

@@ -1,6 +1,7 @@
 // The parts of a capture that need no running guest. tests/lab/scenarios/backup_capture.py tests
 // the rest.
 #include <fcntl.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -10,6 +11,7 @@
 #include "clusterd/os/tool.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/bitmap_image.h"
+#include "resource-agents/block/capture/capture_group.h"
 #include "resource-agents/block/capture/capture_record.h"
 #include "resource-agents/block/capture/captured_disk.h"
 #include "resource-agents/block/capture/scratch_file.h"
@@ -53,6 +55,32 @@ TEST_CASE("block nodes: a capture reads the top layer of an image, and no unknow
   }
   nodes["libvirt-1-crypt"] = {};
   CHECK(node_of_source(nodes, "1") == nullptr);
+}
+
+TEST_CASE("readers send nothing during a pause, which begins only when QEMU has their requests") {
+  int ends[2];
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0);
+  const Descriptor reader(ends[0]);
+  const Descriptor qemu(ends[1]);
+  const auto may_send = [&] {
+    struct flock whole = {F_WRLCK, SEEK_SET, 0, 0, 0};
+    if (::fcntl(reader.get(), F_SETLK, &whole) != 0) return false;
+    whole.l_type = F_UNLCK;
+    return ::fcntl(reader.get(), F_SETLK, &whole) == 0;
+  };
+  CaptureGroup group;
+  REQUIRE(CaptureGroup::Turn(group).add_reader("job", reader.get()));
+  CHECK(may_send());
+  {
+    const CaptureGroup::Pause outer(group);
+    CHECK(CaptureGroup::Turn(group).status());
+    CHECK_FALSE(may_send());
+  }
+  CHECK(may_send());
+  REQUIRE(::write(reader.get(), "x", 1) == 1);
+  CHECK_FALSE(CaptureGroup::Pause(group).status());
+  group.remove_readers("job");
+  CHECK(CaptureGroup::Pause(group).status());
 }
 
 TEST_CASE("a scratch file keeps its reserve allocated ahead of QEMU's writes") {

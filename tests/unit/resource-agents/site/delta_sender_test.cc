@@ -9,6 +9,7 @@
 #include <random>
 
 #include "clusterd/model/data/capture_plan.h"
+#include "clusterd/os/pause_lock.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/site/sender/domain_source.h"
@@ -122,7 +123,7 @@ struct Bench final : VmSource {
 
   Bench() {
     block::JobOptions options;
-    options.scratch_dir = options.state_dir = folder.path;
+    options.scratch_dir = options.state_dir = options.run_dir = folder.path;
     options.log = [](const std::string&) {};
     runner = std::make_shared<block::JobRunner>(options, agent);
     runner->set_cleaned_up();
@@ -571,22 +572,35 @@ TEST_CASE("the point of an unchanged VM is renewed only if the VM has stayed sto
   CHECK(bench.reads == 1);
 }
 
-TEST_CASE("jobs take turns at capturing a VM") {
+TEST_CASE("the jobs of one consumer take turns at capturing a VM, and wait for a pause") {
   Bench bench;
   const auto never = [] { return false; };
-  const auto can_capture = [&](VmId vm) {
+  const std::string pause_file = capture_pause_file(bench.folder.path, VmId{}.str());
+  const auto can_capture = [&](VmId vm, const char* prefix = kBackupBitmapPrefix) {
     bool can = false;
-    const auto ask = [&](block::JobContext& job) { can = job.await_capture(vm, Duration(0)); };
+    const auto ask = [&](block::JobContext& job) {
+      can = job.await_capture(vm, prefix, Duration(0)).ok();
+    };
     REQUIRE(bench.runner->run_job(bench.session, never, ask).ok());
     return can;
   };
   const VmId other{*Uuid::parse("11111111-2222-3333-4444-555555555555")};
   const auto first = [&](block::JobContext& job) {
-    CHECK(job.await_capture(VmId{}, Duration(0)));
+    CHECK(job.await_capture(VmId{}, kBackupBitmapPrefix, Duration(0)).ok());
+    CHECK(can_capture(VmId{}, kReplicationBitmapPrefix));
+    CHECK_FALSE(try_pause_work(pause_file, Duration(60'000)).value().has_value());
     CHECK_FALSE(can_capture(VmId{}));
     CHECK(can_capture(other));
   };
   REQUIRE(bench.runner->run_job(bench.session, never, first).ok());
+  {
+    const auto pause = try_pause_work(pause_file, Duration(60'000));
+    CHECK_FALSE(can_capture(VmId{}));
+    CHECK(can_capture(other));
+  }
+  CHECK(can_capture(VmId{}));
+  const auto expired = try_pause_work(pause_file, Duration(-1000));
+  REQUIRE(expired.value().has_value());
   CHECK(can_capture(VmId{}));
 }
 
