@@ -437,6 +437,7 @@ groups:
         for: 1m
         annotations:
           summary: "The replica of VM {{ $labels.vm }} has differed, or is not compared in time"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReplicaCheck.html
 
       - alert: ClusterdPlanNotReady
         expr: clusterd:alarm{runbook="PlanNotReady"}

@@ -27,6 +27,10 @@ void Player::declare_plan(Declarations& all, const Words& words) {
       plan.placement.rules = value_of<StandbyRules>(value);
       continue;
     }
+    if (key == "compare_every") {
+      plan.compare_every = std::chrono::duration_cast<Duration>(span(value));
+      continue;
+    }
     auto& mapping =
         either(key, "labels", "repositories") ? plan.placement.labels : plan.repositories;
     for (const std::string& pair : name_set(value)) {
@@ -65,6 +69,10 @@ void Player::add_sites() {
   };
   commands_["lose-journal"] = [this](const Words& w) {
     site().disk(sim::vm_id(vm_number(word(w, 1)))).journal.clear();
+  };
+  // damage-replica vm1 999: another program writes to this block of the replica.
+  commands_["damage-replica"] = [this](const Words& w) {
+    site().disk(sim::vm_id(vm_number(word(w, 1)))).differences[number(word(w, 2))] = 0;
   };
   commands_["site"] = [this](const Words& w) { site_command(w); };
   // await-reply 2m: waits for the reply to the site's last command with --no-wait.

@@ -169,6 +169,18 @@ void SimSite::claim_replica(NodeId node, VmId vm) {
   own.replica = true;
 }
 
+void SimSite::repair_replica(VmId vm, const ReplicaCheck& check,
+                             const std::vector<std::uint64_t>& blocks) {
+  SimSiteDisk& replica = disk(vm);
+  if (replica.journal.empty()) return replica.differences.clear();
+  for (const std::uint64_t block : blocks) replica.differences.erase(block);
+  if (check.verified <= replica.journal.back().check.verified) return;
+  for (auto& [block, sweeps] : replica.differences) {
+    if (++sweeps < 2) continue;
+    fail("V6", "the check of " + name_of(vm) + " has missed the block " + std::to_string(block));
+  }
+}
+
 void SimSite::add_point(VmId vm, const SimRecoveryPoint& point) {
   auto& journal = disk(vm).journal;
   if (!journal.empty()) {

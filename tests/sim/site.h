@@ -32,7 +32,11 @@ struct SimRecoveryPoint {
   std::uint64_t id = 0;
   ClusterTime time;
   SimVersion content = 0;
+  ReplicaCheck check{};
 };
+
+// The size of a VM's disks for the check of its replica.
+inline constexpr std::uint64_t kSimCheckedBlocks = 1000;
 
 // The disks and the journal of a VM at one site. They are on shared storage.
 struct SimSiteDisk {
@@ -47,6 +51,9 @@ struct SimSiteDisk {
   // The node that has last run the VM or received all of its data. It may have a copy of its own.
   NodeId storage;
   bool outdated_overlay = false;  // an instant restore has left one for an earlier content
+  // The blocks in which a replica differs from its VM although no bitmap marks them, each with the
+  // number of sweeps that have ended since.
+  std::map<std::uint64_t, std::uint32_t> differences;
 };
 
 // Probabilities in thousandths.
@@ -128,6 +135,9 @@ class SimSite final : public WorldObserver {
   // Appends to the journal. A delta may arrive after an operator has accepted the point before it,
   // and then only makes the loss smaller (D9).
   void add_point(VmId vm, const SimRecoveryPoint& point);
+  // Removes the differences that a delta repairs, before it is added. V6: a sweep that began after
+  // a difference arose does not end without having repaired it.
+  void repair_replica(VmId vm, const ReplicaCheck& check, const std::vector<std::uint64_t>& blocks);
   // D2: replica disks give no new recovery point. A daemon that has hung through a handover may
   // still read them, so this is checked when this site accepts such a delta from node `from`.
   void check_replica_delta(NodeId from, VmId vm, SimVersion content);

@@ -156,11 +156,13 @@ void SimReplication::configure_senders() {
       const auto old = before.find(vm);
       if (old != before.end() && old->second.cycle) {
         old->second.source = source_of(sent.vm);
+        old->second.compare_every = plan.declaration.compare_every;
         senders_.insert(before.extract(old));
         continue;
       }
       senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo,
                       source_of(sent.vm)};
+      senders_[vm].compare_every = plan.declaration.compare_every;
       senders_[vm].seen.generation = plan.generation;
       begin_cycle(vm, work_time());
     }
@@ -196,11 +198,30 @@ void SimReplication::send_delta(VmId vm, Sender& sender) {
       sender.active ? boot_disk_of(host_.domains.at(vm).devices) : sender.source;
   const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
                                is_mixed ? kStaleVersion : site_.read(host_.id, vm, source)};
-  const Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
-                    point, host_.id,          site_.disk(vm).replica};
+  Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
+              point, host_.id,          site_.disk(vm).replica};
+  check_slice(delta, sender.compare_every);
   if (sender.active) return transmit(delta);
   sender.unaccepted = delta;
   post_(StoppedVmRead{vm, sender.run, point.id});
+}
+
+// The state of the check comes from the replica's newest point, whichever node has sent that.
+void SimReplication::check_slice(Delta& delta, Duration period) {
+  const SimSiteDisk& replica = site_.peer().disk(delta.vm);
+  const ClusterTime now = delta.point.time;
+  ReplicaCheck& check = delta.point.check;
+  if (!replica.journal.empty()) check = replica.journal.back().check.not_after(now);
+  if (replica.journal.empty()) check.add_comparison(now);
+  if (check.begun == ClusterTime{}) check.begun = now;
+  if (period == Duration(0) || check.due(kSimCheckedBlocks, period) > now) return;
+  // The time for one slice limits its length.
+  const std::uint64_t end =
+      std::min(check.slice_end(kSimCheckedBlocks, period, now), check.next + kSimCheckedBlocks / 2);
+  for (const auto& [block, sweeps] : replica.differences) {
+    if (block >= check.next && block < end) delta.repairs.push_back(block);
+  }
+  check.add_slice(end, kSimCheckedBlocks, delta.repairs.size(), now);
 }
 
 void SimReplication::accept(const AcceptRead& request) {
@@ -222,6 +243,7 @@ void SimReplication::confirm(const Delta& delta) {
   Sender* sender = sender_in(delta.vm, delta.point.id);
   if (sender == nullptr) return;
   sender->seen.newest = delta.point.time;
+  sender->seen.check = delta.point.check;
   ++sender->seen.bytes;
   end_cycle(delta.vm, *sender, std::nullopt);
 }
@@ -264,6 +286,7 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   disk.term = receiver.vm.term;
   disk.since = receiver.vm.since;
   disk.activated = false;
+  disk.differences.clear();
   disk.journal.clear();
   if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
   disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
@@ -288,6 +311,7 @@ void SimReplication::receive(const Delta& delta) {
   if (newest_point_id(disk) != delta.base) return;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
   if (disk.journal.empty()) disk.storage = host_.id;
+  site_.repair_replica(delta.vm, delta.point.check, delta.repairs);
   site_.add_point(delta.vm, delta.point);
   if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
   SimSite& peer = site_.peer();
@@ -304,6 +328,7 @@ void SimReplication::report_journal(VmId vm) {
   if (!journal.empty()) {
     seen.newest = journal.back().time;
     seen.oldest = journal.front().time;
+    seen.check = journal.back().check;
   }
   post_(ReplicationObserved{vm, seen});
 }

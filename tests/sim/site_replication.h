@@ -45,6 +45,7 @@ class SimReplication final : public Replication {
     SimRecoveryPoint point;
     NodeId from;
     bool from_replica = false;  // the disks were a replica when they were read
+    std::vector<std::uint64_t> repairs{};  // the blocks that its slice of the check has found
   };
   struct Sender {
     PlanGeneration generation;
@@ -56,6 +57,7 @@ class SimReplication final : public Replication {
     std::optional<std::uint64_t> final_task{};
     VmReplication seen{};
     std::optional<Delta> unaccepted{};  // of a stopped VM
+    Duration compare_every{0};
   };
   struct Receiver {
     PlanGeneration generation;
@@ -75,6 +77,7 @@ class SimReplication final : public Replication {
   void begin_cycle(VmId vm, SimTime delay);
   void send_final_delta(const RunReplicationTask& request);
   void send_delta(VmId vm, Sender& sender);
+  void check_slice(Delta& delta, Duration period);
   void transmit(const Delta& delta);
   void end_cycle(VmId vm, Sender& sender, std::optional<std::string> error);
   void confirm(const Delta& delta);

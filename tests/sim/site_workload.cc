@@ -52,6 +52,7 @@ void draw_plans(SimOptions& sim, std::uint64_t seed) {
       plan.site = kRecoverySite;
       plan.rpo = rpo;
       plan.test_every = seed % 3 == 0 ? 4 * rpo : Duration(0);
+      if (seed % 2 == 0) plan.compare_every = 6 * rpo;
       plan.vms.insert(name);
     }
   };
@@ -106,7 +107,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"change_plan", &SiteWorkload::change_plan, 30, 300},
       {"delete_member", &SiteWorkload::delete_member, 60, 300},
       {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200},
-      {"receiving_daemon_dies", &SiteWorkload::receiving_daemon_dies, 60, 400}};
+      {"receiving_daemon_dies", &SiteWorkload::receiving_daemon_dies, 60, 400},
+      {"damage_replica", &SiteWorkload::damage_replica, 20, 400}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -187,6 +189,13 @@ void SiteWorkload::receiving_daemon_dies(Prng& prng) {
   node.kill_daemon(true);
   later(between(prng, seconds(10), seconds(150)), [&node] { node.start_daemon(); });
   if (prng.chance(400)) cut_power(site.peer(), prng);
+}
+
+// Another program writes to a replica, or to the disk of its VM.
+void SiteWorkload::damage_replica(Prng& prng) {
+  const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(home_.options().vms) + 1));
+  SimSiteDisk& disk = any_site(prng).disk(vm);
+  if (disk.replica) disk.differences.emplace(prng.below(kSimCheckedBlocks), 0);
 }
 
 // Random faults rarely hit an operation, so these aim at one.

@@ -53,6 +53,7 @@ class SiteWorkload {
   void link_faults(Prng& prng);
   void adapter_faults(Prng& prng);
   void receiving_daemon_dies(Prng& prng);
+  void damage_replica(Prng& prng);
   void next_operation(Prng& prng);
   void any_operation(Prng& prng);
   void interrupted_operation(Prng& prng);

@@ -54,9 +54,9 @@ bool has_modification_time(const std::string& file) {
 
 std::uint64_t bitmap_granularity(const std::string& bitmap, std::uint64_t size) {
   constexpr std::uint64_t kFinest = 4096;
-  constexpr std::uint64_t kMostBits = 1U << 27;
+  constexpr std::uint64_t kMaxBits = 1U << 27;
   if (!bitmap.starts_with(kReplicationBitmapPrefix)) return kAnchorGranularity;
-  return std::clamp(std::bit_ceil((size + kMostBits - 1) / kMostBits), kFinest, kAnchorGranularity);
+  return std::clamp(std::bit_ceil((size + kMaxBits - 1) / kMaxBits), kFinest, kAnchorGranularity);
 }
 
 std::string digest_backing_files(const std::vector<std::string>& files) {

@@ -219,6 +219,38 @@ TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays 
   CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock);
 }
 
+TEST_CASE("Hashes show the real disk together with deltas that change parts of its blocks") {
+  Bench bench;
+  std::string disk = bench.noise(4 * kBlock + 512);
+  bench.replicate({{"vda", disk}});
+  Bench::await([&] { return bench.content().record.applied == 1; });
+  std::string base = bench.content().newest().name;
+  for (int number = 0; number < 20; ++number) {
+    const std::uint64_t offset = bench.random.below(3 * kBlock / kExtentUnit) * kExtentUnit;
+    const std::uint64_t length =
+        std::min((bench.random.below(16) + 1) * kExtentUnit, 3 * kBlock - offset);
+    const std::string data = number % 3 == 0 ? std::string(length, '\0') : bench.noise(length);
+    disk.replace(offset, length, data);
+    PartBuilder builder;
+    builder.add_block(0, offset, data);
+    const std::string point = "q" + std::to_string(number);
+    const DeltaManifest manifest{
+        point, std::exchange(base, point), bench.time, {{"vda", disk.size()}}};
+    REQUIRE(bench.ask(PutPart{manifest, 0, builder.take(), true}).code == DataCode::ok);
+  }
+  const auto check_hashes = [&] {
+    HashPage page = bench.ask_hashes("vda", 5).page;
+    CHECK(page.end == 5);
+    for (std::uint64_t block = 0; block < 5; ++block) {
+      CHECK(page.hashes[block] == hash_block(disk.substr(block * kBlock, kBlock)));
+    }
+  };
+  check_hashes();
+  disk[3 * kBlock] ^= 1;
+  std::fstream(bench.path("vda")).seekp(3 * kBlock).put(disk[3 * kBlock]);
+  check_hashes();
+}
+
 TEST_CASE("A first copy may be larger than the journal") {
   Bench bench;
   bench.plan.site.journal_size = 1;

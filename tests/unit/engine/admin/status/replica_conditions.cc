@@ -4,6 +4,7 @@
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/replica_check.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "tests/support/catch.h"
@@ -155,6 +156,23 @@ TEST_CASE("site status: a difference between the clocks of the sites raises an a
   CHECK_FALSE(site.has_alarm(notice::alarm_site_clock_differs));
   site.local.replication.begin()->second.clock_difference = 1min;
   CHECK(site.has_alarm(notice::alarm_site_clock_differs));
+}
+
+TEST_CASE("site status: a difference in a replica, and an overdue check, raise alarms") {
+  Standby site;
+  const Duration period = site.state.config.recovery_plans.at("shop").compare_every = 1min;
+  ReplicaCheck& check = site.local.replication.begin()->second.check;
+  CHECK(site.status().alarms.empty());
+  check.add_comparison(site.state.time + -period);
+  CHECK(site.status().alarms.empty());
+  CHECK(site.has_alarm(notice::alarm_replica_not_compared, 1s));
+  // A sweep proves nothing about the time after its beginning.
+  check.add_slice(100, 100, 0, site.state.time);
+  CHECK(site.has_alarm(notice::alarm_replica_not_compared, 1s));
+  check.add_slice(100, 100, 0, site.state.time);
+  CHECK(site.status(1s).alarms.empty());
+  check.add_slice(50, 100, 1, site.state.time);
+  CHECK(site.has_alarm(notice::alarm_replica_difference));
 }
 
 TEST_CASE("site status: certificates raise an alarm a month before they expire, and afterwards") {
