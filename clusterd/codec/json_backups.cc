@@ -70,6 +70,11 @@ static void describe(JsonObject& out, const BackupTotals& totals) {
   out("bytes_written", totals.bytes_written);
 }
 
+static void describe(JsonObject& out, const PointsReport& points) {
+  out("count", points.count);
+  out("verified", points.verified, "When the scan began that has counted the points.");
+}
+
 static void describe(JsonObject& out, const VmBackupReport& vm) {
   out("name", vm.name);
   out("repository", or_null(vm.repository));
@@ -80,12 +85,28 @@ static void describe(JsonObject& out, const VmBackupReport& vm) {
   out("next", vm.next);
   out("frozen_since", vm.frozen_since);
   out("totals", vm.totals);
+  out("points", vm.points, "The points in `repository`. Null before the first scan.");
+  out("copies", vm.copies, "The points in `copy_to`. Null before the first scan.");
+}
+
+static void describe(JsonObject& out, const RepositoryNodeReport& node) {
+  out("name", node.name);
+  out("usable", node.usable, "Null until the node has checked the repository.");
+  out("error", node.error);
+  out("free_bytes", node.free_bytes);
+  out("total_bytes", node.total_bytes, "0 if the space is not known.");
 }
 
 static void describe(JsonObject& out, const RepositoryReport& repository) {
   out("name", repository.name);
   out("prune", repository.prune);
   out("check", repository.check);
+  out("scan", repository.scan);
+  out("nodes", repository.nodes);
+  out("blobs", repository.blobs, "The size of the index. Null until a scan has counted it.");
+  out("job_memory", repository.job_memory, "The estimate for a prune or a check, in bytes.");
+  out("alarms", repository.alarms);
+  out("warnings", repository.warnings);
 }
 
 void describe(JsonObject& out, const BackupReport& report) {

@@ -233,6 +233,9 @@ class Validator {
   void rules(const DiskDifference& d) { text(d.disk, limits::kName); }
   void rules(const RemainingPoint& p) { text(p.id, kPointNameLimit); }
   void rules(const CopyMark& m) { text(m.repository_id, kPointNameLimit); }
+  void rules(const ScannedPoints& p) { text(p.missing, kPointNameLimit); }
+  void rules(const RepositoryScan& s) { at_most(s.blobs.value_or(0), limits::kMemory, "blobs"); }
+  void rules(const RepositoryCheck& c) { text(c.detail, kRepositoryDetailLimit); }
   void rules(const TestedCheck& c) {
     text(c.name, limits::kName);
     text(c.detail, kTestDetailLimit);

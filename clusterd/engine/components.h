@@ -13,6 +13,7 @@
 #include "clusterd/engine/cluster/watchdog/watchdog_lease.h"
 #include "clusterd/engine/coordinator.h"
 #include "clusterd/engine/data/backup/backup_executor.h"
+#include "clusterd/engine/data/backup/repository_monitor.h"
 #include "clusterd/engine/data/offers/after_start.h"
 #include "clusterd/engine/data/offers/offer_receiver.h"
 #include "clusterd/engine/data/plan_tests/site_test_executor.h"
@@ -78,6 +79,7 @@ struct Components {
   CalendarMonitor calendar;
   ConditionMonitor conditions;
   StuckStartExit stuck_start;
+  RepositoryMonitor repositories;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -89,7 +91,7 @@ struct Components {
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
       s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load, s.calendar, s.conditions, s.stuck_start);
+      s.load, s.calendar, s.conditions, s.stuck_start, s.repositories);
   }
 };
 

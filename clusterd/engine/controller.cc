@@ -17,6 +17,7 @@ namespace {
 bool concerns_domains(const Event& event) {
   return !std::holds_alternative<StoreSynced>(event) &&
          !std::holds_alternative<BackupJobProgressed>(event) &&
+         !std::holds_alternative<RepositoryChecked>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
          !std::holds_alternative<SiteContacted>(event) &&
          !std::holds_alternative<SiteUnreachable>(event) &&
@@ -119,6 +120,7 @@ class Controller::Impl final : public StepContext, public Components {
     });
     fences.dispatch(*this);
 
+    repositories.reconcile(*this);
     load.reconcile(*this);
     coordinator.plan(*this, load);
     Coordinator::advance_time(*this, replica.time_advanced_at());
@@ -155,7 +157,11 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
   void on(const DisksRead& event) { backups.on(*this, event); }
   void on(const GuestThawed& event) { backups.on(*this, event); }
-  void on(const BackupJobEnded& event) { backups.on(*this, event); }
+  void on(const BackupJobEnded& event) {
+    backups.on(*this, event);
+    repositories.on(*this, event);
+  }
+  void on(const RepositoryChecked& event) { repositories.on(*this, event, readiness); }
   void on(const BackupsCleanedUp& event) { backups.on(*this, event); }
   void on(const SiteTestProgressed& event) { site_tests.on(*this, event); }
   void on(const ReplicationConfigured& event) { replication.on(*this, event); }

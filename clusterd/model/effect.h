@@ -51,7 +51,8 @@ using Effect =
                  CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
                  CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
                  PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
-                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps>;
+                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
+                 CheckRepository>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

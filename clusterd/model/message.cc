@@ -61,6 +61,7 @@ auto vms(const DedupKey& by_type) {
       [by_type](const InventoryDone&) { return row(logged, by_type, kAny); },
       [by_type](const ReportReadiness&) { return row(logged, by_type, kAny); },
       [by_type](const ReportCalendar&) { return row(logged, by_type, kAny); },
+      [by_type](const ReportRepositories&) { return row(logged, by_type, kAny); },
       [by_type](const ReportConditions&) { return row(logged, by_type, kAny); },
       [by_type](const ReportStorage&) { return row(logged, by_type, kAny); },
       [](const ReportResource& b) {

@@ -43,6 +43,7 @@ constexpr Rule kRules[] = {
     {any_of({backup}), any_of({backup}), waits},
     {any_of({restore_test}), any_of({restore_test}), waits},
     {any_of({copy}), any_of({copy}), waits},
+    {any_of({scan}), any_of({scan}), waits},
     // A VM is down while it waits for its restore, so only a short job may delay one.
     {any_of({prune, check}), kWriters, ends},
     {kExclusive, kExclusive | kShared | kWriters, waits},
@@ -94,6 +95,8 @@ TaskKind task_kind(BackupJobKind kind) {
       return TaskKind::prune;
     case BackupJobKind::check:
       return TaskKind::check;
+    case BackupJobKind::scan:
+      return TaskKind::scan;
     case BackupJobKind::copy:
       break;
   }

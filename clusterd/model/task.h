@@ -43,6 +43,7 @@ enum class TaskKind : std::uint8_t {
   copy,
   prune,
   check,
+  scan,
   plan_test,
   switchover,
   takeover,
@@ -54,10 +55,10 @@ enum class TaskKind : std::uint8_t {
   drain,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::drain>("backup", "restore", "merge", "restore_test",
-                                               "delete", "copy", "prune", "check", "plan_test",
-                                               "switchover", "takeover", "failover", "resume",
-                                               "reprotect", "failback", "migration", "drain");
+  return schema::values_up_to<TaskKind::drain>(
+      "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
+      "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
+      "migration", "drain");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.

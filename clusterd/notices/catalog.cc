@@ -55,6 +55,7 @@ struct Registration {
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/replica.h"
 #include "clusterd/notices/replica_check.h"
+#include "clusterd/notices/repositories.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/resources.h"

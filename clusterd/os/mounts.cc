@@ -1,11 +1,14 @@
 #include "clusterd/os/mounts.h"
 
 #include <mntent.h>
+#include <sys/sysmacros.h>
 
 #include <array>
 #include <cstdio>
 #include <filesystem>
+#include <map>
 #include <set>
+#include <sstream>
 #include <system_error>
 
 namespace clusterd {
@@ -24,7 +27,34 @@ std::set<std::string> mount_points_in(const char* table) {
   return paths;
 }
 
+// Returns the server in a source such as HOST:/PATH or //HOST/SHARE, or an empty string.
+std::string server_of_mount(const std::string& source) {
+  if (source.starts_with("//")) return source.substr(2, source.find('/', 2) - 2);
+  const std::size_t end = source.find(":/");
+  return end == std::string::npos ? "" : source.substr(0, end);
+}
+
 }  // namespace
+
+std::set<std::uint64_t> file_systems_beside(std::uint64_t device, std::istream& mountinfo) {
+  std::map<std::uint64_t, std::string> servers;
+  for (std::string line; std::getline(mountinfo, line);) {
+    std::istringstream words(line);
+    std::string word;
+    unsigned high = 0;
+    unsigned low = 0;
+    char colon = 0;
+    words >> word >> word >> high >> colon >> low;
+    while (words >> word && word != "-") continue;
+    if (words >> word >> word) servers[makedev(high, low)] = server_of_mount(word);
+  }
+  std::set<std::uint64_t> found{device};
+  const std::string own = servers[device];
+  for (const auto& [other, server] : servers) {
+    if (!own.empty() && server == own) found.insert(other);
+  }
+  return found;
+}
 
 Status check_mounted(const std::string& path) {
   std::error_code error;

@@ -8,8 +8,8 @@
 
 namespace clusterd {
 
-using BackupEvent =
-    std::variant<BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp>;
+using BackupEvent = std::variant<BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded,
+                                 BackupsCleanedUp, RepositoryChecked>;
 
 class Backups {
  public:
@@ -28,6 +28,8 @@ class Backups {
   virtual void clean_up(const CleanUpBackups& request) = 0;
   // Waits for the end of the VM's capture. Posts nothing, and logs a failure.
   virtual void remove_bitmaps(const RemoveBitmaps& request) = 0;
+  // Posts exactly one RepositoryChecked, even if the repository hangs.
+  virtual void check(const CheckRepository& request) = 0;
 };
 
 }  // namespace clusterd

@@ -429,6 +429,9 @@ void Driver::execute(const ThawGuest& effect) {
 void Driver::execute(const CleanUpBackups& effect) {
   if (ports_.backups != nullptr) ports_.backups->clean_up(effect);
 }
+void Driver::execute(const CheckRepository& effect) {
+  if (ports_.backups != nullptr) ports_.backups->check(effect);
+}
 void Driver::execute(const RemoveBitmaps& effect) {
   if (ports_.backups != nullptr) ports_.backups->remove_bitmaps(effect);
 }

@@ -213,6 +213,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const ThawGuest& effect);
   void execute(const CleanUpBackups& effect);
   void execute(const RemoveBitmaps& effect);
+  void execute(const CheckRepository& effect);
   void execute(const ConfigureSiteLink& effect);
   void execute(const PublishSiteView& effect);
   void execute(const ConfigureReplication& effect);

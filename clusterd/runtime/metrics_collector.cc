@@ -66,10 +66,13 @@ void convert_timestamps_to_dates(const ClusterState& state, MetricsSnapshot& sna
   if (snapshot.last_failover) convert(*snapshot.last_failover);
   for (VmBackupReport& vm : snapshot.backups.vms) {
     for (BackupSeriesReport* series : {&vm.backup, &vm.test, &vm.copy}) convert_series(*series);
+    if (vm.points) convert(vm.points->verified);
+    if (vm.copies) convert(vm.copies->verified);
   }
   for (RepositoryReport& repository : snapshot.backups.repositories) {
     convert_series(repository.prune);
     convert_series(repository.check);
+    convert_series(repository.scan);
   }
   for (RecoveryPlanReport& plan : snapshot.disaster_recovery.plans) {
     if (plan.last_test) convert(plan.last_test->ended);

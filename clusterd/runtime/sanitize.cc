@@ -112,6 +112,10 @@ void sanitize(BackupResult& result) {
     time = std::clamp(time, ClusterTime{}, limits::kLatest);
   };
   if (result.remaining) bound(result.remaining->id, result.remaining->time);
+  for (auto& [vm, found] : result.scan.vms) {
+    bound(found.missing, found.count.until);
+    if (found.remaining) bound(found.remaining->id, found.remaining->time);
+  }
   if (result.copied) bound(result.copied->repository_id, result.copied->until);
   const auto clamp = [](Duration& d) { d = std::clamp(d, Duration(0), limits::kDuration); };
   clamp(result.frozen_for);
@@ -216,6 +220,9 @@ void sanitize(Event& event) {
           [](LocksReleased& e) { sanitize(e.problem); },
           [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
           [](BackupJobEnded& e) { sanitize(e.result); },
+          [](RepositoryChecked& e) {
+            e.check.detail = sanitize_line(e.check.detail, kRepositoryDetailLimit);
+          },
           [](SiteTestProgressed& e) {
             if (e.progress.result) sanitize(*e.progress.result);
           },

@@ -22,7 +22,7 @@ bool has_failed_freeze(const Json& job) {
 Tone backup_tone(const Json& series) {
   const auto is = [&](BackupStatus state) { return series.at("state") == yaml_value(state); };
   using enum BackupStatus;
-  if (is(overdue) || is(failing)) return Tone::bad;
+  if (is(lost) || is(overdue) || is(failing)) return Tone::bad;
   if (is(ok)) return has_failed_freeze(series.at("success")) ? Tone::warn : Tone::ok;
   if (is(pending)) return Tone::busy;
   return is(off) ? Tone::off : Tone::warn;
@@ -32,8 +32,8 @@ ClusterTime time_of_status(const Json& status) {
   return parse_time(text_at(status.at("cluster"), "time")).value_or(ClusterTime{});
 }
 
-std::string age_text(const Json& job, ClusterTime now) {
-  const Duration age = now - parse_time(text_at(job, "since")).value_or(now);
+std::string age_text(const Json& object, ClusterTime now, const char* key = "since") {
+  const Duration age = now - parse_time(text_at(object, key)).value_or(now);
   return format_duration(std::chrono::floor<std::chrono::seconds>(age)) + " ago";
 }
 
@@ -45,7 +45,8 @@ Json series_view(const Json& owner, const char* kind, ClusterTime now) {
   std::replace(label.begin(), label.end(), '_', ' ');
   std::string when;
   if (success.is_null()) {
-    if (backup_tone(series) == Tone::bad) when = "never succeeded";
+    const bool is_lost = series.at("state") == yaml_value(BackupStatus::lost);
+    if (backup_tone(series) == Tone::bad && !is_lost) when = "never succeeded";
   } else if (backup_tone(series) == Tone::bad) {
     when = "last success " + age_text(success, now);
   } else {
@@ -54,6 +55,14 @@ Json series_view(const Json& owner, const char* kind, ClusterTime now) {
   if (!success.is_null() && kind == std::string_view("backup") &&
       !success.at("result").at("quiesced")) {
     when += ", not quiesced";
+  }
+  const std::string_view name = kind;
+  if (name == "backup" || name == "copy") {
+    if (const Json& points = owner.at(name == "copy" ? "copies" : "points"); !points.is_null()) {
+      when += fmt::format("{}{}, verified {}", when.empty() ? "" : "; ",
+                          count_text(points.at("count").get<std::size_t>(), "point", "points"),
+                          age_text(points, now, "verified"));
+    }
   }
   return {{"kind", kind},
           {"state", series.at("state")},
@@ -123,7 +132,11 @@ Json backups_view(const Json& status) {
   add_group("more", Tone::off, "Further VMs", further[Tone::off]);
   Json repositories = Json::array();
   for (const Json& repository : backups.at("repositories")) {
-    repositories.push_back(backup_row(repository, {"check", "prune"}, now));
+    Json row = backup_row(repository, {"scan", "check", "prune"}, now);
+    for (const char* key : {"alarms", "warnings"}) {
+      for (const Json& problem : repository.at(key)) row["reasons"].push_back(problem);
+    }
+    repositories.push_back(std::move(row));
   }
   const std::size_t all = status.at("vms").size();
   return {{"text", fmt::format("{} of {} backed up on schedule.",

@@ -10,6 +10,7 @@
 #include "resource-agents/backup/instant_server.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/repository_scan.h"
 #include "resource-agents/backup/restore_job.h"
 #include "resource-agents/backup/restore_test.h"
 #include "resource-agents/block/capture/capture.h"
@@ -26,6 +27,8 @@ BackupResult perform_job(block::JobContext& context, const RunBackupJob& request
     if (request.kind == BackupJobKind::backup) return run_backup(context, request, hooks);
     if (request.kind == BackupJobKind::restore) return run_restore(context, request);
     if (request.kind == BackupJobKind::test) return run_restore_test(context, request);
+    if (request.kind == BackupJobKind::scan)
+      return run_scan(request, mover_options(context), context.cancelled);
     return mover::run_repository_job(request, mover_options(context), context.cancelled);
   } catch (const std::exception& error) {
     return failed_job(BackupError::other, error.what());
@@ -194,6 +197,16 @@ void BackupAdapter::thaw(const ThawGuest& request) {
   const Status started = shared_->start(
       [report, vm = request.vm](libvirt::Session& session) { report(thaw_guest(session, vm)); });
   if (!started) report(started);
+}
+
+void BackupAdapter::check(const CheckRepository& request) {
+  const Status started = shared_->start([&shared = *shared_, runner = runner_, request](auto&) {
+    const auto stopping = [&] { return runner->stopping(); };
+    RepositoryChecked event = check_repository(request, stopping);
+    if (!stopping()) shared.post(std::move(event));
+  });
+  if (started) return;
+  shared_->post(RepositoryChecked{request.name, {BackupError::other, started.error().message}});
 }
 
 void BackupAdapter::clean_up(const CleanUpBackups&) {

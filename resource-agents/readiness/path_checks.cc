@@ -6,6 +6,7 @@
 #include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -311,6 +312,8 @@ ResourceResult PathChecks::check(const PathRequest& request) {
     return result;
   }
   result.writes = disk;
+  if (S_ISREG(status.stx_mode))
+    result.file_system = makedev(status.stx_dev_major, status.stx_dev_minor);
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
     identify_device(status, storage);

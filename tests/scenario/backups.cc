@@ -22,6 +22,8 @@ void set_repository_key(Repository& repository, const std::string& key, const st
     repository.check_every = backup_time(value);
   } else if (key == "append_only") {
     if (either(value, "yes", "no")) sim::make_append_only(repository);
+  } else if (key == "scan_every") {
+    repository.scan_every = backup_time(value);
   } else if (key == "job_timeout") {
     repository.job_timeout = backup_time(value);
   } else {
@@ -86,6 +88,22 @@ void Player::add_backups() {
     auto& fault = world().repositories[word(w, 1)].fault;
     fault.reset();
     if (word(w, 2) != "none") fault = value_of<BackupError>(w[2]);
+  };
+  commands_["repository-fault-on"] = [this, world](const Words& w) {
+    auto& faults = world().repositories[word(w, 2)].node_faults;
+    const NodeId id = running_node(word(w, 1)).id();
+    faults.erase(id);
+    if (word(w, 3) != "none") faults[id] = value_of<BackupError>(w[3]);
+  };
+  commands_["repository-blobs"] = [world](const Words& w) {
+    world().repositories[word(w, 1)].blobs = number(word(w, 2));
+  };
+  commands_["lose-point"] = [this, world](const Words& w) {
+    const VmId vm = sim::vm_id(vm_number(word(w, 1)));
+    const std::vector<sim::SimPoint> points = world().repositories[word(w, 2)].points[vm];
+    if (points.empty()) throw Failure("{} has no restore point", w[1]);
+    const bool newest = either(word(w, 3), "newest", "oldest");
+    sim::lose_point(cluster(), w[2], vm, (newest ? points.back() : points.front()).id);
   };
   commands_["job-time"] = [world](const Words& w) { world().job_time = span(word(w, 1)); };
   commands_["raw-disk"] = [world](const Words& w) {
@@ -167,6 +185,18 @@ std::string Player::check_backup(const Words& condition) const {
   if (what == "points") {
     const auto& points = backups.repositories[word(condition, 3)].points[vm];
     return compare_count(points.size(), word(condition, 4));
+  }
+  if (what == "state" || what == "counted") {
+    const std::vector<VmBackupReport> vms = status().backups.vms;
+    const auto report = std::ranges::find(vms, condition[2], &VmBackupReport::name);
+    if (report == vms.end()) return "the status has no such VM";
+    const bool is_copy = report->copy_to == word(condition, 3);
+    if (what == "counted") {
+      const auto& points = is_copy ? report->copies : report->points;
+      return points ? compare_count(points->count, word(condition, 4)) : "there was no scan";
+    }
+    const std::string state(yaml_value((is_copy ? report->copy : report->backup).state));
+    return state == word(condition, 4) ? "" : "it is " + state;
   }
   if (what == "bitmaps") return compare_count(disk.bitmaps.size(), word(condition, 3));
   const std::map<std::string, bool> facts = {

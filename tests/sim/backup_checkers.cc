@@ -37,6 +37,7 @@ void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
   if (!begun_jobs_.emplace(NodeBoot{host.id, host.boot}, request.job).second) {
     fail("S2", name_of(host.id) + " " + what + " twice");
   }
+  if (request.kind == BackupJobKind::scan) return;
   check_job_limits(host, request, request.repository);
   if (request.copy_to) check_job_limits(host, request, *request.copy_to);
   const bool removes =
@@ -67,7 +68,8 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
     const SimTime steady =
         std::min(together_(host.id, job.host), view_of_(job.host).responsive_for);
     const bool known = steady >= env_.queue.now() - job.began;
-    if (!known || job.cancelled || job.orphaned) continue;
+    if (!known || job.cancelled || job.orphaned || job.request.kind == BackupJobKind::scan)
+      continue;
     const bool shares = uses(job.request, repository.name);
     if (shares && (is_exclusive(request.kind) || is_exclusive(job.request.kind))) {
       fail("J1", subject + " beside job " + job.request.job.str() + ", but one is exclusive");

@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "clusterd/engine/admin/status/backup_status.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/backup/policy.h"
@@ -34,6 +35,7 @@ Repository draw_repository(const std::string& name, Prng& prng) {
   if (prng.chance(300)) repository.job_timeout = seconds(90);
   // Derived from an earlier draw, so that the seeds of recorded failures keep their meaning.
   if (repository.stall_timeout % seconds(5) == seconds(0)) make_append_only(repository);
+  repository.scan_every = repository.check_every / 8;
   return repository;
 }
 
@@ -79,10 +81,49 @@ void relax_admission(SimCluster& cluster, const SimNode& via) {
   cluster.send(via.id(), std::move(change));
 }
 
+// Fails the run if the status calls the VM's backup or copy `ok` for too long after `lost_at`.
+void watch_lost_point(SimCluster& cluster, const std::string& repository, VmId vm,
+                      const std::string& point, ClusterTime lost_at) {
+  if (const SimNode* best = cluster.authority()) {
+    const ClusterState& state = best->state();
+    const BackupReport report = report_backups(state, true, best->cluster_time());
+    const auto reported = std::ranges::find(report.vms, name_of(vm), &VmBackupReport::name);
+    if (reported == report.vms.end() || !state.backups.vms.contains(vm)) return;
+    const bool is_copy = reported->copy_to == repository;
+    const VmBackups& record = state.backups.vms.at(vm);
+    const auto& success = (is_copy ? record.copy : record.backup).success;
+    if (!success || (is_copy ? record.newest_copy : success->task.point) != point) return;
+    const Duration every = state.config.repositories.at(repository).scan_every;
+    if (every == Duration(0)) return;
+    const auto& scan = state.backups.repositories.at(repository).scan.success;
+    const Duration limit =
+        2 * every + minutes(3) + (scan ? 2 * (scan->ended - scan->started) : Duration(0));
+    if ((is_copy ? reported->copy : reported->backup).state == BackupStatus::ok &&
+        best->cluster_time() - std::max(lost_at, success->ended) > limit) {
+      return cluster.checkers().fail(
+          "J2", "the status relies on the lost point " + point + " in " + repository);
+    }
+  }
+  cluster.env().queue.after(seconds(20), [&cluster, repository, vm, point, lost_at] {
+    watch_lost_point(cluster, repository, vm, point, lost_at);
+  });
+}
+
 }  // namespace
 
+void lose_point(SimCluster& cluster, const std::string& repository, VmId vm,
+                const std::string& point) {
+  std::erase_if(cluster.env().world.backups.repositories[repository].points[vm],
+                [&](const SimPoint& one) { return one.id == point; });
+  if (const SimNode* best = cluster.authority()) {
+    watch_lost_point(cluster, repository, vm, point, best->cluster_time());
+  }
+}
+
 Repository simulated_repository(const std::string& name) {
-  return {.location = "/backup/" + name, .secrets = {{kPasswordSecret, "/secret"}}};
+  Repository repository{.location = "/backup/" + name, .secrets = {{kPasswordSecret, "/secret"}}};
+  repository.scan_every = Duration(0);
+  return repository;
 }
 
 void make_append_only(Repository& repository) {
@@ -131,6 +172,8 @@ BackupWorkload::BackupWorkload(SimCluster& cluster, std::uint64_t seed)
   for (std::uint32_t number = 1; number <= cluster.options().vms; ++number) {
     if (prng_.chance(300)) world_.raw.insert(vm_id(number));
   }
+  // With such an index, the memory of a node suffices for only one job.
+  if (declared_ && prng_.chance(200)) world_.repositories[kVault].blobs = 10'000'000;
 }
 
 void BackupWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
@@ -142,7 +185,9 @@ void BackupWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"command_job", &BackupWorkload::command_job},
       {"command_vm_with_job", &BackupWorkload::command_vm_with_job},
       {"command_restore", &BackupWorkload::command_restore},
-      {"bypass_bitmaps", &BackupWorkload::bypass_bitmaps}};
+      {"bypass_bitmaps", &BackupWorkload::bypass_bitmaps},
+      {"repository_node_fault", &BackupWorkload::node_fault},
+      {"lose_points", &BackupWorkload::lose_points}};
   for (const auto& kind : kKinds) {
     Prng prng(prng_.next());
     if (!declared_ || prng.chance(300)) continue;
@@ -179,6 +224,26 @@ void BackupWorkload::repository_fault(Prng& prng) {
   repository.fault = kFaults[prng.below(std::size(kFaults))];
   cluster_.env().queue.after(between(prng, seconds(1), seconds(90)),
                              [&repository] { repository.fault.reset(); });
+}
+
+void BackupWorkload::node_fault(Prng& prng) {
+  using enum BackupError;
+  auto& faults = world_.repositories[prng.chance(700) ? kVault : kOffsite].node_faults;
+  const NodeId node = any_node(prng).id();
+  faults[node] = prng.chance(500) ? repository_missing : wrong_password;
+  cluster_.env().queue.after(between(prng, seconds(10), seconds(120)),
+                             [&faults, node] { faults.erase(node); });
+}
+
+// The vault keeps one point, so that a failed restore can be repeated.
+void BackupWorkload::lose_points(Prng& prng) {
+  const bool is_vault = prng.chance(600);
+  const char* name = is_vault ? kVault : kOffsite;
+  const VmId vm = any_vm(prng);
+  const std::vector<SimPoint> points = world_.repositories[name].points[vm];
+  for (std::size_t i = is_vault ? 1 : 0; i < points.size(); ++i) {
+    if (prng.chance(500)) lose_point(cluster_, name, vm, points[i].id);
+  }
 }
 
 void BackupWorkload::job_faults(Prng& prng) {
@@ -218,8 +283,8 @@ void BackupWorkload::interrupt_job(Prng& prng) {
 
 void BackupWorkload::command_job(Prng& prng) {
   using enum BackupJobKind;
-  static constexpr BackupJobKind kKinds[] = {backup, backup, backup, test,
-                                             prune,  check,  copy,   delete_point};
+  static constexpr BackupJobKind kKinds[] = {backup, backup, backup,       test, prune,
+                                             check,  copy,   delete_point, scan};
   const NodeId via = any_node(prng).id();
   if (const SimJob* job = prng.chance(250) ? any_job(prng) : nullptr) {
     cluster_.send(via, CancelBackup{job->request.job});
@@ -227,7 +292,7 @@ void BackupWorkload::command_job(Prng& prng) {
   }
   BackupCommand command{.kind = kKinds[prng.below(std::size(kKinds))], .repository = kVault};
   const VmId vm = any_vm(prng);
-  if (command.kind != prune && command.kind != check) command.vm = name_of(vm);
+  if (!is_repository_job(command.kind)) command.vm = name_of(vm);
   if (command.kind == backup && prng.chance(200)) command.point_name = std::to_string(prng.next());
   if (command.kind == delete_point) {
     // The last point stays, so that a failed restore can be repeated.
@@ -267,7 +332,10 @@ void BackupWorkload::quiet() {
   quiet_ = true;
   world_.faults = {};
   world_.job_time = seconds(2);
-  for (auto& [name, repository] : world_.repositories) repository.fault.reset();
+  for (auto& [name, repository] : world_.repositories) {
+    repository.fault.reset();
+    repository.node_faults.clear();
+  }
 }
 
 void BackupWorkload::unblock() {

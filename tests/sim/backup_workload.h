@@ -24,6 +24,11 @@ void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share = 300
                                               const std::string& repository,
                                               const std::string& point, bool instant);
 
+// Removes one point behind the cluster's back. From then on, it checks that the status does not
+// rely on that point for longer than the scans allow (J2).
+void lose_point(SimCluster& cluster, const std::string& repository, VmId vm,
+                const std::string& point);
+
 class BackupWorkload {
  public:
   BackupWorkload(SimCluster& cluster, std::uint64_t seed);
@@ -45,6 +50,8 @@ class BackupWorkload {
   [[nodiscard]] std::string missing_backup(SimTime since) const;
 
   void repository_fault(Prng& prng);
+  void node_fault(Prng& prng);
+  void lose_points(Prng& prng);
   void job_faults(Prng& prng);
   void bypass_bitmaps(Prng& prng);
   void interrupt_job(Prng& prng);

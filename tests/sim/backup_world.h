@@ -64,6 +64,12 @@ struct SimRepository {
   std::map<VmId, std::vector<SimPoint>> points;  // oldest first
   // Every job fails with it. With `timed_out`, jobs first wait for the repository's stall_timeout.
   std::optional<BackupError> fault;
+  std::map<NodeId, BackupError> node_faults{};  // like `fault`, for the jobs of one node
+  std::uint64_t blobs = 0;
+
+  [[nodiscard]] std::optional<BackupError> fault_on(NodeId node) const {
+    return node_faults.contains(node) ? node_faults.at(node) : fault;
+  }
 
   // Returns the point with this id or name, or the newest one for "". Returns nullptr if none is.
   [[nodiscard]] const SimPoint* find(VmId vm, const std::string& point) const;

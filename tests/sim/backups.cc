@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/model/data/point_scan.h"
 #include "tests/sim/devices.h"
 
 namespace clusterd::sim {
@@ -131,8 +132,10 @@ void SimBackups::end(Serial serial, std::optional<BackupError> error) {
 
 bool SimBackups::reaches_repository(Serial serial, SimJob& job, Step step) {
   const RunBackupJob& request = job.request;
-  std::optional<BackupError> fault = world_.repositories[request.repository.name].fault;
-  if (!fault && request.copy_to) fault = world_.repositories[request.copy_to->name].fault;
+  std::optional<BackupError> fault =
+      world_.repositories[request.repository.name].fault_on(host_.id);
+  if (!fault && request.copy_to)
+    fault = world_.repositories[request.copy_to->name].fault_on(host_.id);
   if (!fault && world_.prng.chance(world_.faults.mover_dies)) fault = BackupError::interrupted;
   if (!fault) return true;
   const SimTime stalled = env_.queue.now() - job.progressed;
@@ -180,6 +183,15 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
       if (target.find(vm, point.id) == nullptr) target.points[vm].push_back(point);
     }
     std::ranges::stable_sort(target.points[vm], {}, &SimPoint::taken);
+  } else if (request.kind == BackupJobKind::scan) {
+    for (const auto& [of, expected] : request.expected) {
+      std::vector<ListedPoint> listed;
+      for (const SimPoint& point : repository.points[of]) {
+        listed.push_back({{point.id, point.time}, point.order, true});
+      }
+      job.result.scan.vms[of] = compare_points(expected, listed);
+    }
+    if (request.count_blobs) job.result.scan.blobs = repository.blobs;
   } else if (request.kind == BackupJobKind::prune) {
     for (const auto& [of, keep] : request.retention) {
       const std::vector<SimPoint> points = repository.points[of];
@@ -192,6 +204,18 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     }
   }
   return std::nullopt;
+}
+
+// Only opening a repository reveals a wrong password, and its file changes with that fault.
+void SimBackups::check(const CheckRepository& request) {
+  auto fault = world_.repositories[request.name].fault_on(host_.id);
+  if (fault == BackupError::repository_full || fault == BackupError::repository_damaged)
+    fault.reset();
+  RepositoryChecked event{request.name, {fault}};
+  if (!fault || fault == BackupError::wrong_password) event.inputs = Digest(fault ? 2 : 1);
+  if (event.inputs != Digest{} && event.inputs == request.known_inputs) event.check.error.reset();
+  in_daemon(milliseconds(fault == BackupError::timed_out ? 60'000 : 50),
+            [this, event] { post_(event); });
 }
 
 void SimBackups::clean_up(const CleanUpBackups& request) {

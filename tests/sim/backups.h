@@ -31,6 +31,7 @@ class SimBackups final : public Backups {
   void thaw(const ThawGuest& request) override;
   void clean_up(const CleanUpBackups& request) override;
   void remove_bitmaps(const RemoveBitmaps& request) override;
+  void check(const CheckRepository& request) override;
 
  private:
   using Serial = std::uint64_t;  // a key of SimBackupWorld::jobs

@@ -241,6 +241,9 @@ class Describer {
   }
   std::string operator()(const ExpireTask& b) const { return "ExpireTask " + b.task.str(); }
   std::string operator()(const EndDrain& b) const { return "EndDrain " + b.task.str(); }
+  std::string operator()(const ReportRepositories& b) const {
+    return fmt::format("ReportRepositories: {} results", b.repositories.size());
+  }
   std::string operator()(const ReportThawed& b) const { return "ReportThawed " + vm(b.vm); }
 
   // ---- events ----------------------------------------------------------------------------------
@@ -366,6 +369,10 @@ class Describer {
   std::string operator()(const BackupJobEnded& e) const {
     return "job " + e.job.str() + " ended: " + outcome(e.result);
   }
+  std::string operator()(const RepositoryChecked& e) const {
+    return fmt::format("{} is checked: {}", e.name,
+                       e.check.error ? yaml_value(*e.check.error) : "usable");
+  }
   std::string operator()(const BackupsCleanedUp&) const { return "no earlier job is left"; }
 
   // ---- effects ---------------------------------------------------------------------------------
@@ -479,6 +486,7 @@ class Describer {
   std::string operator()(const SealPoint& e) const { return "seals job " + e.job.str(); }
   std::string operator()(const ThawGuest& e) const { return "thaws " + vm(e.vm); }
   std::string operator()(const RemoveBitmaps& e) const { return "removes the bitmaps " + e.prefix; }
+  std::string operator()(const CheckRepository& e) const { return "checks " + e.name; }
   std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
 
   // ---- disaster recovery -----------------------------------------------------------------------

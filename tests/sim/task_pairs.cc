@@ -130,7 +130,7 @@ std::string oldest_point(SimSite& site) {
 Start job(BackupJobKind kind) {
   return [kind](SimSite& site, const SimNode& via) {
     BackupCommand command{.kind = kind, .repository = kRepository};
-    if (kind != BackupJobKind::prune && kind != BackupJobKind::check) command.vm = "vm1";
+    if (!is_repository_job(kind)) command.vm = "vm1";
     if (kind == BackupJobKind::delete_point) {
       const auto* newest =
           site.cluster().env().world.backups.repositories[kRepository].find(vm_id(1), "");
@@ -273,6 +273,7 @@ std::vector<Operation> all_operations() {
           {"copy", copy, job(Job::copy)},
           {"prune", prune, job(Job::prune)},
           {"check", check, job(Job::check)},
+          {"scan", scan, job(Job::scan)},
           {"plan_test",
            plan_test,
            [](SimSite& site, const SimNode& via) {

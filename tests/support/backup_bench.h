@@ -17,6 +17,7 @@ struct BackupBench : ComponentBench {
   Repository& add_repository(const std::string& name) {
     Repository& repository = cluster.state().config.repositories[name];
     repository = {.location = "/srv/" + name, .secrets = {{"password", "/etc/" + name}}};
+    repository.scan_every = Duration(0);
     update_backup_records(cluster.state());
     return repository;
   }

@@ -12,6 +12,7 @@ namespace clusterd::test {
 inline VmBackups& declare_backups(ClusterBuilder& cluster, const std::string& vm, Duration every,
                                   ClusterTime since) {
   cluster.state().config.repositories["vault"].location = "/srv/vault";
+  cluster.state().config.repositories["vault"].scan_every = Duration(0);
   cluster.declaration(vm).policy.backup = BackupPolicy{.repository = "vault", .every = every};
   return cluster.state().backups.vms[cluster.vm_id(vm)] = VmBackups{.since = since};
 }

@@ -34,6 +34,11 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     const RestoreOrder order{"vault", *vm, "point", {{"vda", {"/san/" + name, true}}}};
     return submit(sender, RestoreCommandEntry{{name, order}});
   }
+  if (prng_.chance(30)) {
+    RepositoryCheck check;
+    if (prng_.chance(500)) check.error = BackupError::repository_missing;
+    return submit(sender, ReportRepositories{{{"vault", check}}});
+  }
   if (!backups.freezes.empty() && prng_.chance(200)) {
     const auto intent = any_of(prng_, backups.freezes);
     return submit(sender, ReportThawed{intent->first, intent->second.job});
@@ -46,6 +51,10 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     if (prng_.chance(400)) return submit(from, ReportBackupJob{job->first, {}, true});
     EndBackupJob end{job->first};
     if (prng_.chance(300)) end.result.error = RandomValue(prng_, 0).make<BackupError>();
+    for (const auto& [vm, record] : backups.vms) {
+      if (job->second.task.kind != BackupJobKind::scan || !record.backup.success) continue;
+      end.result.scan.vms[vm].missing = prng_.chance(300) ? record.backup.success->task.point : "";
+    }
     return submit(from, end);
   }
   BackupTask task{RandomValue(prng_, 0).make<BackupJobKind>(), std::nullopt, "vault"};

@@ -53,6 +53,7 @@ void add_backup_series(std::vector<MetricFamily>& page, const BackupReport& repo
   for (const RepositoryReport& repository : report.repositories) {
     add("prune", "", repository.name, repository.prune);
     add("check", "", repository.name, repository.check);
+    add("scan", "", repository.name, repository.scan);
   }
   for (MetricFamily* each : {&states, &times, &durations, &failures}) {
     page.push_back(std::move(*each));
@@ -110,6 +111,49 @@ void add_backup_jobs(std::vector<MetricFamily>& page, const BackupReport& report
   }
 }
 
+void add_scanned_points(std::vector<MetricFamily>& page, const BackupReport& report) {
+  MetricFamily counts =
+      family("clusterd_backup_restore_points",
+             "Number of the VM's points that the last scan found.", MetricType::Gauge);
+  MetricFamily times = family("clusterd_backup_points_verified_timestamp_seconds",
+                              "Start of that scan, as Unix time.", MetricType::Gauge);
+  const auto add = [&](std::string_view vm, std::string_view repository,
+                       const std::optional<PointsReport>& points) {
+    if (!points) return;
+    const LabelList labels = {{"vm", vm}, {"repository", repository}};
+    add_gauge(counts, labels, points->count);
+    add_gauge(times, labels, in_seconds(points->verified - ClusterTime{}));
+  };
+  for (const VmBackupReport& vm : report.vms) {
+    add(vm.name, vm.repository, vm.points);
+    add(vm.name, vm.copy_to, vm.copies);
+  }
+  for (MetricFamily* each : {&counts, &times}) page.push_back(std::move(*each));
+}
+
+void add_repository_conditions(std::vector<MetricFamily>& page, const BackupReport& report) {
+  MetricFamily usable = family("clusterd_backup_repository_usable",
+                               "1 if the node can use the repository.", MetricType::Gauge);
+  MetricFamily space = family("clusterd_backup_repository_free_bytes",
+                              "Free space of the repository on the node.", MetricType::Gauge);
+  MetricFamily blobs = family("clusterd_backup_repository_blobs",
+                              "Number of blobs in the repository's index.", MetricType::Gauge);
+  MetricFamily memory = family("clusterd_backup_repository_job_memory_bytes",
+                               "Estimated memory of a prune or a check.", MetricType::Gauge);
+  for (const RepositoryReport& repository : report.repositories) {
+    for (const RepositoryNodeReport& node : repository.nodes) {
+      const LabelList labels = {{"repository", repository.name}, {"node", node.name}};
+      if (node.usable) add_gauge(usable, labels, *node.usable ? 1 : 0);
+      if (node.total_bytes != 0) add_gauge(space, labels, static_cast<double>(node.free_bytes));
+    }
+    if (!repository.blobs) continue;
+    const LabelList labels = {{"repository", repository.name}};
+    add_gauge(blobs, labels, static_cast<double>(*repository.blobs));
+    add_gauge(memory, labels, static_cast<double>(repository.job_memory));
+  }
+  for (MetricFamily* each : {&usable, &space, &blobs, &memory}) page.push_back(std::move(*each));
+}
+
 }  // namespace
 
 void add_backup_families(std::vector<MetricFamily>& page, const BackupReport& report) {
@@ -117,6 +161,8 @@ void add_backup_families(std::vector<MetricFamily>& page, const BackupReport& re
   add_backup_captures(page, report);
   add_backup_totals(page, report);
   add_backup_jobs(page, report);
+  add_scanned_points(page, report);
+  add_repository_conditions(page, report);
 }
 
 }  // namespace clusterd::metrics

@@ -130,6 +130,8 @@ Commands backup_commands() {
                   {vm}),
       cancel_job_command(),
       backup_init_command(),
+      job_command("scan", Kind::scan, "Count the restore points in a repository, and detect losses",
+                  {repository}),
       job_command("check", Kind::check, "Verify a repository and a part of its data", {repository}),
       job_command("prune", Kind::prune, "Apply the retention rules to a repository and free space",
                   {repository})};

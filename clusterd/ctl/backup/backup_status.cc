@@ -45,7 +45,7 @@ std::string format_backup_problems(const BackupReport& backups, ClusterTime now,
   };
   const auto add_series = [&](const BackupSeriesReport& series) {
     using enum BackupStatus;
-    if (series.reason) add(series.state == overdue || series.state == failing, *series.reason);
+    if (series.reason) add(series.state <= failing, *series.reason);
   };
   for (const VmBackupReport& vm : backups.vms) {
     if (vm.frozen_since) {
@@ -58,13 +58,42 @@ std::string format_backup_problems(const BackupReport& backups, ClusterTime now,
     add(false, notice::backup_not_quiesced(vm.name, point->result->detail));
   }
   for (const RepositoryReport& repository : backups.repositories) {
-    for (const auto* series : {&repository.check, &repository.prune}) add_series(*series);
+    for (const auto* series : {&repository.check, &repository.prune, &repository.scan})
+      add_series(*series);
+    for (const Notice& alarm : repository.alarms) add(true, alarm);
+    for (const Notice& warning : repository.warnings) add(false, warning);
   }
   return errors.empty() && warnings.empty() ? "" : errors + warnings + "\n";
 }
 
+// Returns, for example, "14 (5 min ago)".
+std::string format_point_count(const std::optional<PointsReport>& points, ClusterTime now) {
+  if (!points) return "-";
+  return fmt::format("{} ({} ago)", points->count,
+                     format_duration(elapsed_since(points->verified, now)));
+}
+
+std::string format_repositories(const std::vector<RepositoryReport>& repositories,
+                                ClusterTime now) {
+  Table table({"REPOSITORY", "USABLE ON", "FREE", "JOB MEMORY", "SCAN", "CHECK", "PRUNE"});
+  for (const RepositoryReport& one : repositories) {
+    std::size_t usable = 0;
+    std::optional<std::uint64_t> space;
+    for (const RepositoryNodeReport& node : one.nodes) {
+      if (node.usable.value_or(false)) ++usable;
+      if (node.total_bytes != 0) space = std::min(node.free_bytes, space.value_or(UINT64_MAX));
+    }
+    table.add({one.name, fmt::format("{} of {}", usable, count_of(one.nodes.size(), "node")),
+               space ? format_size(*space) : "-", one.blobs ? format_size(one.job_memory) : "-",
+               format_series(one.scan, now), format_series(one.check, now),
+               format_series(one.prune, now)});
+  }
+  return table.empty() ? "" : "\n" + table.str();
+}
+
 std::string format_backup_vms(const std::vector<VmBackupReport>& vms, ClusterTime now) {
-  Table table({"VM", "BACKUP", "NEWEST POINT", "NEXT", "REPOSITORY", "RESTORE TEST", "COPY"});
+  Table table({"VM", "BACKUP", "NEWEST POINT", "NEXT", "REPOSITORY", "POINTS", "RESTORE TEST",
+               "COPY", "COPIES"});
   for (const VmBackupReport& vm : vms) {
     std::string next = "-";
     if (vm.next) {
@@ -73,7 +102,9 @@ std::string format_backup_vms(const std::vector<VmBackupReport>& vms, ClusterTim
     }
     table.add({vm.name, text_of(vm.backup.state),
                vm.backup.success ? format_age(*vm.backup.success, now) : "none", next,
-               or_dash(vm.repository), format_series(vm.test, now), format_series(vm.copy, now)});
+               or_dash(vm.repository), format_point_count(vm.points, now),
+               format_series(vm.test, now), format_series(vm.copy, now),
+               format_point_count(vm.copies, now)});
   }
   return table.empty() ? "No VMs are declared\n" : table.str();
 }
@@ -146,13 +177,8 @@ std::string format_backups(const BackupReport& backups, ClusterTime now, bool co
   if (backups.vms.empty() && backups.repositories.empty()) {
     return "No repository is declared, so no VM is backed up\n";
   }
-  Table repositories({"REPOSITORY", "CHECK", "PRUNE"});
-  for (const RepositoryReport& one : backups.repositories) {
-    repositories.add({one.name, format_series(one.check, now), format_series(one.prune, now)});
-  }
   return format_backup_problems(backups, now, colour) + format_backup_vms(backups.vms, now) +
-         (repositories.empty() ? "" : "\n" + repositories.str()) +
-         format_backup_jobs(backups.jobs, now);
+         format_repositories(backups.repositories, now) + format_backup_jobs(backups.jobs, now);
 }
 
 std::string format_backup_summary(const StatusReport& status, bool colour) {

@@ -449,6 +449,10 @@ void examine_configuration(const Options& options, const StatusReport& status,
                notice::doctor_receiver_user_missing(helper::kReceiverUser.name));
   }
   examine_backups(status.backups.vms, config, checks);
+  for (const RepositoryReport& repository : status.backups.repositories) {
+    for (const Notice& warning : repository.warnings)
+      checks.add("backup", CheckResult::warning, warning);
+  }
 }
 
 // Doctor has a more detailed check for each of these alarms, and only warns about them.

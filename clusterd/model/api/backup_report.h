@@ -45,28 +45,35 @@ struct BackupJobReport {
 
 // The condition of one kind of recurring job, from the worst to the best.
 enum class BackupStatus : std::uint8_t {
+  lost,        // the newest point has vanished from the repository
   overdue,     // no job has succeeded in time, whether or not one has failed
   failing,     // the latest job has failed
   incomplete,  // see BackupJobStatus
-  unknown,     // the reporting node is not synced
+  unknown,     // the reporting node is not synced, or no scan has verified the point in time
   no_policy,   // neither the VM nor its profile has the key `backup`
   pending,     // a job is expected, and is not late yet
   off,         // the job is deliberately not scheduled
   ok,
 };
 constexpr auto yaml_values(BackupStatus) {
-  return schema::values_up_to<BackupStatus::ok>("overdue", "failing", "incomplete", "unknown",
-                                                "no_policy", "pending", "off", "ok");
+  return schema::values_up_to<BackupStatus::ok>("lost", "overdue", "failing", "incomplete",
+                                                "unknown", "no_policy", "pending", "off", "ok");
 }
 
 struct BackupSeriesReport {
   BackupStatus state = BackupStatus::off;
-  std::optional<Notice> reason;         // why it is overdue, failing, incomplete or blocked
+  std::optional<Notice> reason;         // why it is not ok, or is blocked
   std::optional<ClusterTime> deadline;  // when the state becomes overdue without a new success
   std::uint32_t failures = 0;           // consecutive
   std::optional<BackupJobReport> success;
   std::optional<BackupJobReport> failure;  // the latest one since that success
   CLUSTERD_FIELDS(s.state, s.reason, s.deadline, s.failures, s.success, s.failure);
+};
+
+struct PointsReport {
+  std::uint32_t count = 0;
+  ClusterTime verified{};
+  CLUSTERD_FIELDS(s.count, s.verified);
 };
 
 struct VmBackupReport {
@@ -79,8 +86,10 @@ struct VmBackupReport {
   std::optional<ClusterTime> next;          // when the next backup is due
   std::optional<ClusterTime> frozen_since;  // set if a freeze may have lasted abnormally long
   BackupTotals totals;
+  std::optional<PointsReport> points{};  // in `repository`; nullopt before the first scan
+  std::optional<PointsReport> copies{};  // in `copy_to`
   CLUSTERD_FIELDS(s.name, s.repository, s.copy_to, s.backup, s.test, s.copy, s.next, s.frozen_since,
-                  s.totals);
+                  s.totals, s.points, s.copies);
 };
 
 // Returns whether the VM has scheduled backups and a restore point that is as recent as they imply.
@@ -90,11 +99,27 @@ struct VmBackupReport {
          (backup.state == BackupStatus::ok || backup.state == BackupStatus::failing);
 }
 
+struct RepositoryNodeReport {
+  std::string name;
+  std::optional<bool> usable{};  // nullopt: the node has not checked the repository yet
+  std::optional<BackupError> error{};
+  std::uint64_t free_bytes = 0;
+  std::uint64_t total_bytes = 0;  // 0: not known
+  CLUSTERD_FIELDS(s.name, s.usable, s.error, s.free_bytes, s.total_bytes);
+};
+
 struct RepositoryReport {
   std::string name;
   BackupSeriesReport prune;
   BackupSeriesReport check;
-  CLUSTERD_FIELDS(s.name, s.prune, s.check);
+  BackupSeriesReport scan{};
+  std::vector<RepositoryNodeReport> nodes{};  // the synced ones
+  std::optional<std::uint64_t> blobs{};       // nullopt until a scan has counted them
+  std::uint64_t job_memory = 0;               // the estimate for its largest job, in bytes
+  std::vector<Notice> alarms{};               // apart from those of its jobs
+  std::vector<Notice> warnings{};
+  CLUSTERD_FIELDS(s.name, s.prune, s.check, s.scan, s.nodes, s.blobs, s.job_memory, s.alarms,
+                  s.warnings);
 };
 
 struct BackupReport {

@@ -37,6 +37,7 @@ struct Repository {
   std::string description{};
   // The server rejects deletions, and applies the retention rules itself (D8).
   bool append_only = false;
+  Duration scan_every = std::chrono::hours(1);  // 0: only on request
 
   // Returns the interval of the scheduled prunes, or 0 if there are none.
   [[nodiscard]] Duration prune_interval() const { return append_only ? Duration(0) : prune_every; }
@@ -54,7 +55,8 @@ struct Repository {
                 Key("options", s.options, as::text(limits::kDetail).confidential()),
                 Key("ca_file", s.ca_file, as::kPath),
                 Key("description", s.description, as::kDescription),
-                Key("append_only", s.append_only));
+                Key("append_only", s.append_only),
+                Key("scan_every", s.scan_every, as::duration(Duration(1000)).or_zero()));
   friend bool operator==(const Repository&, const Repository&) = default;
 };
 

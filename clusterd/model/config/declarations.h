@@ -223,6 +223,7 @@ struct ClusterSettings {
   std::string time_zone{};   // such as Europe/Berlin, for windows and retention; empty: none
   UtcOffsets utc_offsets{};  // of `time_zone`, as the loader has read them
   ConditionSettings conditions{};
+  std::uint64_t backup_memory_per_node = 2ULL << 30;  // bytes, for concurrent jobs (J1)
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -244,7 +245,9 @@ struct ClusterSettings {
                     as::count(1, limits::kTries)),
                 Key("description", s.description, as::kDescription),
                 Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets),
-                Key("conditions", s.conditions));
+                Key("conditions", s.conditions),
+                Key("limits.backup_memory_per_node", s.backup_memory_per_node,
+                    as::size(1ULL << 20, limits::kMemory)));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
@@ -24,16 +25,31 @@
 namespace clusterd {
 
 // `copy` copies the points of one VM to a second repository. `prune` applies the retention rules
-// and frees space.
-enum class BackupJobKind : std::uint8_t { backup, restore, test, delete_point, prune, check, copy };
+// and frees space. `scan` lists the points that a repository really has.
+enum class BackupJobKind : std::uint8_t {
+  backup,
+  restore,
+  test,
+  delete_point,
+  prune,
+  check,
+  copy,
+  scan
+};
 constexpr auto yaml_values(BackupJobKind) {
-  return schema::values_up_to<BackupJobKind::copy>("backup", "restore", "test", "delete", "prune",
-                                                   "check", "copy");
+  return schema::values_up_to<BackupJobKind::scan>("backup", "restore", "test", "delete", "prune",
+                                                   "check", "copy", "scan");
 }
 // Returns whether a job needs restic's exclusive lock, and so runs alone in its repository.
 [[nodiscard]] constexpr bool is_exclusive(BackupJobKind kind) {
   return kind == BackupJobKind::delete_point || kind == BackupJobKind::prune ||
          kind == BackupJobKind::check;
+}
+
+// Returns whether a job concerns a whole repository, and so has no VM.
+[[nodiscard]] constexpr bool is_repository_job(BackupJobKind kind) {
+  return kind == BackupJobKind::prune || kind == BackupJobKind::check ||
+         kind == BackupJobKind::scan;
 }
 
 // Why a job has failed. The names are stable.
@@ -97,7 +113,7 @@ struct TestedCheck {
   friend bool operator==(const TestedCheck&, const TestedCheck&) = default;
 };
 
-// The newest restore point that a VM has left after a deletion.
+// The newest restore point that a VM has left after a deletion or a loss.
 struct RemainingPoint {
   std::string id;
   ClusterTime time;
@@ -123,6 +139,55 @@ struct CopyMark {
   friend bool operator==(const CopyMark&, const CopyMark&) = default;
 };
 
+// The points of one VM in one repository.
+struct PointCount {
+  std::uint32_t all = 0;
+  std::uint32_t own = 0;  // those that this cluster has made; other clusters prune theirs
+  ClusterTime until{};    // the order of the newest own point
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.all, s.own, s.until);
+  }
+  friend bool operator==(const PointCount&, const PointCount&) = default;
+};
+
+// What a scan is to verify about the points of one VM.
+struct ExpectedPoints {
+  std::string newest{};  // the id of the point on which the status relies; empty if there is none
+  ClusterTime until{};   // PointCount::until of the previous scan
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.newest, s.until);
+  }
+  friend bool operator==(const ExpectedPoints&, const ExpectedPoints&) = default;
+};
+
+struct ScannedPoints {
+  PointCount count{};
+  std::uint32_t surviving = 0;  // the own points up to ExpectedPoints::until
+  std::string missing{};        // ExpectedPoints::newest if the repository lacks it, or else empty
+  std::optional<RemainingPoint> remaining{};  // with `missing`: the newest own point
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.count, s.surviving, s.missing, s.remaining);
+  }
+  friend bool operator==(const ScannedPoints&, const ScannedPoints&) = default;
+};
+
+struct RepositoryScan {
+  std::map<VmId, ScannedPoints> vms{};
+  std::optional<std::uint64_t> blobs{};  // in the repository's index, if they were counted
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vms, s.blobs);
+  }
+  friend bool operator==(const RepositoryScan&, const RepositoryScan&) = default;
+};
+
 // How a job has ended. The members that do not concern its kind keep their defaults.
 struct BackupResult {
   std::optional<BackupError> error;  // nullopt: the job has succeeded
@@ -145,12 +210,13 @@ struct BackupResult {
   std::string parent{};                     // backup: the id of the point on which it has built
   std::uint64_t bytes_compared = 0;         // backup: the part of `bytes_read` that was compared
   std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
+  RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced, s.frozen_for,
       s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices, s.remaining,
-      s.copied, s.parent, s.bytes_compared, s.difference);
+      s.copied, s.parent, s.bytes_compared, s.difference, s.scan);
   }
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
@@ -228,12 +294,15 @@ struct RunBackupJob {
   std::optional<CopyMark> copied;     // copy: from the last successful one
   ClusterId cluster{};  // a backup marks its point with this, and a prune removes no other points
   ComparisonSchedule comparison{};  // backup
+  std::map<VmId, ExpectedPoints> expected{};  // scan
+  bool count_blobs = false;                   // scan
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
       s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
-      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster, s.comparison);
+      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster, s.comparison, s.expected,
+      s.count_blobs);
   }
 };
 
@@ -286,6 +355,52 @@ struct RemoveBitmaps {
     f(s.vm, s.prefix);
   }
   friend auto operator<=>(const RemoveBitmaps&, const RemoveBitmaps&) = default;
+};
+
+// Checks whether this node can use a repository. The reply is RepositoryChecked.
+struct CheckRepository {
+  std::string name;
+  Repository declaration;
+  // Opening a repository costs half a second of processor time. It is skipped if
+  // RepositoryChecked::inputs still has this value.
+  Digest known_inputs{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.declaration, s.known_inputs);
+  }
+};
+
+inline constexpr std::size_t kRepositoryDetailLimit = 256;  // bytes
+
+// What one node has found about a repository.
+struct RepositoryCheck {
+  std::optional<BackupError> error{};  // nullopt: the node can use the repository
+  DisplayText detail{};
+  std::uint64_t free_bytes = 0;
+  std::uint64_t total_bytes = 0;      // 0: not known, because the location is not a directory
+  std::optional<VmId> shares_with{};  // one of its VMs that has a disk on the same storage
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.error, s.detail, s.free_bytes, s.total_bytes, s.shares_with);
+  }
+  friend bool operator==(const RepositoryCheck&, const RepositoryCheck&) = default;
+};
+
+// Event: the reply to CheckRepository.
+struct RepositoryChecked {
+  std::string name;
+  RepositoryCheck check{};  // without `shares_with`
+  // Changes with the files of the secrets and, in a directory, with the repository's keys. It does
+  // not depend on their content. Zero after any error but `wrong_password`.
+  Digest inputs{};
+  std::set<std::uint64_t> file_systems{};  // on its storage, as in ResourceResult::file_system
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.check, s.inputs, s.file_systems);
+  }
 };
 
 // Event: a job has made progress. The adapter posts at most a few of them each second.

@@ -16,7 +16,7 @@ namespace clusterd {
 // What a job is to do.
 struct BackupTask {
   BackupJobKind kind = BackupJobKind::backup;
-  std::optional<VmId> vm;  // nullopt for a prune and a check
+  std::optional<VmId> vm;  // nullopt if is_repository_job(kind)
   std::string repository;
   std::string copy_to;     // for a copy
   std::string point;       // see RunBackupJob; the state machine chooses that of a backup
@@ -115,6 +115,20 @@ struct BackupTotals {
   friend bool operator==(const BackupTotals&, const BackupTotals&) = default;
 };
 
+// What the latest scan has found about the points of a VM in one repository.
+struct KnownPoints {
+  std::string repository{};
+  PointCount count{};
+  ClusterTime verified{};  // when that scan began
+  std::string missing{};   // the newest point, if it has vanished and no job has replaced it yet
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.repository, s.count, s.verified, s.missing);
+  }
+  friend bool operator==(const KnownPoints&, const KnownPoints&) = default;
+};
+
 struct VmBackups {
   ClusterTime since;  // when the VM got its policy or its current repository
   BackupSeries backup;
@@ -122,12 +136,28 @@ struct VmBackups {
   BackupSeries copy;
   BackupTotals totals;
   std::optional<ClusterTime> arrived{};  // when its recovery plan last made its disks live here
+  std::optional<KnownPoints> points{};
+  std::optional<KnownPoints> copies{};
+  std::string newest_copy{};  // the id of the point that the second repository must have, or empty
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived);
+    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies, s.newest_copy);
   }
   friend bool operator==(const VmBackups&, const VmBackups&) = default;
+};
+
+// Points that have vanished although no job of this cluster has removed them.
+struct PointLoss {
+  std::uint64_t points = 0;  // a lower bound
+  VmId vm{};                 // one of the affected VMs
+  ClusterTime noticed{};     // by the latest scan that has found a loss
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.points, s.vm, s.noticed);
+  }
+  friend bool operator==(const PointLoss&, const PointLoss&) = default;
 };
 
 struct RepositoryState {
@@ -136,10 +166,20 @@ struct RepositoryState {
   BackupSeries prune;
   BackupSeries check;
   std::uint32_t checks_passed = 0;
+  BackupSeries scan{};
+  // How many points this cluster's jobs may have removed since the last scan began, and when the
+  // last of these jobs ended.
+  std::uint32_t removed = 0;
+  ClusterTime removed_at{};
+  std::optional<PointLoss> loss{};  // stays until a requested scan finds no further one
+  std::uint64_t blobs = 0;          // the last count, plus an estimate for the backups since
+  std::optional<ClusterTime> blobs_counted{};
+  std::map<NodeId, RepositoryCheck> nodes{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.location, s.used_since, s.prune, s.check, s.checks_passed);
+    f(s.location, s.used_since, s.prune, s.check, s.checks_passed, s.scan, s.removed, s.removed_at,
+      s.loss, s.blobs, s.blobs_counted, s.nodes);
   }
   friend bool operator==(const RepositoryState&, const RepositoryState&) = default;
 };
@@ -165,6 +205,14 @@ struct BackupState {
   std::map<VmId, VmBackups> vms;        // one for each declared VM that has a policy
   std::map<std::string, RepositoryState> repositories;  // one for each declared repository
   std::map<VmId, FreezeIntent> freezes;
+
+  // Returns whether the node has reported that it cannot use the repository.
+  [[nodiscard]] bool is_unusable(const std::string& repository, NodeId node) const {
+    const auto record = repositories.find(repository);
+    if (record == repositories.end()) return false;
+    const auto check = record->second.nodes.find(node);
+    return check != record->second.nodes.end() && check->second.error.has_value();
+  }
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -221,6 +269,17 @@ struct EndBackupJob {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.result, s.reason);
+  }
+};
+
+// Log entry with those results of the sender's checks that differ from the state.
+struct ReportRepositories {
+  std::map<std::string, RepositoryCheck> repositories{};
+  std::uint32_t completed = 0;  // see NodeChecks::repositories_completed
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.repositories, s.completed);
   }
 };
 

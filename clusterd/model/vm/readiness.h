@@ -180,10 +180,11 @@ struct NodeChecks {
   std::uint32_t requested = 0;  // counts the requests to check everything again
   std::uint32_t completed = 0;  // the last one whose results the node has reported
   ReportCalendar calendar{};    // the latest report of its clock and certificates
+  std::uint32_t repositories_completed = 0;  // like `completed`, for the backup repositories
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.boot, s.requested, s.completed, s.calendar);
+    f(s.boot, s.requested, s.completed, s.calendar, s.repositories_completed);
   }
   friend bool operator==(const NodeChecks&, const NodeChecks&) = default;
 };
@@ -219,10 +220,11 @@ struct ResourceResult {
   // These values can be compared only on one node, and may be reused after a disk is deleted.
   std::optional<Digest> writes{};
   std::set<Digest> reads{};
+  std::uint64_t file_system = 0;  // the device number (st_dev) of a written file; otherwise 0
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.cause, s.detail, s.identity, s.available, s.writes, s.reads);
+    f(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system);
   }
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };

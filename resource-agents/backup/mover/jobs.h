@@ -17,6 +17,8 @@ namespace clusterd::mover {
 [[nodiscard]] Reply perform(const Restic& restic, const Check& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Copy& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Unlock& request);
+[[nodiscard]] Reply perform(const Restic& restic, const CountBlobs& request);
+[[nodiscard]] Reply perform(const Restic& restic, const CheckAccess& request);
 [[nodiscard]] Reply perform(const Restic& restic, const ProbeAppendOnly& request);
 
 [[nodiscard]] Reply perform(const Restic& restic, const ServerPrune& request);

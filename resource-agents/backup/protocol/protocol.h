@@ -208,6 +208,34 @@ struct Copy {
   std::string newest;
 };
 
+struct BlobCount {
+  static constexpr const char* kKind = "blob_count";
+  std::uint64_t blobs = 0;
+};
+// Counts the entries of the repository's index. It takes no lock, and reads one file at a time.
+struct CountBlobs {
+  static constexpr const char* kKind = "count_blobs";
+  using Reply = BlobCount;
+};
+
+struct AccessChecked {
+  static constexpr const char* kKind = "access_checked";
+  // A digest of the attributes of the secret files and, in a directory, of the repository's keys.
+  std::uint64_t inputs = 0;
+  std::string wrong_password = {};  // the message, if the password does not open the repository
+  // These are known only for a directory.
+  std::uint64_t free_bytes = 0;
+  std::uint64_t total_bytes = 0;
+  std::vector<std::uint64_t> file_systems = {};  // see file_systems_beside()
+};
+// Checks that the secrets are readable, and that a directory has a writable repository. Unless
+// AccessChecked::inputs equals `known_inputs`, it also opens the repository.
+struct CheckAccess {
+  static constexpr const char* kKind = "check_access";
+  using Reply = AccessChecked;
+  std::uint64_t known_inputs = 0;
+};
+
 // Removes stale locks, such as those that a killed mover has left on this host.
 struct Unlock {
   static constexpr const char* kKind = "unlock";
@@ -340,11 +368,12 @@ struct Verify {
   std::vector<std::string> targets;
 };
 
-using Action =
-    std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy, Unlock,
-                 Serve, ReadChanges, Restore, Verify, ProbeAppendOnly, ServerPrune, Quarantine>;
+using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
+                            Unlock, Serve, ReadChanges, Restore, Verify, ProbeAppendOnly,
+                            ServerPrune, Quarantine, CountBlobs, CheckAccess>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
-                           Copied, Changes, Restored, Verified, Probed, ServerPruned, Quarantined>;
+                           Copied, Changes, Restored, Verified, Probed, ServerPruned, Quarantined,
+                           BlobCount, AccessChecked>;
 
 struct Request {
   Repository repository;

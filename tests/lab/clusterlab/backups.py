@@ -37,7 +37,7 @@ PAYLOAD_MIB = 1  # the guests do not write beyond this offset
 
 class Repository:
     """A restic repository in the lab's directory, which every node reaches at the same path.
-    `settings` are further YAML keys. Scheduled prunes and checks are off unless they are given.
+    `settings` are further YAML keys. Scheduled prunes, checks and scans are off by default.
 
     restic spends half a second of each call on the password, which a weak key saves. `slow_key`
     keeps the real key, for benchmarks and for tests that must catch restic while it runs."""
@@ -49,7 +49,7 @@ class Repository:
         folder = os.path.join(cluster.topology.directory, "repositories")
         self.location = location or os.path.join(folder, name)
         self.password_file = os.path.join(folder, f"{name}.password")
-        self.settings = {"prune_every": "0s", "check_every": "0s", **settings}
+        self.settings = {"prune_every": "0s", "check_every": "0s", "scan_every": "0s", **settings}
         if not os.path.exists(self.password_file):
             write_file(self.password_file, secrets.token_hex(16) + "\n", mode=0o600)
 

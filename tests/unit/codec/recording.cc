@@ -63,6 +63,7 @@ std::vector<Event> sample_events() {
       GuestThawed{vm, false, "timeout"},
       BackupJobEnded{op, {BackupError::repository_full, "no space left on device"}},
       BackupsCleanedUp{},
+      RepositoryChecked{"vault", {BackupError::wrong_password, "no key", 5, 9}, Digest(4), {2049}},
       SiteContacted{"south", SiteView{Digest(1), LogIndex(7)}},
       SiteUnreachable{"south", "connection refused"},
       ReplicationConfigured{3},

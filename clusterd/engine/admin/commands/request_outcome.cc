@@ -208,9 +208,11 @@ WaitOutcome shutdown_outcome(const ClusterState& state) {
 WaitOutcome checks_outcome(const ClusterState& state) {
   std::vector<std::string> checking;
   for (const auto& [id, node] : state.nodes) {
-    if (synced_member(state, id) != nullptr && node.checks.completed != node.checks.requested) {
-      checking.push_back(node.name);
-    }
+    const NodeChecks& checks = node.checks;
+    const bool is_done =
+        checks.completed == checks.requested &&
+        (state.config.repositories.empty() || checks.repositories_completed == checks.requested);
+    if (synced_member(state, id) != nullptr && !is_done) checking.push_back(node.name);
   }
   if (checking.empty()) return ControlReply{};
   return StillWaiting{notice::progress_resource_checks(checking)};

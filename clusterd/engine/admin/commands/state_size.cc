@@ -37,6 +37,8 @@ constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time
 constexpr std::size_t kDiskAllowance = 160;     // WatchedDisks, without credentials
 constexpr std::size_t kTaskAllowance = 384;     // with its subject, and a shortened result
 constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
+constexpr std::size_t kScanAllowance = 96;      // KnownPoints, without the repository's name
+constexpr std::size_t kCheckAllowance = 64;     // RepositoryCheck
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
@@ -144,9 +146,10 @@ std::size_t backup_allowance(const Configuration& config) {
     longest = std::max(longest, name.size());
   }
   const std::size_t outcome = kOutcomeAllowance + 2 * longest;
-  std::size_t size = (kQueuedJobLimit + kEndedTaskLimit) * outcome +
-                     kQueuedJobLimit * kTaskAllowance + encoded_size(config.repositories) +
-                     config.repositories.size() * 5 * outcome;
+  std::size_t size =
+      (kQueuedJobLimit + kEndedTaskLimit) * outcome + kQueuedJobLimit * kTaskAllowance +
+      encoded_size(config.repositories) +
+      config.repositories.size() * (7 * outcome + config.nodes.size() * kCheckAllowance);
   std::size_t most_names = 0;
   for (const auto& [name, vm] : config.vms) {
     std::size_t names = 64;  // the checks of the boot and of the guest agent
@@ -154,7 +157,8 @@ std::size_t backup_allowance(const Configuration& config) {
       for (const Probe& probe : health->probes) names += probe.name.size() + 16;
     }
     most_names = std::max(most_names, names);
-    if (backup_policy(config, vm) != nullptr) size += 6 * outcome + 2 * names;
+    if (backup_policy(config, vm) != nullptr)
+      size += 6 * outcome + 2 * names + 2 * (kScanAllowance + longest);
   }
   return size + kEndedTaskLimit * most_names;
 }

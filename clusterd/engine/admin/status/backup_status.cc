@@ -4,6 +4,7 @@
 #include <map>
 #include <set>
 
+#include "clusterd/engine/admin/status/repository_status.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
@@ -16,6 +17,7 @@
 #include "clusterd/model/config/time_window.h"
 #include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/repositories.h"
 
 namespace clusterd {
 namespace {
@@ -192,6 +194,8 @@ class BackupReporter {
     if (!report.backup.reason && policy->every != Duration(0) && state_.vms.contains(id)) {
       report.backup.reason = stopped_vm_problem(state_, state_.vms.at(id));
     }
+    if (record.points) report.points = {record.points->count.all, record.points->verified};
+    if (!away) apply_scan(name, policy->repository, record.points, report.backup);
     // Without a restore point there is nothing to test, and the backup has its own alarm.
     const auto test_by = record.backup.success ? repeat_deadline(record.test, record.since,
                                                                  policy->test_every, window)
@@ -205,6 +209,8 @@ class BackupReporter {
     if (copy.deadline && report.copy.state == BackupStatus::ok) {
       report.copy.state = BackupStatus::pending;
     }
+    if (record.copies) report.copies = {record.copies->count.all, record.copies->verified};
+    if (!away) apply_scan(name, report.copy_to, record.copies, report.copy);
     return report;
   }
 
@@ -214,8 +220,9 @@ class BackupReporter {
     const RepositoryState none;
     const RepositoryState& record =
         found == state_.backups.repositories.end() ? none : found->second;
-    const JobWindow window = window_of(state_, declaration.window);
     const auto upkeep = [&](BackupJobKind kind, const BackupSeries& past, Duration every) {
+      const JobWindow window =
+          kind == BackupJobKind::scan ? std::nullopt : window_of(state_, declaration.window);
       const ClusterTime since = record.used_since.value_or(now_);
       const auto by =
           record.used_since ? repeat_deadline(past, since, every, window) : std::nullopt;
@@ -228,8 +235,12 @@ class BackupReporter {
     };
     // No later prune could end the alarm about one that failed before the declaration changed.
     const BackupSeries& prunes = declaration.append_only ? none.prune : record.prune;
-    return {name, upkeep(BackupJobKind::prune, prunes, declaration.prune_interval()),
-            upkeep(BackupJobKind::check, record.check, declaration.check_every)};
+    RepositoryReport report{name,
+                            upkeep(BackupJobKind::prune, prunes, declaration.prune_interval()),
+                            upkeep(BackupJobKind::check, record.check, declaration.check_every),
+                            upkeep(BackupJobKind::scan, record.scan, declaration.scan_every)};
+    report_repository_condition(state_, record, report);
+    return report;
   }
 
  private:
@@ -241,6 +252,28 @@ class BackupReporter {
     std::optional<ClusterTime> deadline;
     std::optional<ClusterTime> first_run_by;  // extends the deadline of a newly scheduled job
   };
+
+  // Lowers the state of a VM's backup or copy to what the scans of its repository support (J2).
+  void apply_scan(const std::string& vm, const std::string& repository,
+                  const std::optional<KnownPoints>& known, BackupSeriesReport& report) const {
+    const auto record = state_.backups.repositories.find(repository);
+    if (known && !known->missing.empty()) {
+      report.state = BackupStatus::lost;
+      report.reason = notice::alarm_point_missing(vm, repository, known->missing, report.reason);
+    } else if (report.state == BackupStatus::ok && record != state_.backups.repositories.end()) {
+      const Duration every = state_.config.repositories.at(repository).scan_every;
+      const Duration age =
+          now_ - std::max(*report.success->ended, known ? known->verified : ClusterTime{});
+      // The next scan is due one interval after the end of the last one, and takes as long again.
+      const BackupSeries& scans = record->second.scan;
+      const Duration took =
+          scans.success ? scans.success->ended - scans.success->started : Duration(0);
+      if (every != Duration(0) && age > took + every + backup_grace(every / 2, scans)) {
+        report.state = BackupStatus::unknown;
+        report.reason = notice::backup_point_unverified(vm, repository, age);
+      }
+    }
+  }
 
   [[nodiscard]] BackupJobReport describe(OpId id, const BackupTask& task) const {
     BackupJobReport report{id.str(), task.kind, "", task.repository, task.copy_to};
@@ -354,7 +387,7 @@ void report_backup_alarms(StatusReport& report) {
     // A failover interrupts a job once, and the job is then repeated.
     if (failing && series.failures <= 1 && failed->result->error == BackupError::interrupted)
       return;
-    if (failing || series.state == BackupStatus::overdue) report.alarms.push_back(*series.reason);
+    if (failing || series.state <= BackupStatus::overdue) report.alarms.push_back(*series.reason);
   };
   const BackupReport& backups = report.backups;
   for (const VmBackupReport& vm : backups.vms) {
@@ -365,7 +398,11 @@ void report_backup_alarms(StatusReport& report) {
     if (!vm.frozen_since) continue;
     report.alarms.push_back(notice::backup_guest_frozen(vm.name, report.time - *vm.frozen_since));
   }
-  for (const RepositoryReport& repository : backups.repositories) add(repository.check);
+  for (const RepositoryReport& repository : backups.repositories) {
+    report.alarms.insert(report.alarms.end(), repository.alarms.begin(), repository.alarms.end());
+    add(repository.check);
+    add(repository.scan);
+  }
   for (const auto series :
        {&VmBackupReport::backup, &VmBackupReport::test, &VmBackupReport::copy}) {
     for (const VmBackupReport& vm : backups.vms) add(vm.*series);

@@ -56,6 +56,7 @@ const TaskType& type_of(TaskKind kind) {
     case copy:
     case prune:
     case check:
+    case scan:
       return kJobTask;
     case restore:
     case merge:

@@ -246,6 +246,22 @@ std::optional<Notice> on(ApplyContext& entry, const ReportThawed& body) {
   return std::nullopt;
 }
 
+std::optional<Notice> on(ApplyContext& entry, const ReportRepositories& body) {
+  ClusterState& state = entry.state;
+  const Member* member = synced_member(state, entry.sender);
+  if (member == nullptr) return notice::sender_not_synced();
+  if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
+  state.nodes.at(entry.sender).checks.repositories_completed = body.completed;
+  for (const auto& [name, check] : body.repositories) {
+    const auto record = state.backups.repositories.find(name);
+    if (record == state.backups.repositories.end()) continue;
+    auto& nodes = record->second.nodes;
+    std::erase_if(nodes, [&](const auto& node) { return !state.nodes.contains(node.first); });
+    nodes[entry.sender] = check;
+  }
+  return std::nullopt;
+}
+
 void settle_backups(ClusterState& state) {
   for (auto next = state.backups.jobs.begin(); next != state.backups.jobs.end();) {
     auto& [id, job] = *next++;

@@ -14,6 +14,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body);
 std::optional<Notice> on(ApplyContext& entry, const ReportBackupJob& body);
 std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body);
 std::optional<Notice> on(ApplyContext& entry, const ReportThawed& body);
+std::optional<Notice> on(ApplyContext& entry, const ReportRepositories& body);
 
 // Draws the consequences of any entry for the open jobs and the freeze intents, so that no other
 // handler has to know about them (D7). Call it after each entry. Takes O(jobs + intents).

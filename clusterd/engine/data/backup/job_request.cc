@@ -5,6 +5,7 @@
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/scans.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/config/resources.h"
@@ -116,7 +117,13 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
     if (task.kind == BackupJobKind::prune) {
       request.retention = retention_in(state, task.repository);
       keep_points_of_restores(state, request);
+      // A later point may exist that the cluster has no record of, such as a forged one.
+      for (const auto& [vm, backups] : state.backups.vms) {
+        const std::string point = relied_point(backups, task.repository);
+        if (!point.empty()) request.kept_points.insert(point);
+      }
     }
+    if (task.kind == BackupJobKind::scan) prepare_scan(state, job, request);
     const auto record = state.backups.repositories.find(task.repository);
     if (record != state.backups.repositories.end()) {
       request.check_number = record->second.checks_passed;

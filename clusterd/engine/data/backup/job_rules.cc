@@ -117,7 +117,7 @@ bool has_stayed_stopped(const ClusterState& state, const BackupJob& job) {
 
 std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task) {
   using enum BackupJobKind;
-  const bool needs_vm = task.kind != prune && task.kind != check;
+  const bool needs_vm = !is_repository_job(task.kind);
   if (task.vm.has_value() != needs_vm || (task.kind == copy) == task.copy_to.empty() ||
       task.copy_to == task.repository || (task.kind == delete_point && task.point.empty())) {
     return notice::backup_task_invalid(yaml_value(task.kind));

@@ -5,7 +5,9 @@
 #include <string>
 #include <utility>
 
+#include "clusterd/engine/data/backup/job_memory.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/scans.h"
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
@@ -32,6 +34,7 @@ auto find_series(State& state, const BackupTask& task) {
   if (!task.vm) {
     const auto record = backups.repositories.find(task.repository);
     if (record == backups.repositories.end()) return series;
+    if (task.kind == scan) return &record->second.scan;
     return task.kind == prune ? &record->second.prune : &record->second.check;
   }
   const auto record = backups.vms.find(*task.vm);
@@ -51,6 +54,16 @@ bool tests_other_point(const ClusterState& state, const BackupOutcome& outcome) 
   return !newest || newest->task.point != outcome.result.point;
 }
 
+// Call this before a successful job replaces its predecessor in its series.
+void record_new_point(VmBackups& record, const BackupTask& task) {
+  if (task.kind == BackupJobKind::backup && record.points) record.points->missing.clear();
+  if (task.kind != BackupJobKind::copy || task.point.empty()) return;
+  // A repeated copy does not bring back a point that an operator has deleted in the target.
+  if (record.copy.success && record.copy.success->task.point == task.point) return;
+  record.newest_copy = task.point;
+  if (record.copies) record.copies->missing.clear();
+}
+
 void update_series(ClusterState& state, const BackupOutcome& outcome) {
   BackupSeries* series = find_series(state, outcome.task);
   if (series == nullptr || tests_other_point(state, outcome)) return;
@@ -63,6 +76,7 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
         if (later->scheduled_since) later->scheduled_since = state.time;
       }
     }
+    if (outcome.task.vm) record_new_point(state.backups.vms.at(*outcome.task.vm), outcome.task);
     *series = BackupSeries{.success = outcome, .scheduled_since = series->scheduled_since};
     return;
   }
@@ -73,37 +87,15 @@ void update_series(ClusterState& state, const BackupOutcome& outcome) {
   series->retry_at = state.time + retry_delay(state, outcome.task, *result.error, series->failures);
 }
 
-// After the deletion of the newest point, the one before it counts as the last backup.
-void fall_back_to_remaining_point(const ClusterState& state, VmBackups& record,
-                                  const BackupOutcome& deletion) {
-  const auto& remaining = deletion.result.remaining;
-  if (!remaining) {
-    record.backup.success.reset();
-    record.since = deletion.ended;
-    return;
-  }
-  const ClusterTime taken = std::clamp(remaining->time + -calendar_offset(state), ClusterTime{},
-                                       record.backup.success->started);
-  // The remaining point is no better than the deleted one, so the alarm stays.
-  const auto difference = record.backup.success->result.difference;
-  record.backup.success = BackupOutcome{
-      .task =
-          {BackupJobKind::backup, deletion.task.vm, deletion.task.repository, {}, remaining->id},
-      .started = taken,
-      .ended = taken,
-      .result = {.point = remaining->id, .quiesced = remaining->quiesced}};
-  record.backup.success->result.difference = difference;
-  // The copy of the deleted point has included all earlier ones.
-  auto& copied = record.copy.success;
-  if (copied && copied->task.point == deletion.result.point) copied->task.point = remaining->id;
-}
-
 void update_vm_record(const ClusterState& state, VmBackups& record, const BackupOutcome& outcome) {
   const BackupResult& result = outcome.result;
   const auto& newest = record.backup.success;
   if (outcome.task.kind == BackupJobKind::delete_point && !result.error && newest &&
       newest->task.repository == outcome.task.repository && newest->task.point == result.point) {
-    fall_back_to_remaining_point(state, record, outcome);
+    fall_back_to(state, record, result.remaining);
+  } else if (outcome.task.kind == BackupJobKind::delete_point && !result.error &&
+             relied_point(record, outcome.task.repository) == result.point) {
+    record.newest_copy.clear();
   }
   if (outcome.task.kind != BackupJobKind::backup) return;
   BackupTotals& totals = record.totals;
@@ -116,11 +108,15 @@ void update_vm_record(const ClusterState& state, VmBackups& record, const Backup
 }
 
 void update_repository_records(ClusterState& state, const BackupOutcome& outcome) {
+  record_removals(state, outcome);
   if (outcome.result.error) return;
   for (auto& [name, record] : state.backups.repositories) {
     if (!uses_repository(outcome.task, name)) continue;
     if (!record.used_since) record.used_since = state.time;
     if (outcome.task.kind == BackupJobKind::check) ++record.checks_passed;
+    if (outcome.task.kind == BackupJobKind::backup) {
+      record.blobs += outcome.result.bytes_written / kBytesPerBlob;
+    }
   }
 }
 
@@ -141,6 +137,7 @@ void update_scheduled_since(ClusterState& state) {
     RepositoryState& record = state.backups.repositories.at(name);
     update(record.prune, repository.prune_interval() != Duration(0));
     update(record.check, repository.check_every != Duration(0));
+    update(record.scan, repository.scan_every != Duration(0));
   }
 }
 
@@ -165,6 +162,7 @@ const BackupSeries* series_of(const ClusterState& state, const BackupTask& task)
 BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result) {
   BackupState& backups = state.backups;
   const BackupJob job = std::move(backups.jobs.extract(id).mapped());
+  const RepositoryScan scan = std::exchange(result.scan, {});
   BackupOutcome outcome{id, job.task, std::nullopt, job.created, state.time, std::move(result)};
   if (job.run) {
     outcome.node = job.run->executor.node;
@@ -186,10 +184,18 @@ BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result) {
     task->job = outcome;
   }
   if (job.task.kind == BackupJobKind::restore) return outcome;
-  const std::vector<Notice> notices = describe_outcome(state, outcome);
+  std::vector<Notice> notices = describe_outcome(state, outcome);
   const EventKind kind =
       is_job_failure(outcome.result) ? EventKind::backup_failed : EventKind::backup;
-  for (const Notice& notice : notices) record(state, kind, outcome.node, job.task.vm, notice);
+  const bool has_scanned = job.task.kind == BackupJobKind::scan && job.run && !outcome.result.error;
+  // Routine scans would displace all other events.
+  if (!has_scanned || job.requested) {
+    for (const Notice& notice : notices) record(state, kind, outcome.node, job.task.vm, notice);
+  }
+  if (const auto loss = has_scanned ? record_scan(state, job, scan) : std::nullopt) {
+    record(state, EventKind::backup_failed, outcome.node, std::nullopt, *loss);
+    notices.push_back(*loss);
+  }
   report_result(state, {id}, task_outcome(outcome.result), notices);
   return outcome;
 }
@@ -245,6 +251,9 @@ void update_backup_records(ClusterState& state) {
     return !follows_policy(state, task) || !backups.repositories.contains(task.repository) ||
            (!task.copy_to.empty() && !backups.repositories.contains(task.copy_to));
   };
+  const auto keep_if_in = [&](std::optional<KnownPoints>& known, const std::string& name) {
+    if (known && (known->repository != name || !backups.repositories.contains(name))) known.reset();
+  };
   std::map<VmId, VmBackups> kept;
   for (const auto& [name, declaration] : config.vms) {
     const VmId& id = declaration.domain.uuid;
@@ -261,6 +270,9 @@ void update_backup_records(ClusterState& state) {
       if (series == &record.backup) record.since = state.time;
     }
     if (has_policy) {
+      const BackupPolicy& policy = *backup_policy(config, declaration);
+      keep_if_in(record.points, policy.repository);
+      keep_if_in(record.copies, copy_target(config, policy));
       kept[id] = std::move(record);
     } else if (state.vms.contains(id)) {
       state.vms.at(id).disks.tracking_ended = true;

@@ -130,6 +130,9 @@ class BackupPlanner {
     if (exclusive && has_turn) slots_.drain(task.repository);
     if (full) return full;
     if (!exclusive) slots_.keep_for(hosts.front().node, task);
+    if (has_turn && !slots_.has_memory(task, hosts.front().node)) {
+      slots_.keep_memory(hosts.front().node);
+    }
     return notice::backup_node_busy(node_name(state_, hosts.front().node));
   }
 
@@ -168,6 +171,12 @@ class BackupPlanner {
         }
       }
     }
+    // If all nodes fail the check, the job still runs, and so reports the cause.
+    const auto is_unusable = [&](const NodeBoot& host) {
+      return state_.backups.is_unusable(task.repository, host.node) ||
+             state_.backups.is_unusable(task.copy_to, host.node);
+    };
+    if (!std::ranges::all_of(hosts, is_unusable)) std::erase_if(hosts, is_unusable);
     // A failure may be the node's own, such as a missing password file.
     const BackupSeries* series = series_of(state_, task);
     const auto failed = series && series->failure ? series->failure->node : std::nullopt;

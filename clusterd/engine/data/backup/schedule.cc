@@ -30,14 +30,23 @@ std::optional<ScheduledJob> periodic_job(BackupTask task, const BackupSeries& se
   return ScheduledJob{std::move(task), std::max(due, series.retry_at), interval, window};
 }
 
+// Makes a scheduled job due at `due` at the latest, unless it has to wait after a failure.
+void bring_forward(std::optional<ScheduledJob>& job, const BackupSeries& series, ClusterTime due) {
+  if (job) job->due = std::max(std::min(job->due, due), series.retry_at);
+}
+
 std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind kind,
                                         const VmId& vm, const BackupPolicy& policy,
                                         const VmBackups& record) {
   BackupTask task{kind, vm, policy.repository};
   if (kind == BackupJobKind::backup) {
     if (is_away(state, vm)) return std::nullopt;
-    return periodic_job(std::move(task), record.backup, record.since, policy.every,
-                        window_of(state, policy.window));
+    auto job = periodic_job(std::move(task), record.backup, record.since, policy.every,
+                            window_of(state, policy.window));
+    if (record.points && !record.points->missing.empty()) {
+      bring_forward(job, record.backup, record.points->verified);
+    }
+    return job;
   }
   const auto& newest = record.backup.success;
   if (!newest) return std::nullopt;
@@ -62,6 +71,13 @@ std::optional<ScheduledJob> next_repository_job(const ClusterState& state, Backu
   const auto record = state.backups.repositories.find(name);
   if (record == state.backups.repositories.end() || !record->second.used_since) return std::nullopt;
   const Repository& repository = state.config.repositories.at(name);
+  if (kind == BackupJobKind::scan) {
+    const RepositoryState& known = record->second;
+    auto job = periodic_job({kind, std::nullopt, name}, known.scan, *known.used_since,
+                            repository.scan_every, std::nullopt);
+    if (known.removed > 0) bring_forward(job, known.scan, known.removed_at);
+    return job;
+  }
   const bool prunes = kind == BackupJobKind::prune;
   if (!prunes && kind != BackupJobKind::check) return std::nullopt;
   const Duration interval = prunes ? repository.prune_interval() : repository.check_every;
@@ -103,7 +119,8 @@ std::vector<ScheduledJob> scheduled_jobs(const ClusterState& state) {
     }
   }
   for (const auto& [name, record] : state.backups.repositories) {
-    for (const BackupJobKind kind : {prune, check}) add(next_repository_job(state, kind, name));
+    for (const BackupJobKind kind : {scan, prune, check})
+      add(next_repository_job(state, kind, name));
   }
   return jobs;
 }
@@ -116,15 +133,16 @@ std::optional<ClusterTime> next_backup(const ClusterState& state, const VmId& vm
 Duration retry_delay(const ClusterState& state, const BackupTask& task, BackupError error,
                      std::uint32_t failures) {
   using namespace std::chrono_literals;
-  const bool stores = task.kind == BackupJobKind::backup || task.kind == BackupJobKind::copy;
-  Duration limit = stores ? 1h : 24h;
+  const bool is_urgent = task.kind == BackupJobKind::backup || task.kind == BackupJobKind::copy ||
+                         task.kind == BackupJobKind::scan;
+  Duration limit = is_urgent ? 1h : 24h;
   if (const auto job = next_job(state, task); job && job->interval != Duration(0)) {
     limit = std::min(limit, job->interval);
   }
   // An operator who cancels a job does not want it to begin again at once.
   if (error == BackupError::cancelled) return limit;
   if (error == BackupError::preempted) return std::min<Duration>(limit, 10s);
-  return backoff(stores ? 30s : 300s, limit, failures);
+  return backoff(is_urgent ? 30s : 300s, limit, failures);
 }
 
 }  // namespace clusterd

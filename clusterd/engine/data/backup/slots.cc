@@ -1,5 +1,6 @@
 #include "clusterd/engine/data/backup/slots.h"
 
+#include "clusterd/engine/data/backup/job_memory.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
 
@@ -22,6 +23,7 @@ Slots::Slots(const ClusterState& state) : state_(state) {
 
 bool Slots::has_room(const Use& use, const BackupTask& task, std::uint32_t limit,
                      bool is_target) const {
+  if (task.kind == BackupJobKind::scan) return use.scans == 0;
   if (use.exclusive) return false;
   if (task.kind == BackupJobKind::restore) {
     return is_instant_restore(state_, task) || use.restores < limit;
@@ -49,10 +51,35 @@ std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
 bool Slots::has_room(const BackupTask& task, NodeId node) const {
   const auto use = nodes_.find(node);
   return use == nodes_.end() ||
-         has_room(use->second, task, state_.config.cluster.parallel_backups_per_node);
+         (has_room(use->second, task, state_.config.cluster.parallel_backups_per_node) &&
+          has_memory(task, node));
+}
+
+bool Slots::has_memory(const BackupTask& task, NodeId node) const {
+  const auto found = nodes_.find(node);
+  if (found == nodes_.end() || task.kind == BackupJobKind::scan ||
+      is_instant_restore(state_, task)) {
+    return true;
+  }
+  const Use& use = found->second;
+  const bool restores = task.kind == BackupJobKind::restore;
+  if (use.memory_kept && !restores) return false;
+  const std::uint64_t used = restores ? use.restore_memory : use.memory;
+  return used == 0 ||
+         used + job_memory(state_, task) <= state_.config.cluster.backup_memory_per_node;
 }
 
 void Slots::take(const BackupTask& task, NodeId node) {
+  if (task.kind == BackupJobKind::scan) {
+    ++nodes_[node].scans;
+    ++repositories_[task.repository].scans;
+    return;
+  }
+  if (!is_instant_restore(state_, task)) {
+    const std::uint64_t memory = job_memory(state_, task);
+    nodes_[node].memory += memory;
+    if (task.kind == BackupJobKind::restore) nodes_[node].restore_memory += memory;
+  }
   const auto count = [&](Use& use) {
     ++use.jobs;
     if (task.kind == BackupJobKind::restore && !is_instant_restore(state_, task)) ++use.restores;
@@ -75,8 +102,12 @@ void Slots::drain(const std::string& repository) {
 }
 
 void Slots::keep_for(NodeId node, const BackupTask& task) {
-  if (task.kind == BackupJobKind::copy) return;
+  if (task.kind == BackupJobKind::copy || task.kind == BackupJobKind::scan) return;
   if (pairs_.emplace(node, task.repository).second) ++repositories_[task.repository].jobs;
+}
+
+void Slots::keep_memory(NodeId node) {
+  nodes_[node].memory_kept = true;
 }
 
 }  // namespace clusterd

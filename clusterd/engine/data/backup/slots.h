@@ -2,7 +2,11 @@
 //
 // A job takes a slot on its node, and one in each of its repositories. A restore is urgent, so only
 // other restores count against it, and an instant restore takes no slot at all. A copy runs at the
-// speed of its target, so on its node and in its source it counts only against other copies.
+// speed of its target, so on its node and in its source it counts only against other copies. A scan
+// must detect a loss in time, so it counts only against other scans.
+//
+// The jobs of a node also share `backup_memory_per_node`, unless one needs more by itself. Again,
+// only other restores count against a restore. Scans and instant restores do not count.
 #pragma once
 
 #include <cstdint>
@@ -24,6 +28,8 @@ class Slots {
   // Returns why the task's repositories cannot take it now, or nullopt.
   [[nodiscard]] std::optional<Notice> repository_blocker(const BackupTask& task) const;
   [[nodiscard]] bool has_room(const BackupTask& task, NodeId node) const;
+  // Returns whether the memory limit alone would admit the task.
+  [[nodiscard]] bool has_memory(const BackupTask& task, NodeId node) const;
   // Counts a job that begins.
   void take(const BackupTask& task, NodeId node);
 
@@ -34,12 +40,18 @@ class Slots {
   // Keeps a slot of the task's repository for the next job on a busy node, unless a job on that
   // node is going to free one. A copy needs no such slot.
   void keep_for(NodeId node, const BackupTask& task);
+  // Admits no further job that needs memory to the node, except for restores.
+  void keep_memory(NodeId node);
 
  private:
   struct Use {
     std::uint32_t jobs = 0;
     std::uint32_t restores = 0;
     std::uint32_t copies = 0;  // on a node or from a repository; they are not among `jobs`
+    std::uint32_t scans = 0;   // nor are these
+    std::uint64_t memory = 0;  // bytes, on a node
+    std::uint64_t restore_memory = 0;
+    bool memory_kept = false;
     bool exclusive = false;
     bool draining = false;
   };

@@ -154,6 +154,7 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
   const auto key = [&](NodeId node) {
     const bool ran_here = vm.last_host && vm.last_host->node == node;
     return std::tuple(restore.overlay_node != node,
+                      state.backups.is_unusable(restore.order.repository, node),
                       check_constraints(state, id, node, now).has_value(), readiness_on(vm, node),
                       !ran_here, capacity_of(state, node).memory_used);
   };

@@ -121,6 +121,15 @@ std::optional<Need> ReadinessMonitor::need_of(const ClusterState& state, Digest 
   return std::nullopt;
 }
 
+std::set<VmId> ReadinessMonitor::vms_on(const std::set<std::uint64_t>& file_systems) const {
+  std::set<VmId> found;
+  for (const auto& [key, result] : results_) {
+    if (!file_systems.contains(result.file_system)) continue;
+    found.insert(users_.at(key).begin(), users_.at(key).end());
+  }
+  return found;
+}
+
 bool ReadinessMonitor::is_idle() const {
   return awaited_.empty() && queued_.empty() && deferred_.empty();
 }

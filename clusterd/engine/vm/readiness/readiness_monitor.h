@@ -32,6 +32,9 @@ class ReadinessMonitor {
   [[nodiscard]] bool watches(Digest key) const { return users_.contains(key); }
   // Returns the need with this key, or nullopt if no VM has it.
   [[nodiscard]] std::optional<Need> need_of(const ClusterState& state, Digest key) const;
+  // Returns the VMs that write to a file on one of these file systems
+  // (ResourceResult::file_system). Takes O(needs).
+  [[nodiscard]] std::set<VmId> vms_on(const std::set<std::uint64_t>& file_systems) const;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
