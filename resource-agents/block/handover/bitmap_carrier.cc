@@ -115,8 +115,8 @@ VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& pe
     const auto needed = changes.inspect();
     if (!needed || !needed.value()) return needed ? ok_status() : needed.error();
     Status outcome = ok_status();
-    const auto record = [&](const std::string& directory) -> Status {
-      const Status begun = changes.begin(directory);
+    const auto record = [&](const JobContext& job) -> Status {
+      const Status begun = changes.begin(job);
       if (!begun || !rendezvous.await_operation(runner)) return begun;
       auto collected = changes.collect(stops);
       if (!collected) return collected.error();
@@ -126,9 +126,7 @@ VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& pe
     // If the guest stays here, the operation also waits for the end of the mirror jobs.
     const Status ran = runner.run_job(
         session, [] { return false; },
-        [&](JobContext& job) {
-          outcome = catch_invalid_reply([&] { return record(job.directory); });
-        });
+        [&](JobContext& job) { outcome = catch_invalid_reply([&] { return record(job); }); });
     return ran ? outcome : ran;
   };
   std::unique_lock lock(mutex_);

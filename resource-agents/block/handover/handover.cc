@@ -19,6 +19,7 @@ namespace {
 
 using nlohmann::json;
 
+constexpr Duration kLastCaptureWait{5000};
 constexpr const char* kArrivalBitmap = "clusterd-arrival";
 constexpr const char* kArrivalNode = "clusterd-arrival-image";
 constexpr const char* kArrivalHelper = "clusterd-arrival-anchor";
@@ -109,22 +110,24 @@ Result<bool> OutgoingChanges::inspect() {
     if (disk.shared || disk.passthrough || node == live.value().nodes.end()) continue;
     if (!volatile_bitmaps(node->second).empty()) disks_.emplace(disk.target, Disk{node->second});
   }
-  if (disks_.empty()) return false;
-  // A mirror drains the disk, which is not safe while a capture is being read.
-  const auto jobs = Monitor(session_, domain_.get()).run("query-jobs", {});
-  if (!jobs) return jobs.error();
-  return jobs.value().empty() ? Result<bool>(true) : Error{"the domain has another block job"};
+  return !disks_.empty();
 }
 
-Status OutgoingChanges::begin(const std::string& directory) {
+Status OutgoingChanges::begin(const JobContext& job) {
+  // A mirror drains the disk, which is not safe while a capture is being read. The engine has ended
+  // a backup by now, but a stop does not wait for replication.
+  const Status alone = job.await_capture(vm_, kReplicationBitmapPrefix, kLastCaptureWait);
+  const auto jobs = alone ? Monitor(session_, domain_.get()).run("query-jobs", {}) : alone.error();
+  if (!jobs) return jobs.error();
+  if (!jobs.value().empty()) return Error{"the domain has another block job"};
   CaptureRecord record;
   record.domain = vm_;
   record.connections = 0;
   for (auto& [target, disk] : disks_) {
-    disk.mirror = scratch_name(directory, record.targets.size());
+    disk.mirror = scratch_name(job.directory, record.targets.size());
     record.targets.insert(target);
   }
-  if (Status noted = write_capture_record(directory, record); !noted) return noted;
+  if (Status noted = write_capture_record(job.directory, record); !noted) return noted;
   for (auto& [target, disk] : disks_) {
     if (Status started = start_mirror(disk); !started) return started;
   }

@@ -20,10 +20,10 @@ class OutgoingChanges {
   OutgoingChanges(libvirt::Session& session, VmId vm) : session_(session), vm_(vm) {}
 
   // Returns whether the domain has a usable bitmap that would end with QEMU. Changes nothing.
-  // Fails if another block job is in progress.
   [[nodiscard]] Result<bool> inspect();
-  // Starts the jobs. Afterwards, call end_capture() for the job `directory` in every case.
-  [[nodiscard]] Status begin(const std::string& directory);
+  // Starts the mirrors, which end_capture() removes with the job. Fails if the domain has another
+  // block job.
+  [[nodiscard]] Status begin(const JobContext& job);
   // Returns the record. After a stop, it has only the disks that can prove later that nothing has
   // written to them. Fails unless QEMU has closed the images.
   // Precondition: begin() has succeeded, and QEMU has exited before any call of end_capture().
