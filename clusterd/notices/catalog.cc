@@ -49,6 +49,7 @@ struct Registration {
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/protection.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"

@@ -74,7 +74,7 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
           if (is_restore_result(context.state, body)) return on_restore_result(context, body);
           return is_migration_result(context.state, body) ? on_migration_result(context, body)
                                                           : on_start_or_stop_result(context, body);
-        } else if constexpr (OneOf<T, ReportSiteContact, SiteCommandEntry>) {
+        } else if constexpr (OneOf<T, ReportSiteContact, SiteCommandEntry, ChangeConfiguration>) {
           std::optional<Notice> rejection = on(context, body);
           if (rejection) return rejection;
           delete_withdrawn_plans(context.state);

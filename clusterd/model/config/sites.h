@@ -25,8 +25,10 @@ struct Site {
   std::optional<std::uint32_t> bandwidth;  // MiB/s towards it, from all nodes; nullopt: unlimited
   std::string journal_dir;                 // on shared storage; empty: it cannot send deltas here
   std::uint32_t journal_size = 10240;      // MiB
-  // How long a recovery point of that site's VMs stays after a newer one has arrived.
+  // How long a recovery point of that site's VMs stays after a newer one has arrived (V8).
   Duration min_point_age{0};
+  // The plans for which that site may nevertheless make a change that discards recovery points.
+  std::set<std::string> allow_point_loss{};
   // All that the plans of that site may write or use here.
   std::set<std::string> allow_paths;  // prefixes of files, of devices, or of the form rbd:POOL/
   std::set<std::string> allow_bridges;
@@ -45,6 +47,7 @@ struct Site {
       Key("bandwidth", s.bandwidth, as::kLimit), Key("journal_dir", s.journal_dir, as::kPath),
       Key("journal_size", s.journal_size, as::count(1, 1U << 30)),
       Key("min_point_age", s.min_point_age, as::kDelay),
+      Key("allow_point_loss", s.allow_point_loss, as::kName.items(kMaxRecoveryPlans)),
       Key("allow_paths", s.allow_paths, as::text(limits::kDetail).items(64)),
       Key("allow_bridges", s.allow_bridges, as::kName.items(256)),
       Key("allow_adapters", s.allow_adapters, as::kName.items(16)),
@@ -131,6 +134,11 @@ struct SiteAddress {
 // `allow_paths`, continues without a component that is empty or starts with a dot, and is outside
 // of its `journal_dir`. The test is lexical: the caller must not follow symbolic links.
 [[nodiscard]] bool allows_path(const Site& site, std::string_view location);
+
+// Returns whether the site may make no change that discards the recovery points of `plan` (V8).
+[[nodiscard]] inline bool forbids_point_loss(const Site& site, const std::string& plan) {
+  return site.min_point_age > Duration(0) && !site.allow_point_loss.contains(plan);
+}
 
 // Returns the location at the recovery site, by the longest matching prefix in `disks`. It is the
 // same if no prefix matches.

@@ -87,13 +87,14 @@ struct PlanView {
   std::map<VmId, PlanVm> vms;
   std::optional<OpId> request;  // home site: this failback asks for a switchover
   std::optional<OpId> refused;  // owner: the switchover for this request has failed
+  bool guards_points = false;   // standby: it would not accept a handover (V8)
 
   [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.home, s.generation, s.confirmations, s.cleared, s.vacated, s.busy, s.failed, s.withdrawn,
-      s.vms, s.request, s.refused);
+      s.vms, s.request, s.refused, s.guards_points);
   }
   friend bool operator==(const PlanView&, const PlanView&) = default;
 };

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/calendar.h"
@@ -214,6 +215,9 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
     if (plan.home && !report.owner && failback.contains(name)) report.problems = failback.at(name);
     if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
     if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;
+  }
+  if (auto refused = refused_request(state, name)) {
+    report.problems.insert(report.problems.begin(), std::move(*refused));
   }
   for (const auto& [id, member] : plan.vms) {
     if (auto error = after_start_problem(state, id)) report.after_start_errors.push_back(*error);

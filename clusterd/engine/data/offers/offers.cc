@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/model/config/annotations.h"
 #include "clusterd/notices/plans.h"
@@ -186,7 +187,7 @@ std::optional<Notice> offer_conflict(const ClusterState& state, const std::strin
   for (const auto& [name, vm] : state.config.vms) {
     if (removed.contains(vm.domain.uuid)) return notice::offer_vm_has_own_data(name);
   }
-  return std::nullopt;
+  return offer_point_loss(state, offer);
 }
 
 std::vector<Finding> check_received_plans(const ClusterState& state,

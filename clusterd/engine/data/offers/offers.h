@@ -28,8 +28,8 @@ namespace clusterd {
 [[nodiscard]] std::set<VmId> members_with_own_data(const ClusterState& state,
                                                    const std::string& name);
 
-// Returns why the offer would take a name or a UUID that does not belong to its plan, or would
-// remove a VM whose data the home site may lack.
+// Returns why the offer would take a name or a UUID that does not belong to its plan, would
+// remove a VM whose data the home site may lack, or would cost guarded recovery points.
 [[nodiscard]] std::optional<Notice> offer_conflict(const ClusterState& state,
                                                    const std::string& site,
                                                    const StandbyPlan& offer);

@@ -18,6 +18,7 @@
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
@@ -229,6 +230,7 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
   if (view == nullptr || view->generation != plan.generation || !view->vacated) {
     return notice::plan_peer_not_ready(name, plan.site);
   }
+  if (view->guards_points) return notice::plan_peer_guards_points(name, plan.site);
   for (const auto& [id, member] : plan.vms) {
     if (member.disks == DiskRole::live) {
       if (auto blocker = member_blocker(state, name, id)) return blocker;

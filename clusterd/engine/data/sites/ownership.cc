@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/data/offers/after_start.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -26,21 +27,23 @@ void take_clearance(ClusterState& state) {
 }
 
 // P3: the disks that were in use here may have writes that the new owner lacks. A recovery
-// point stays if the new owner has no data of the VM, so that a handover can bring the VM back.
+// point stays if the new owner has no data of the VM, so that a handover can bring the VM back. It
+// also stays if it is guarded, because the other site may have forged its claim (V8).
 void become_standby(ClusterState& state, const std::string& name, PlanState& plan) {
   plan.cleared = false;
+  record(state, EventKind::alarm, std::nullopt, std::nullopt,
+         notice::plan_lost(name, plan.generation.value, plan.site));
+  if (plan.operation) end_operation(state, name, notice::plan_superseded());
+  const bool keeps_points = guards_points(state, name);
   for (auto& [id, member] : plan.vms) {
     if (member.disks == DiskRole::activating) member.disks = DiskRole::replica;
     if (member.disks == DiskRole::live) {
       member.disks = DiskRole::diverged;
-    } else if (member.disks != DiskRole::diverged &&
+    } else if (member.disks != DiskRole::diverged && !(keeps_points && member.has_point) &&
                !is_only_copy(member, peer_member(peer_view(state, name), id))) {
       restart_replica(state, plan, member);
     }
   }
-  record(state, EventKind::alarm, std::nullopt, std::nullopt,
-         notice::plan_lost(name, plan.generation.value, plan.site));
-  if (plan.operation) end_operation(state, name, notice::plan_superseded());
 }
 
 // The other site has handed the plan over. A VM that it has never run keeps the disks that it has.
@@ -77,7 +80,7 @@ void follow_peer(ClusterState& state, const std::string& name, PlanState& plan) 
   // Only an answer is known to be recent. A late view may describe a deleted plan of this name,
   // whose generation would look like a handover (D9).
   if (peer == state.sites.peers.end() || !is_answered(peer->second)) return;
-  if (is_disputed(state, name)) return;
+  if (is_disputed(state, name) || refuses_handover(state, name)) return;
   const PlanView* view = peer_view(state, name);
   if (view != nullptr && view->generation > plan.generation) {
     const bool was_owner = plan.is_owner();
@@ -127,6 +130,7 @@ PlanView view_of(const ClusterState& state, const std::string& name, const PlanS
     view.request = plan.operation->id;
   }
   view.refused = plan.refused;
+  view.guards_points = guards_points(state, name);
   return view;
 }
 

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -143,7 +144,7 @@ bool is_withdrawn(const ClusterState& state, const std::string& name) {
   const PlanView* view = peer_view(state, name);
   if (view != nullptr) {
     return view->withdrawn && view->generation == plan.generation &&
-           members_with_own_data(state, name).empty();
+           members_with_own_data(state, name).empty() && !guards_points(state, name);
   }
   // The home site may have forgotten the plan while its first offer was in transit. It may also
   // have lost its state, so a plan with any data stays.

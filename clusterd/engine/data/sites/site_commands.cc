@@ -11,6 +11,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/model/config/abbreviated_list.h"
+#include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
@@ -234,7 +235,8 @@ OrderDelay order_delay(const ClusterState& state, const SiteCommandEntry& order)
     // The view of the other site may be about to arrive, as after a command that was run there.
     const bool passing =
         *blocker == notice::plan_peer_not_ready || *blocker == notice::plan_peer_lacks_replica ||
-        *blocker == notice::plan_peer_unreachable || *blocker == notice::plan_vms_not_vacated;
+        *blocker == notice::plan_peer_unreachable || *blocker == notice::plan_vms_not_vacated ||
+        *blocker == notice::plan_peer_guards_points;
     if (!passing) return {};
     return {order.ordered + kPeerViewTimeout, std::move(*blocker)};
   }
