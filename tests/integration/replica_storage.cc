@@ -99,5 +99,54 @@ TEST_CASE("A block device becomes a replica only if it begins with zeros and is 
   CHECK((Bench::read(file) == disk));
 }
 
+TEST_CASE("A block device returns to a point from before it was shrunk and overwritten") {
+  Bench bench;
+  const std::string file = bench.folder.path + "/device";
+  std::ofstream(file) << std::string(2U << 20, '\0');
+  const LoopDevice device(file);
+  bench.plan.site.allow_paths = {device.path};
+  bench.kept().vm.xml = "<domain><devices><disk type='block'><source dev='" + device.path +
+                        "'/><target dev='vda'/></disk></devices></domain>";
+  const std::string disk = bench.noise(2U << 20);
+  const ClusterTime first = bench.replicate({{"vda", disk}});
+  bench.replicate({{"vda", bench.noise(kDeltaBlock)}});
+  bench.time = Bench::now();
+  bench.replicate({{"vda", bench.noise(kDeltaBlock) + std::string(kDeltaBlock, '\0')}});
+  Bench::await([&] { return bench.content().record.applied == 3; });
+  REQUIRE(bench.activate(first).point == first);
+  CHECK((Bench::read(file) == disk));
+}
+
+struct SmallFileSystem {
+  explicit SmallFileSystem(std::string directory) : path(std::move(directory)) {
+    std::filesystem::create_directory(path);
+    Bench::run({"mount", "-t", "tmpfs", "-o", "size=5m,mode=700", "none", path});
+  }
+  ~SmallFileSystem() {
+    CHECK(run_tool({"umount", "--lazy", path}, Bench::kTimeout, ToolStderr::captured));
+  }
+
+  std::string path;
+};
+
+TEST_CASE("A sender learns that the journal's file system is full, and continues when it is not") {
+  Bench bench;
+  const SmallFileSystem journal(bench.plan.site.journal_dir);
+  bench.plan.site.journal_size = 1;
+  const ClusterTime first = bench.replicate({{"vda", bench.noise(6U << 20)}}, 4);
+  const std::string disk = bench.noise(6U << 20);
+  CHECK(bench.send({{"vda", disk}}, 4).code == DataCode::journal_full);
+  const DataReply refusal = bench.ask(QueryReplica{});
+  CHECK(refusal.code == DataCode::journal_full);
+  CHECK(refusal.status.next_part > 4);
+  CHECK(bench.observed()->newest == first);
+  CHECK_FALSE(bench.observed()->error.empty());
+  Bench::run({"mount", "-o", "remount,size=20m", journal.path});
+  CHECK(bench.ask(QueryReplica{}).status.next_part == refusal.status.next_part);
+  bench.replicate({{"vda", disk}}, 4);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK((bench.read_disk("vda") == disk));
+}
+
 }  // namespace
 }  // namespace clusterd::site::replica_storage

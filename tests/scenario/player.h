@@ -62,6 +62,7 @@ class Player {
   void add_sites();
   static void declare_plan(Declarations& all, const Words& words);
   void site_command(const Words& words);
+  void set_min_point_age(const Words& words);
   void await_site_reply(sim::SimTime limit);
   [[nodiscard]] std::string check_site(const Words& condition) const;
   void add_world();

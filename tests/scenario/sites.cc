@@ -74,9 +74,21 @@ void Player::add_sites() {
   commands_["damage-replica"] = [this](const Words& w) {
     site().disk(sim::vm_id(vm_number(word(w, 1)))).differences[number(word(w, 2))] = 0;
   };
+  commands_["min-point-age"] = [this](const Words& w) { set_min_point_age(w); };
   commands_["site"] = [this](const Words& w) { site_command(w); };
   // await-reply 2m: waits for the reply to the site's last command with --no-wait.
   commands_["await-reply"] = [this](const Words& w) { await_site_reply(span(word(w, 1))); };
+}
+
+// min-point-age n1 1h [shop]: the list is `allow_point_loss`.
+void Player::set_min_point_age(const Words& words) {
+  sim::SimNode& at = running_node(word(words, 1));
+  const std::string& peer = site().peer().name();
+  ApplyConfiguration change{.base = at.state().config.version};
+  Site& declared = change.upsert.sites[peer] = at.state().config.sites.at(peer);
+  declared.min_point_age = std::chrono::duration_cast<Duration>(span(word(words, 2)));
+  declared.allow_point_loss = words.size() > 3 ? name_set(words[3]) : std::set<std::string>();
+  reply_ = cluster().request(at.id(), change);
 }
 
 void Player::await_site_reply(sim::SimTime limit) {

@@ -85,6 +85,8 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
     for (const auto& [vm, member] : node.state().sites.plans.at(request.plan).vms) {
       SimSiteDisk& own = disk(vm);
       if (request.overwrite) own.expendable = true;
+      if (request.kind == SiteOpKind::failback || !request.confirm_down.empty())
+        own.released = true;
       if (request.confirm_down.empty() && !request.use_old_disks) continue;
       std::set<SimVersion>& current = truth_.current[vm];
       if (!own.replica) current.insert(own.content);
@@ -193,6 +195,16 @@ void SimSite::add_point(VmId vm, const SimRecoveryPoint& point) {
     current->second.insert(point.content);
   }
   journal.push_back(point);
+}
+
+void SimSite::give_up_points(NodeId node, VmId vm) {
+  const std::string plan = std::exchange(disk(vm).guarded_in, "");
+  const ClusterState& state = cluster_.node(node).state();
+  // After an operator has accepted an untrusted state, the cluster may have forgotten anything.
+  if (plan.empty() || disk(vm).released || state.untrusted_since != ClusterTime{}) return;
+  if (!forbids_point_loss(state.config.sites.at(peer_->name()), plan)) return;
+  fail("V8", name_of(node) + " gives up the recovery points of " + name_of(vm) +
+                 ", although no operator at its site has agreed");
 }
 
 void SimSite::check_replica_delta(NodeId from, VmId vm, SimVersion content) {

@@ -33,6 +33,7 @@ struct SimRecoveryPoint {
   ClusterTime time;
   SimVersion content = 0;
   ReplicaCheck check{};
+  ClusterTime received{};  // by the clock of the receiving node
 };
 
 // The size of a VM's disks for the check of its replica.
@@ -54,6 +55,8 @@ struct SimSiteDisk {
   // The blocks in which a replica differs from its VM although no bitmap marks them, each with the
   // number of sweeps that have ended since.
   std::map<std::uint64_t, std::uint32_t> differences;
+  std::string guarded_in{};  // the plan, if the journal has received a point under a guard
+  bool released = false;     // an operator at this site has ordered a use of the points
 };
 
 // Probabilities in thousandths.
@@ -138,6 +141,9 @@ class SimSite final : public WorldObserver {
   // Removes the differences that a delta repairs, before it is added. V6: a sweep that began after
   // a difference arose does not end without having repaired it.
   void repair_replica(VmId vm, const ReplicaCheck& check, const std::vector<std::uint64_t>& blocks);
+  // Records that the node discards or activates the journal. V8: the other site alone cannot cause
+  // that while this site has a minimum age for its points.
+  void give_up_points(NodeId node, VmId vm);
   // D2: replica disks give no new recovery point. A daemon that has hung through a handover may
   // still read them, so this is checked when this site accepts such a delta from node `from`.
   void check_replica_delta(NodeId from, VmId vm, SimVersion content);

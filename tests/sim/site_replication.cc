@@ -260,7 +260,8 @@ void SimReplication::end_cycle(VmId vm, Sender& sender, std::optional<std::strin
 void SimReplication::configure_receivers() {
   const std::map<VmId, Receiver> before = std::exchange(receivers_, {});
   for (const auto& [name, plan] : wanted_.kept) {
-    for (const auto& [vm, kept] : plan.vms) receivers_[vm] = {plan.generation, kept};
+    for (const auto& [vm, kept] : plan.vms)
+      receivers_[vm] = {plan.generation, kept, name, plan.site};
   }
   for (std::uint32_t number = 1; number <= site_.cluster().options().vms; ++number) {
     const VmId vm = vm_id(number);
@@ -269,6 +270,7 @@ void SimReplication::configure_receivers() {
     const auto receiver = receivers_.find(vm);
     if (receiver == receivers_.end()) {
       if (!before.contains(vm) || !wanted_.members || wanted_.members->contains(vm)) continue;
+      site_.give_up_points(host_.id, vm);
       disk.journal.clear();
       disk.term.reset();
       continue;
@@ -287,6 +289,7 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   disk.since = receiver.vm.since;
   disk.activated = false;
   disk.differences.clear();
+  site_.give_up_points(host_.id, vm);
   disk.journal.clear();
   if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
   disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
@@ -309,10 +312,19 @@ void SimReplication::receive(const Delta& delta) {
   }
   if (receiver->second.generation != delta.generation) return;
   if (newest_point_id(disk) != delta.base) return;
+  // A full journal rather refuses a delta than gives up a point before its minimum age.
+  const Receiver& kept = receiver->second;
+  SimRecoveryPoint point = delta.point;
+  point.received = site_.cluster().node(host_.id).wall_clock();
+  if (disk.journal.size() == kJournalPoints && kept.site.min_point_age > Duration(0) &&
+      disk.journal[1].received + kept.site.min_point_age > point.received) {
+    return;
+  }
+  if (kept.vm.has_point && forbids_point_loss(kept.site, kept.plan)) disk.guarded_in = kept.plan;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
   if (disk.journal.empty()) disk.storage = host_.id;
   site_.repair_replica(delta.vm, delta.point.check, delta.repairs);
-  site_.add_point(delta.vm, delta.point);
+  site_.add_point(delta.vm, point);
   if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
   SimSite& peer = site_.peer();
   SimSiteDisk& source = peer.disk(delta.vm);
@@ -350,6 +362,7 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
   if (!disk.activated) {
     env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
     disk.content = site_.has_disks(host_.id, request.vm) ? point->content : kStaleVersion;
+    site_.give_up_points(host_.id, request.vm);
     disk.replica = false;
     disk.expendable = true;
     disk.activated = true;

@@ -62,6 +62,8 @@ class SimReplication final : public Replication {
   struct Receiver {
     PlanGeneration generation;
     KeptVm vm;
+    std::string plan;
+    Site site;
   };
 
   // Runs the action after the delay, unless the daemon has ended by then.

@@ -108,7 +108,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"delete_member", &SiteWorkload::delete_member, 60, 300},
       {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200},
       {"receiving_daemon_dies", &SiteWorkload::receiving_daemon_dies, 60, 400},
-      {"damage_replica", &SiteWorkload::damage_replica, 20, 400}};
+      {"damage_replica", &SiteWorkload::damage_replica, 20, 400},
+      {"guard_points", &SiteWorkload::guard_points, 30, 150}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -346,6 +347,20 @@ void SiteWorkload::delete_during_merge(Prng& prng) {
   }
 }
 
+// The other actions of the home site then amount to an attack on the recovery points.
+void SiteWorkload::guard_points(Prng& prng) {
+  set_min_point_age(seconds(prng.between(30, 180)));
+}
+
+void SiteWorkload::set_min_point_age(Duration age) {
+  SimCluster& cluster = sites_.recovery().cluster();
+  const SimNode* best = cluster.authority();
+  if (best == nullptr || !best->state().config.sites.contains(kHomeSite)) return;
+  ApplyConfiguration change{.base = best->state().config.version};
+  Site& site = change.upsert.sites[kHomeSite] = best->state().config.sites.at(kHomeSite);
+  if (std::exchange(site.min_point_age, age) != age) cluster.send(best->id(), std::move(change));
+}
+
 // The disk of a deleted VM is free for any use, which outdates the overlay of an instant restore.
 void SiteWorkload::reuse_disk(const std::string& name) {
   const SimNode* best = home_.authority();
@@ -416,6 +431,7 @@ std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::s
 }
 
 void SiteWorkload::unblock() {
+  set_min_point_age(Duration(0));
   for (SimSite* site : sites_.both()) {
     const SimNode* best = site->cluster().authority();
     if (best == nullptr) continue;
@@ -498,6 +514,7 @@ void SiteWorkload::check_standby(SimSite& site) {
 }
 
 void SiteWorkload::check_switchovers() {
+  set_min_point_age(Duration(0));
   for (const std::string& plan : plans_) {
     for (int turn = 0; turn < 2; ++turn) {
       home_.run_for(minutes(1));

@@ -60,6 +60,8 @@ class SiteWorkload {
   void change_plan(Prng& prng);
   void delete_member(Prng& prng);
   void delete_during_merge(Prng& prng);
+  void guard_points(Prng& prng);
+  void set_min_point_age(Duration age);  // at the recovery site
   void test_plan(Prng& prng);
 
   SimSitePair& sites_;

@@ -23,12 +23,15 @@ std::optional<Notice> add_recovery_points(const std::string& vm, const std::stri
   if (!stored) return notice::ctl_journal_unreadable(vm, stored.error().message);
   const auto& content = stored.value().content;
   if (!content || content->record.activated) return std::nullopt;
-  for (std::uint64_t number = content->record.touched; number <= content->last(); ++number) {
+  for (std::uint64_t number = content->first(); number <= content->last(); ++number) {
     const site::PointRecord& point = content->at(number);
     if (!point.time) continue;
     const std::uint64_t bytes = number == content->record.applied ? 0 : point.length;
-    points.push_back({{"vm", vm}, {"time", format_time(*point.time)}, {"bytes", bytes}});
-    table.add({vm, format_time(*point.time), format_size(bytes)});
+    // The other site can choose an earlier time, but not when its delta arrives.
+    const std::string time = format_time(*point.time);
+    const std::string received = format_time(std::max(*point.time, point.received));
+    points.push_back({{"vm", vm}, {"time", time}, {"received", received}, {"bytes", bytes}});
+    table.add({vm, time, received, format_size(bytes)});
   }
   return stored.value().cut ? std::optional(notice::ctl_journal_damaged(vm)) : std::nullopt;
 }
@@ -52,7 +55,7 @@ int list_recovery_points(const Options& options, const std::string& name) {
   const std::string& directory = config.sites.at(plan.site).journal_dir;
   ControlReply reply;
   Json points = Json::array();
-  Table table({"VM", "TIME", "IN JOURNAL"});
+  Table table({"VM", "TIME", "RECEIVED", "IN JOURNAL"});
   for (const std::string& vm : plan.vms) {
     if (directory.empty() || !config.vms.contains(vm)) continue;
     const std::string path = site::journal_path(directory, config.vms.at(vm).domain.uuid);

@@ -11,18 +11,6 @@
 
 namespace clusterd::site {
 
-// A file that begins with `length` bytes of encoded parts, each after its length in 32 bits.
-struct DeltaFile {
-  std::string name;
-  std::uint64_t length = 0;
-  DiskSizes disks;
-
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.length, s.disks);
-  }
-};
-
 struct ApplyTarget {
   int socket = -1;  // connected to an NBD server, before the handshake
   // If this is set, the disk is only read. This empty file gets the HashPage that `range` of the
@@ -43,10 +31,14 @@ struct ApplyRequest {
   DiskSizes base;         // before the first delta
   std::vector<DeltaFile> deltas;
   std::map<std::string, ApplyTarget> targets;
+  // If there are any, the disks are only read. Each delta then has an empty file, which gets the
+  // parts that undo it. All disks of the deltas must be targets.
+  std::vector<int> undo{};
+  std::uint64_t undo_limit = 0;  // bytes in all of these files
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.directory, s.base, s.deltas, s.targets);
+    f(s.directory, s.base, s.deltas, s.targets, s.undo, s.undo_limit);
   }
 };
 

@@ -80,7 +80,7 @@ enum class DataCode : std::uint8_t {
   wrong_base,     // begin again from ReplicaStatus::base
   wrong_part,     // continue with ReplicaStatus::next_part, or begin again if `upload` differs
   corrupt,        // the request is damaged or invalid
-  journal_full,   // the unfinished delta was discarded
+  journal_full,   // also the reply to QueryReplica, until the rejected part would fit
   failed,         // the storage has failed
 };
 constexpr DataCode enum_last(DataCode) {

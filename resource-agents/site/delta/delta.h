@@ -72,6 +72,18 @@ struct DeltaPart {
   }
 };
 
+// A file that begins with `length` bytes of encoded parts, each after its length in 32 bits.
+struct DeltaFile {
+  std::string name;
+  std::uint64_t length = 0;
+  DiskSizes disks;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.length, s.disks);
+  }
+};
+
 // Collects blocks, and compresses them into parts.
 class PartBuilder {
  public:

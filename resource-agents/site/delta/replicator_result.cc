@@ -16,6 +16,7 @@ ReplicatorResult decode_replicator_result(const std::string& line) {
     ReplicatorResult result{Error{sanitize_line(json.at("message").get<std::string>())}.in(
         "clusterd-replicator has failed")};
     if (json.contains("damaged")) result.damaged = json.at("damaged").get<std::uint64_t>();
+    result.exceeds_limit = json.contains("exceeds_limit");
     return result;
   } catch (const nlohmann::json::exception&) {
     return {Error{"clusterd-replicator has sent an invalid result"}};
@@ -28,6 +29,7 @@ std::string encode_replicator_result(const ReplicatorResult& result) {
   nlohmann::json json = {{"kind", result.status ? "done" : "failure"}};
   if (!result.status) json["message"] = result.status.error().message;
   if (result.damaged) json["damaged"] = *result.damaged;
+  if (result.exceeds_limit) json["exceeds_limit"] = true;
   return json.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 }
 

@@ -16,6 +16,7 @@ namespace clusterd::site {
 struct ReplicatorResult {
   Status status = ok_status();
   std::optional<std::uint64_t> damaged{};  // the position in ApplyRequest::deltas that has failed
+  bool exceeds_limit = false;              // the cause is ApplyRequest::undo_limit
 };
 
 // Returns one line of JSON.

@@ -12,14 +12,20 @@
 
 namespace clusterd::site {
 
-DeltaRange::DeltaRange(const DeltaLog& log, std::uint64_t last) {
+DeltaRange::DeltaRange(const DeltaLog& log, std::uint64_t point) {
   const JournalContent& content = log.content();
   request_.directory = log.delta_directory();
   request_.base = content.record.base.disks;
-  for (std::uint64_t number = content.record.applied + 1; number <= last; ++number) {
-    const PointRecord& delta = content.at(number);
-    if (delta.length == 0 && delta.disks == content.at(number - 1).disks) continue;
-    request_.deltas.push_back({std::to_string(number), delta.length, delta.disks});
+  if (point < content.record.touched && content.record.reversal) {
+    request_.base = content.record.reversal->from;
+    request_.deltas = content.record.reversal->deltas;
+  }
+  for (std::uint64_t from = content.record.applied, to = from; from != point; from = to) {
+    to = from < point ? from + 1 : from - 1;
+    const PointRecord& next = content.at(to);
+    if (next.length == 0 && next.disks == content.at(from).disks) continue;
+    const std::string name = to > from ? std::to_string(to) : undo_name(from);
+    request_.deltas.push_back({name, next.length, next.disks});
   }
 }
 
@@ -41,6 +47,19 @@ Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
   }
   if (!result.status) return result.status.error();
   return std::optional<std::uint64_t>();
+}
+
+Result<bool> DeltaRange::record_undo(const block::JobContext& context, const DiskSockets& disks,
+                                     std::uint64_t applied, const std::vector<Descriptor>& files,
+                                     std::uint64_t limit) const {
+  DeltaRange recording = *this;
+  recording.request_.undo_limit = limit;
+  for (const DeltaFile& delta : request_.deltas) {
+    recording.request_.undo.push_back(files.at(std::stoull(delta.name) - applied - 1).get());
+  }
+  const ReplicatorResult result = recording.run(context, disks);
+  if (result.status || result.exceeds_limit) return result.status.ok();
+  return result.status.error();
 }
 
 Status DeltaRange::apply(const block::JobContext& context, const DiskSockets& disks) const {
@@ -70,6 +89,7 @@ ReplicatorResult DeltaRange::run(const block::JobContext& context, const DiskSoc
   };
   if (context.lock_fd >= 0) pass(context.lock_fd);
   ApplyRequest request = request_;
+  for (int& file : request.undo) file = pass(file);
   std::vector<Descriptor> connections;
   for (const auto& [target, socket] : disks) {
     auto connection = block::connect_socket(socket);

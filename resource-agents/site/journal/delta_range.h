@@ -7,6 +7,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
@@ -23,8 +24,12 @@ using DiskSockets = std::map<std::string, std::string>;
 class DeltaRange {
  public:
   DeltaRange() = default;
-  // Selects the deltas that lead from the replica disks to the point `last`.
-  DeltaRange(const DeltaLog& log, std::uint64_t last);
+  // Selects the redo or undo deltas that lead from the replica disks to the point `point`.
+  DeltaRange(const DeltaLog& log, std::uint64_t point);
+  DeltaRange(const DeltaLog& log, const Rewind& rewind)
+      : request_{log.delta_directory(), rewind.from, rewind.deltas, {}} {}
+
+  [[nodiscard]] Rewind as_rewind() const { return {request_.base, request_.deltas}; }
 
   [[nodiscard]] bool changes_disks() const { return !request_.deltas.empty(); }
   // Returns whether the disk has another size after one of the deltas than before them.
@@ -33,6 +38,12 @@ class DeltaRange {
   // Returns the number of the first damaged delta, or nullopt if all are sound.
   [[nodiscard]] Result<std::optional<std::uint64_t>> find_damage(
       const block::JobContext& context) const;
+  // Only reads the disks, and writes the parts of the undo deltas. `files` has one for each number
+  // after `applied`. Returns false if they would exceed `limit` bytes.
+  [[nodiscard]] Result<bool> record_undo(const block::JobContext& context, const DiskSockets& disks,
+                                         std::uint64_t applied,
+                                         const std::vector<Descriptor>& files,
+                                         std::uint64_t limit) const;
   // Writes the deltas, and flushes the disks.
   [[nodiscard]] Status apply(const block::JobContext& context, const DiskSockets& disks) const;
   // Returns the hashes that a disk would have after apply(), and only reads it. `disk` has one

@@ -57,7 +57,8 @@ void set_path(ReplicaDisk& disk, const std::string& path) {
 
 bool has_content(const JournalContent& content, const std::string& target) {
   const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(target); };
-  return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk);
+  return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk) ||
+         std::ranges::any_of(content.history, has_disk);
 }
 
 const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk) {
@@ -203,8 +204,9 @@ Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
   const std::uint64_t size =
       std::min(source.value().size, written.contains(target) ? written.at(target) : kDeltaBlock);
   std::uint64_t largest = size;
-  for (const PointRecord& delta : content.deltas) {
-    if (delta.disks.contains(target)) largest = std::max(largest, delta.disks.at(target));
+  for (std::uint64_t number = content.first(); number <= content.last(); ++number) {
+    const DiskSizes& sizes = content.at(number).disks;
+    if (sizes.contains(target)) largest = std::max(largest, sizes.at(target));
   }
   const auto reserve = [&] {
     return journal_.change([&](ReplicaRecord& next) { add_spare(next, to.identity); });

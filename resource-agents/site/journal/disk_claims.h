@@ -11,7 +11,7 @@
 
 namespace clusterd::site {
 
-// Returns whether the disk has content in the journal's base or after one of its deltas.
+// Returns whether the disk has content in the journal's base or at one of its points.
 [[nodiscard]] bool has_content(const JournalContent& content, const std::string& target);
 // Returns the claim on the location of `disk`, for any target and in any format, or null.
 [[nodiscard]] const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk);

@@ -23,6 +23,7 @@ namespace {
 constexpr Duration kReplicaRetryPause{3000};
 constexpr Duration kReplicaJobPoll{20};
 constexpr Duration kLongestPinWait{2000};
+constexpr std::uint64_t kMaxRewindDeltas = 1024;  // in one step, which the record lists
 constexpr std::uint64_t kPlaceholderDiskSize = 1U << 20;
 
 bool is_claimed_as(const ReplicaRecord& record, const std::string& target,
@@ -53,6 +54,7 @@ class VmReplica::Jobs {
     if (Status renewed = renew_journal(); !renewed) return renewed;
     omit_dropped_chains();  // a new term can inherit claims
     if (Status present = check_disks_exist(); !present) return present;
+    if (Status rewound = finish_rewind(); !rewound) return rewound;
     provide_log_directories();
     if (record().awaits_seed && plan_.seed && orders_.tasks.empty()) {
       if (const Status seeded = seed(); !seeded)
@@ -73,15 +75,19 @@ class VmReplica::Jobs {
   [[nodiscard]] Status maintain() {
     std::unique_lock lock(replica_.mutex_);
     const auto sizes = replica_.needs_.disks;
-    const auto due = replica_.due_delta(*orders_.plan);
-    replica_.applying_ = due.has_value();
+    const DueWork due = replica_.due_work(*orders_.plan);
+    replica_.applying_ = static_cast<bool>(due);
     lock.unlock();
-    if (due) {
-      const auto applied = apply_up_to(*due);
-      replica_.must_shrink_ = false;
-      if (!applied) return applied.error().in("cannot apply the journal");
-      if (!applied.value()) return ok_status();
-    }
+    Result<bool> applied = true;
+    if (due.oldest) applied = expire_before(*due.oldest);
+    if (due.applied) applied = apply_reversibly(*due.applied);
+    if (!due.applied) replica_.must_shrink_ = false;
+    if (!applied) return applied.error().in("cannot apply the journal");
+    if (!applied.value()) return ok_status();
+    lock.lock();
+    if (Status removed = replica_.stored(replica_.log_->remove_expired()); !removed) return removed;
+    if (due && replica_.due_work(*orders_.plan)) replica_.wake();
+    lock.unlock();
     if (Status admitted = sizes ? admit(*sizes) : ok_status(); !admitted) return admitted;
     return hash();
   }
@@ -103,6 +109,8 @@ class VmReplica::Jobs {
   }
 
  private:
+  enum class Points : std::uint8_t { stay, expire };
+
   template <class Read>
   auto read_content(const Read& read) {
     const std::lock_guard lock(replica_.mutex_);
@@ -166,7 +174,9 @@ class VmReplica::Jobs {
     const Status noted =
         note_journal(context_.options.state_dir, replica_.vm_, plan_.site.journal_dir);
     if (!noted) context_.log(noted.error().in("The journal may remain after a restart").message);
-    replica_.log_.emplace(std::move(opened).value());
+    const JournalContent& content = replica_.log_.emplace(std::move(opened).value()).content();
+    if (content.first() > content.record.oldest) report_lost_history(content.first());
+    replica_.upload_ = replica_.log_->found_upload();
     was_opened_ = true;
     return ok_status();
   }
@@ -217,7 +227,7 @@ class VmReplica::Jobs {
   }
 
   // A disk that is declared again after it has missed deltas invalidates the points that have it.
-  // Applying the journal drops those points and keeps the newest one.
+  // Those points expire, and the later ones stay.
   Status skip_outdated_disks() {
     const JournalContent content = read_content([](const JournalContent& all) { return all; });
     ReplicaDisks current = disks_;
@@ -227,8 +237,16 @@ class VmReplica::Jobs {
     }
     if (current.size() == disks_.size()) return ok_status();
     if (replica_.is_pinned()) return Error{"a test prevents the application of the journal"};
+    const auto is_outdated = [&](const auto& disk) {
+      return disks_.contains(disk.first) && !current.contains(disk.first);
+    };
+    std::uint64_t oldest = content.last();
+    while (oldest > content.first() &&
+           std::ranges::none_of(content.at(oldest - 1).disks, is_outdated)) {
+      --oldest;
+    }
     std::swap(disks_, current);
-    const auto applied = apply_up_to(content.last());
+    const auto applied = expire_before(oldest);
     std::swap(disks_, current);
     if (!applied) return applied.error().in("cannot apply the journal");
     return applied.value() ? ok_status() : Error{"the journal had a damaged delta"};
@@ -248,11 +266,18 @@ class VmReplica::Jobs {
                                                       std::ranges::none_of(disks_, has_moved)))) {
       return replica_.prepared_ == orders_.definition ? ok_status() : forget_moved_disks();
     }
+    if (!is_new_term && content.oldest_time() &&
+        forbids_point_loss(plan_.site, orders_.plan->name)) {
+      return Error{
+          "a disk is declared in another format, which would discard the recovery points before "
+          "their min_point_age. If that is intended, add the plan to the site's allow_point_loss"};
+    }
     const ReplicaRecord old = content.record;
     ReplicaRecord next{.term = vm_.term.value,
                        .since = vm_.since,
                        .applied = content.last(),
                        .touched = content.last()};
+    next.oldest = content.last();
     next.base.name = replica_.new_base_name();
     if (!is_new_term) next.spare = old.spare;
     next.awaits_seed = replica_.log_->is_new() && vm_.origin == ReplicaOrigin::created;
@@ -408,17 +433,141 @@ class VmReplica::Jobs {
     return false;
   }
 
-  // Makes the point `number` the base. Returns false as verify() does, without having written.
-  Result<bool> apply_up_to(std::uint64_t number) {
+  void report_lost_history(std::uint64_t undo) {
+    replica_.rejection_ = fmt::format("{}/{} was damaged, so the earlier recovery points are lost",
+                                      replica_.log_->delta_directory(), undo_name(undo));
+    context_.log(vm_.vm.name + ": " + replica_.rejection_);
+  }
+
+  // The next five return false if they have found a damaged delta, and have removed the points that
+  // need it.
+
+  // Gives up the points before `number`.
+  Result<bool> expire_before(std::uint64_t number) {
+    if (number > record().touched) return apply_up_to(number, Points::expire);
+    if (auto finished = apply_up_to(record().touched); !finished || !finished.value()) {
+      return finished;
+    }
+    const Status saved = change_record([&](ReplicaRecord& next) { next.oldest = number; });
+    return saved ? Result<bool>(true) : saved.error();
+  }
+
+  // Applies the deltas up to `last`, after it has stored what they overwrite. Applies none if there
+  // is no room for that.
+  Result<bool> apply_reversibly(std::uint64_t last) {
+    const std::uint64_t applied = record().applied;
+    if (record().touched == last) return apply_up_to(last);  // the undo deltas exist
+    const DeltaRange range = range_up_to(last);
+    std::unique_lock lock(replica_.mutex_);
+    DeltaLog& log = *replica_.log_;
+    const std::uint64_t limit = replica_.undo_limit(*orders_.plan, last);
+    DiskSizes sizes;
+    for (std::uint64_t number = applied; number <= last; ++number) {
+      sizes.insert(log.content().at(number).disks.begin(), log.content().at(number).disks.end());
+    }
+    const auto space = log.free_space();
+    const auto files = space ? log.create_undo(last) : space.error();
+    if (!files) return replica_.stored(files.error()).error();
+    lock.unlock();
+    Result<bool> fits = true;
+    const auto record_undo = [&](const DiskSockets& sockets) {
+      fits = range.record_undo(context_, sockets, applied, files.value(),
+                               std::min(limit, space.value().available / 2));
+      return ok_status();
+    };
+    if (range.changes_disks()) {
+      const Status served =
+          with_served_disks(context_, disks_of(sizes), DiskAccess::read, record_undo);
+      if (!served) fits = served.error();
+    }
+    lock.lock();
+    if (fits && fits.value()) {
+      auto reversal = log.seal_undo(files.value());
+      if (!reversal) return replica_.stored(reversal.error()).error();
+      ReplicaRecord next = log.content().record;
+      next.touched = last;
+      next.reversal = std::move(reversal).value();
+      if (const Status saved = replica_.stored(log.save(next)); !saved) return saved.error();
+      lock.unlock();
+      return write_up_to(range, last, Points::stay);  // the recording has verified the deltas
+    }
+    if (fits) replica_.oversized_ = {last, limit};
+    if (const Status done = replica_.stored(log.discard_undo(last)); !done) return done.error();
+    lock.unlock();
+    if (fits) return true;
+    auto sound = verify(range);
+    return sound && sound.value() ? fits : sound;
+  }
+
+  // Makes the point `number` the base. The earlier points can stay only if they have undo deltas.
+  Result<bool> apply_up_to(std::uint64_t number, Points earlier = Points::stay) {
+    if (number == record().applied) return true;
     const DeltaRange range = range_up_to(number);
     if (auto sound = verify(range); !sound || !sound.value()) return sound;
-    if (const Status written = write_deltas(range, number); !written) return written.error();
+    return write_up_to(range, number, earlier);
+  }
+
+  // Makes the point `number` the base for a failover, which needs no undo deltas.
+  Result<bool> move_to(std::uint64_t number) {
+    if (const ReplicaRecord current = record(); number < current.touched && current.reversal) {
+      Status done = write_deltas(range_up_to(current.applied), current.applied, Points::stay);
+      if (done) {
+        done = change_record([](ReplicaRecord& next) {
+          next.touched = next.applied;
+          next.reversal.reset();
+        });
+      }
+      if (!done) return done.error();
+    }
+    return number < record().applied ? rewind_to(number) : apply_up_to(number, Points::expire);
+  }
+
+  // Makes the earlier point `number` the base, and gives up the later ones.
+  Result<bool> rewind_to(std::uint64_t number) {
+    const auto damage = range_up_to(number).find_damage(context_);
+    if (!damage) return damage.error();
+    if (const auto undo = damage.value()) {
+      const Status saved = change_record([&](ReplicaRecord& next) {
+        report_lost_history(*undo);
+        next.oldest = *undo;
+      });
+      return saved ? Result<bool>(false) : saved.error();
+    }
+    for (std::uint64_t step = record().applied; step > number;) {
+      step -= std::min(step - number, kMaxRewindDeltas);
+      std::unique_lock lock(replica_.mutex_);
+      DeltaLog& log = *replica_.log_;
+      replica_.oversized_ = {};
+      Status done = replica_.stored(log.begin_rewind(step, DeltaRange(log, step).as_rewind()));
+      lock.unlock();
+      if (done) done = finish_rewind();
+      if (!done) return done.error();
+    }
+    return true;
+  }
+
+  Status finish_rewind() {
+    std::unique_lock lock(replica_.mutex_);
+    const ReplicaRecord current = replica_.log_->content().record;
+    if (!current.rewind) return ok_status();
+    const DeltaRange range(*replica_.log_, *current.rewind);
+    lock.unlock();
+    Status done = write_deltas(range, current.applied, Points::stay);
+    lock.lock();
+    if (done) done = replica_.log_->end_rewind();
+    return replica_.stored(done);  // no delta is accepted until the disks have their point
+  }
+
+  Result<bool> write_up_to(const DeltaRange& range, std::uint64_t number, Points earlier) {
+    if (const Status done = write_deltas(range, number, earlier); !done) return done.error();
     const std::lock_guard lock(replica_.mutex_);
     const JournalContent& content = replica_.log_->content();
     const auto firmware = replica_.log_->firmware_at(number);
     if (!firmware) return replica_.stored(firmware.error()).error();
     ReplicaRecord next = content.record;
     next.applied = next.touched = number;
+    next.reversal.reset();
+    if (earlier == Points::expire) next.oldest = number;
     next.base = content.at(number);
     next.firmware = firmware.value();
     std::erase_if(next.claims, [&](const auto& claim) {
@@ -430,13 +579,17 @@ class VmReplica::Jobs {
     return saved ? Result<bool>(true) : saved.error();
   }
 
-  Status write_deltas(const DeltaRange& range, std::uint64_t number) {
+  Status write_deltas(const DeltaRange& range, std::uint64_t number, Points earlier) {
     if (!range.changes_disks()) return ok_status();
     const DiskSizes sizes =
         read_content([&](const JournalContent& content) { return content.at(number).disks; });
     const ReplicaDisks disks = disks_of(sizes);
     Status done = change_record([&](ReplicaRecord& next) {
-      next.touched = number;
+      next.touched = std::max(next.touched, number);
+      if (earlier == Points::expire) {
+        next.oldest = number;
+        next.reversal.reset();
+      }
       for (const auto& disk : sizes) {
         if (!disks.contains(disk.first)) next.outdated.insert(disk.first);
       }
@@ -505,7 +658,7 @@ class VmReplica::Jobs {
     for (bool is_applied = false; !is_applied;) {
       const auto number =
           read_content([&](const JournalContent& content) { return select_point(content, task); });
-      const auto applied = number ? apply_up_to(number.value()) : number.error();
+      const auto applied = number ? move_to(number.value()) : number.error();
       if (!applied) return applied.error();
       is_applied = applied.value();
     }

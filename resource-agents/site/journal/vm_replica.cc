@@ -7,21 +7,29 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/base/units.h"
 #include "clusterd/os/wall_clock.h"
+#include "resource-agents/site/journal/retention.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kReplicaPoll{20};
 constexpr Duration kLongestServeWait{400};
-// Deltas are applied in batches, because each batch starts several programs.
-constexpr Duration kShortestBatch{10'000};
 constexpr Duration kDiskCheckInterval{60'000};
-constexpr std::size_t kMaxJournalDeltas = 16'384;  // of one VM
+// The points of one VM, which each need memory. The second limit applies while the minimum age
+// keeps them, and lasts for 15 days at the default RPO.
+constexpr std::size_t kMaxJournalPoints = 16'384;
+constexpr std::size_t kMaxYoungPoints = 262'144;
+constexpr std::uint64_t kRecordReserve = 2U << 20;  // bytes that stay free for records and trailers
 constexpr std::uint64_t kLargestFirstCopyDelta = 256U << 20;
 
 std::uint64_t journal_limit(const KeptPlan& plan) {
   return (std::uint64_t{plan.site.journal_size} << 20) / std::max(plan.sharing, 1U);
+}
+
+bool is_idle(const PutPart& part, const PointRecord& newest) {
+  return part.part.extents.empty() && part.firmware.empty() && part.manifest.disks == newest.disks;
 }
 
 }  // namespace
@@ -161,7 +169,8 @@ DataReply VmReplica::handle(const DataRequest& request) {
   if (!is_usable) return await_jobs();
   if (const auto* query = std::get_if<QueryHashes>(&request.action)) return read_hashes(*query);
   if (const auto* part = std::get_if<PutPart>(&request.action)) return put(*now.plan, *part);
-  return {};
+  auto refusal = refused_ ? make_room(*now.plan, Demand(*refused_)) : std::nullopt;
+  return std::move(refusal).value_or(DataReply());
 }
 
 DataReply VmReplica::await_jobs() {
@@ -208,7 +217,12 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
              upload_->next_part != part.index) {
     return {DataCode::wrong_part, "the part does not continue the unfinished delta"};
   }
-  if (auto refusal = make_room(plan, part)) return std::move(*refusal);
+  if (!is_idle(part, log_->content().newest())) {
+    Demand demand{part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent)};
+    // The passes after the first one send again what the guest has written meanwhile.
+    for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
+    if (auto refusal = make_room(plan, demand)) return std::move(*refusal);
+  }
   Status done = log_->append(part.part);
   upload_ = Upload{manifest, part.index + 1, part.resume,
                    upload_ ? upload_->base_disks : log_->content().newest().disks};
@@ -220,6 +234,8 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
   } else if (done && !log_->content().newest().time &&
              log_->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
     done = commit_unfinished();
+  } else if (done) {
+    done = log_->keep_upload(*upload_);
   }
   if (!stored(done)) {
     must_shrink_ = true;  // the file system may be full
@@ -227,7 +243,7 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
     return reject(DataCode::failed, done.error().message);
   }
   const bool has_work =
-      due_delta(plan) || !failure_.empty() || Clock::now() >= report_.checked + kDiskCheckInterval;
+      due_work(plan) || !failure_.empty() || Clock::now() >= report_.checked + kDiskCheckInterval;
   if (has_work && Clock::now() >= retry_at_.load()) wake();
   return {};
 }
@@ -255,61 +271,108 @@ std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) 
   return std::nullopt;
 }
 
-// The history gives way to new points, but the newest point never does.
-std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const PutPart& part) {
-  const JournalContent& content = log_->content();
-  const bool is_idle = part.part.extents.empty() && part.firmware.empty() &&
-                       part.manifest.disks == content.newest().disks;
-  const bool is_too_long = content.deltas.size() >= kMaxJournalDeltas;
-  if (is_idle && !is_too_long) return std::nullopt;
-  space_ = log_->delta_space() + log_->upload_space();
-  std::uint64_t needed = part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent);
-  std::vector<std::shared_ptr<VmReplica>> shrinkable;
+std::uint64_t VmReplica::own_share(const ReceivedPlan& plan) const {
+  const std::uint64_t limit = journal_limit(plan.kept);
+  std::uint64_t others = 0;
   for (const auto& member : plan.replicas) {
-    const auto replica = member.lock();
-    if (!replica || (is_too_long && replica.get() != this)) continue;
-    needed += replica->space_;
-    if (replica->has_deltas_ && !replica->is_pinned() &&
-        Clock::now() >= replica->retry_at_.load()) {
-      shrinkable.push_back(replica);
+    if (const auto replica = member.lock(); replica && replica.get() != this) {
+      others += replica->space_;
     }
   }
-  if (needed <= journal_limit(plan.kept) && !is_too_long) return std::nullopt;
-  for (const auto& replica : shrinkable) {
-    replica->must_shrink_ = true;
+  return std::max<std::uint64_t>(limit / plan.replicas.size(), limit - std::min(limit, others));
+}
+
+// Returns whether a journal is giving up history. Only those that exceed an equal part of the share
+// do that, so one VM cannot displace the history of the others.
+bool VmReplica::shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, bool is_full) {
+  const std::uint64_t limit = journal_limit(plan.kept);
+  std::vector<std::shared_ptr<VmReplica>> replicas;
+  std::uint64_t total = needed;
+  for (const auto& member : plan.replicas) {
+    if (auto replica = member.lock()) total += replicas.emplace_back(std::move(replica))->space_;
+  }
+  const bool is_too_long = log_->content().last() - log_->content().first() >= kMaxJournalPoints;
+  bool shrinks = false;
+  for (const auto& replica : replicas) {
+    const bool is_own = replica.get() == this;
+    const bool is_large = replica->space_ + (is_own ? needed : 0) > limit / plan.replicas.size();
+    if (!is_full && !(total > limit && is_large) && !(is_own && is_too_long)) continue;
+    if (!replica->can_shrink_ || replica->is_pinned() || Clock::now() < replica->retry_at_.load()) {
+      continue;
+    }
+    replica->must_shrink_ = shrinks = true;
     replica->wake();
   }
-  if (!shrinkable.empty()) return DataReply{DataCode::busy};
-  if (!content.newest().time && content.deltas.empty() && log_->upload_space() != 0) {
+  return shrinks;
+}
+
+// The history gives way to new points, but the newest point and those within the minimum age never
+// do. One delta may then exceed the share, if the file system has room.
+std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const Demand& demand) {
+  const JournalContent& content = log_->content();
+  const auto space = log_->free_space();
+  if (!space) return reject(DataCode::failed, space.error().message);
+  const auto [available, total] = space.value();
+  const bool is_full = available < demand.bytes + kRecordReserve;
+  update_usage(plan);
+  if (shrink_journals(plan, demand.bytes, is_full)) return DataReply{DataCode::busy};
+  refused_.reset();
+  const std::uint64_t share = own_share(plan);
+  const std::uint64_t delta = log_->upload_space() + demand.bytes;
+  const bool is_too_long = content.last() - content.first() >= kMaxYoungPoints;
+  if (!is_full && !is_too_long && log_->delta_space() + delta <= share) return std::nullopt;
+  if (upload_ && !content.newest().time && content.deltas.empty() && log_->upload_space() != 0) {
     const Status committed = stored(commit_unfinished());
     return committed ? await_jobs() : reject(DataCode::failed, committed.error().message);
   }
-  upload_.reset();
-  const Status discarded = stored(log_->discard_upload());
-  if (!discarded) return reject(DataCode::failed, discarded.error().message);
-  const std::string remedy = !failure_.empty() ? failure_
-                             : is_pinned()     ? "a test prevents the application of older ones"
-                                               : "increase the site's journal_size";
+  if (delta > share + demand.largest_delta) {
+    upload_.reset();
+    const Status discarded = stored(log_->discard_upload());
+    if (!discarded) return reject(DataCode::failed, discarded.error().message);
+    return reject(DataCode::journal_full,
+                  "the delta has grown to twice the size of the VM's disks, and was discarded. The "
+                  "guest writes faster than the link transfers");
+  }
+  // The other plans and the other users of the file system need room too.
+  const std::uint64_t reserve =
+      std::min(std::uint64_t{plan.kept.site.journal_size} << 20, total / 10);
+  const bool is_within_share = !is_too_long && log_->delta_space() <= share;
+  if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
+  refused_ = demand;
+  std::string cause = fmt::format("the file system of {} has only {} free",
+                                  plan.kept.site.journal_dir, format_size(available));
+  if (!is_within_share) {
+    cause = !failure_.empty() ? failure_
+            : is_pinned()     ? "a test prevents the removal of older points"
+                              : "its points are younger than the site's min_point_age. Find out "
+                                "why the VM has changed so much before you increase journal_size";
+  }
   return reject(DataCode::journal_full,
-                fmt::format("the plan's journal of {} MiB has no room for the delta: {}",
-                            journal_limit(plan.kept) >> 20, remedy));
+                fmt::format("the plan's journal of {} has no room for the delta: {}",
+                            format_size(journal_limit(plan.kept)), cause));
 }
 
 Status VmReplica::commit(const PutPart& part) {
   // A clock at the other site that runs ahead must not make the replica seem fresh.
   const ClusterTime now = wall_now();
-  const ClusterTime before = std::min(now, log_->content().newest().time.value_or(ClusterTime{}));
+  const PointRecord& newest = log_->content().newest();
+  // A change with the time of the previous point would make that one impossible to choose (V8).
+  const Duration step(log_->upload_space() == 0 && is_idle(part, newest) ? 0 : 1);
+  const ClusterTime before = std::min(now, newest.time.value_or(ClusterTime{}) + step);
   const ClusterTime time = std::max(before, std::min(part.manifest.time, now + -part.age));
   upload_.reset();
   rejection_.clear();
   forget_content();
   PointRecord point{part.manifest.point, time, part.manifest.disks, part.manifest.is_final};
   point.check = part.manifest.check.not_after(time);
+  point.received = now;
   return log_->commit(std::move(point), part.firmware);
 }
 
 Status VmReplica::commit_unfinished() {
-  return log_->commit({new_base_name(), std::nullopt, upload_->manifest.disks}, {});
+  const Status committed =
+      log_->commit({new_base_name(), std::nullopt, upload_->manifest.disks}, {});
+  return committed ? log_->keep_upload(*upload_) : committed;
 }
 
 void VmReplica::forget_content() {
@@ -320,23 +383,39 @@ std::string VmReplica::new_base_name() const {
   return fmt::format("replica-{}-{}", wall_now().ms, log_->content().last());
 }
 
-std::optional<std::uint64_t> VmReplica::due_delta(const ReceivedPlan& plan) const {
+// An undo delta replaces its redo delta, but can be far larger, as after a guest has discarded a
+// range. Half of the free part of the share remains for new deltas.
+std::uint64_t VmReplica::undo_limit(const ReceivedPlan& plan, std::uint64_t last) const {
   const JournalContent& content = log_->content();
-  if (content.deltas.empty() || content.record.activated || is_pinned()) return std::nullopt;
-  // A failover may have chosen any of the points.
-  if (!plan.kept.vms.at(vm_).receives) return std::nullopt;
-  std::uint64_t due = content.record.touched;
-  if (must_shrink_) due = std::max(due, content.record.applied + (content.deltas.size() + 1) / 2);
-  // Nothing precedes the first point, so applying it costs no history.
-  while (due < content.last() && !content.at(due).time) ++due;
-  const Duration history = plan.kept.declaration.history;
-  // The history ends at the newest point, so it does not run out after the other site is lost.
-  const ClusterTime now = wall_now();
-  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
-  if (content.deltas.front().time < horizon + -std::max(history / 4, kShortestBatch)) {
-    while (due < content.last() && content.at(due + 1).time <= horizon) ++due;
+  std::uint64_t redo = 0;
+  for (std::uint64_t number = content.record.applied + 1; number <= last; ++number) {
+    redo += content.at(number).length;
   }
-  return due > content.record.applied ? std::optional(due) : std::nullopt;
+  const std::uint64_t share = own_share(plan);
+  return redo + redo / 4 + (share - std::min(share, log_->delta_space())) / 2;
+}
+
+VmReplica::DueWork VmReplica::due_work(const ReceivedPlan& plan) const {
+  const JournalContent& content = log_->content();
+  const std::uint64_t applied = content.record.applied;
+  // A failover may have chosen any of the points.
+  if (content.record.activated || is_pinned() || !plan.kept.vms.at(vm_).receives) return {};
+  if (content.record.touched > applied) return {.applied = content.record.touched};
+  const bool shrinks = must_shrink_ || log_->delta_space() > own_share(plan);
+  const std::uint64_t oldest = oldest_to_keep(content, plan.kept, disks_, wall_now(), shrinks);
+  if (oldest > content.first()) return {.oldest = oldest};
+  const std::uint64_t last = end_of_batch(content, disks_);
+  // Such a batch waits until the points before it have expired, or until there is far more room.
+  const bool is_oversized =
+      applied < oversized_.last && undo_limit(plan, last) <= 2 * oversized_.limit;
+  return last > applied && !is_oversized ? DueWork{.applied = last} : DueWork();
+}
+
+void VmReplica::update_usage(const ReceivedPlan& plan) {
+  const JournalContent& content = log_->content();
+  space_ = log_->delta_space() + log_->upload_space();
+  can_shrink_ = prepared_ != 0 && !content.record.activated &&
+                oldest_to_keep(content, plan.kept, disks_, wall_now(), true) > content.first();
 }
 
 void VmReplica::publish() {
@@ -349,8 +428,7 @@ void VmReplica::publish() {
       DisplayText(sanitize_line(failure_.empty() ? rejection_ : failure_, kBackupDetailLimit));
   if (log_) {
     const JournalContent& content = log_->content();
-    space_ = log_->delta_space() + log_->upload_space();
-    has_deltas_ = prepared_ != 0 && !content.deltas.empty() && !content.record.activated;
+    update_usage(*plan);
     if (is_journal_of(content.record, plan->kept.vms.at(vm_)) && !report_.lacks_disk) {
       report.newest = content.newest().time;
       report.oldest = content.oldest_time();

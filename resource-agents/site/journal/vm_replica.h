@@ -79,11 +79,16 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
     std::uint64_t definition = 0;  // counts the changes of the VM's declaration
     std::vector<RunReplicationTask> tasks;
   };
-  struct Upload {
-    DeltaManifest manifest;
-    std::uint32_t next_part = 0;
-    std::string resume;
-    DiskSizes base_disks;
+  // A part for which the journal needs room.
+  struct Demand {
+    std::uint64_t bytes = 0;
+    std::uint64_t largest_delta = 0;  // bytes to which its delta may grow beyond the plan's share
+  };
+  // The next change of the disks or of the history. At most one member is set.
+  struct DueWork {
+    std::optional<std::uint64_t> oldest{};   // the points before this one expire
+    std::optional<std::uint64_t> applied{};  // the deltas up to this one are applied, reversibly
+    explicit operator bool() const { return oldest || applied; }
   };
   // What serve() needs from the thread for the disks.
   struct Needs {
@@ -106,7 +111,14 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   [[nodiscard]] DataReply read_hashes(const QueryHashes& query);
   [[nodiscard]] DataReply put(const ReceivedPlan& plan, const PutPart& part);
   [[nodiscard]] std::optional<DataReply> begin_upload(const DeltaManifest& manifest);
-  [[nodiscard]] std::optional<DataReply> make_room(const ReceivedPlan& plan, const PutPart& part);
+  [[nodiscard]] std::optional<DataReply> make_room(const ReceivedPlan& plan, const Demand& demand);
+  [[nodiscard]] bool shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, bool is_full);
+  // Returns the bytes that the journal may have: an equal part of the plan's share, or more if the
+  // other VMs leave it.
+  [[nodiscard]] std::uint64_t own_share(const ReceivedPlan& plan) const;
+  // Returns the bytes that the undo deltas up to `last` may have.
+  [[nodiscard]] std::uint64_t undo_limit(const ReceivedPlan& plan, std::uint64_t last) const;
+  void update_usage(const ReceivedPlan& plan);
   [[nodiscard]] Status commit(const PutPart& part);
   [[nodiscard]] Status commit_unfinished();
   [[nodiscard]] DataReply await_jobs();
@@ -114,8 +126,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   // Passes on the result of a change of the journal, which is opened again after a failure.
   [[nodiscard]] Status stored(Status result);
   void forget_content();
-  // Returns the last delta that should be applied to the disks now, if any.
-  [[nodiscard]] std::optional<std::uint64_t> due_delta(const ReceivedPlan& plan) const;
+  [[nodiscard]] DueWork due_work(const ReceivedPlan& plan) const;
   [[nodiscard]] std::string new_base_name() const;
   void publish();
 
@@ -131,7 +142,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   std::atomic<bool> retired_{false};
   // The other replicas of the plan use these four to make room.
   std::atomic<std::uint64_t> space_{0};
-  std::atomic<bool> has_deltas_{false};
+  std::atomic<bool> can_shrink_{false};
   std::atomic<bool> must_shrink_{false};
   std::atomic<Clock::time_point> retry_at_{};  // after `failure_`
 
@@ -141,6 +152,12 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   std::uint64_t prepared_ = 0;  // the definition for which the journal is usable; 0: none
   ReplicaDisks disks_;
   std::optional<Upload> upload_;
+  std::optional<Demand> refused_;  // the sender learns that there is no room before it repeats it
+  // The last batch whose undo deltas were too large, with their limit in bytes.
+  struct {
+    std::uint64_t last = 0;
+    std::uint64_t limit = 0;
+  } oversized_;
   Needs needs_;
   bool applying_ = false;
   std::string failure_;    // of the last work on the disks

@@ -12,13 +12,15 @@
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/replicator/hasher.h"
 #include "resource-agents/site/replicator/served_disk.h"
+#include "resource-agents/site/replicator/undo_recorder.h"
 
 namespace clusterd::site {
 namespace {
 
 class Applier {
  public:
-  explicit Applier(const ApplyRequest& request) : request_(request), sizes_(request.base) {}
+  explicit Applier(const ApplyRequest& request)
+      : request_(request), sizes_(request.base), undo_(request.undo_limit) {}
 
   [[nodiscard]] Status run() {
     // QEMU drops a connection whose handshake is late, so all of them come first.
@@ -29,12 +31,17 @@ class Applier {
     }
     for (const auto& [target, descriptors] : request_.targets) {
       sinks_[target] = &disks_[target];
+      if (!request_.undo.empty()) {
+        sinks_[target] =
+            &recorders_.try_emplace(target, disks_[target], sizes_[target], undo_).first->second;
+      }
       if (descriptors.hashes < 0) continue;
       sinks_[target] =
           &hashes_.try_emplace(target, disks_[target], sizes_[target], descriptors).first->second;
     }
     for (const DeltaFile& delta : request_.deltas) {
-      if (Status applied = apply(delta); !applied) return applied;
+      if (Status done = request_.undo.empty() ? apply(delta) : record_undo(delta); !done)
+        return done;
       ++position_;
     }
     for (const auto& [target, sink] : sinks_) {
@@ -45,8 +52,24 @@ class Applier {
   }
 
   [[nodiscard]] std::optional<std::uint64_t> damaged() const { return damaged_; }
+  [[nodiscard]] bool exceeds_limit() const { return undo_.exceeds_limit(); }
 
  private:
+  Status record_undo(const DeltaFile& delta) {
+    // Unlike `sizes_`, this has only the disks of the point, and so gives their positions.
+    const DiskSizes& before = position_ == 0 ? request_.base : request_.deltas[position_ - 1].disks;
+    for (auto& [target, recorder] : recorders_) {
+      const auto disk = before.find(target);
+      const Status begun = recorder.begin(
+          static_cast<std::uint32_t>(std::distance(before.begin(), disk)),
+          disk == before.end() ? 0 : disk->second, position_ + 1 == request_.deltas.size());
+      if (!begun) return begun.error().in(target);
+    }
+    undo_.begin(request_.undo.at(position_));
+    const Status recorded = apply(delta);
+    return recorded ? undo_.end() : recorded;
+  }
+
   Status apply(const DeltaFile& delta) {
     DiskSizes next = delta.disks;
     for (const auto& [target, sink] : sinks_) {
@@ -107,7 +130,9 @@ class Applier {
 
   const ApplyRequest& request_;
   DiskSizes sizes_;
+  UndoWriter undo_;
   std::map<std::string, ServedDisk> disks_;
+  std::map<std::string, UndoRecorder> recorders_;
   std::map<std::string, Hasher> hashes_;
   std::map<std::string, BlockSink*> sinks_;
   std::size_t position_ = 0;  // in request_.deltas
@@ -119,7 +144,7 @@ class Applier {
 ReplicatorResult apply_deltas(const ApplyRequest& request) {
   Applier applier(request);
   const Status done = applier.run();
-  return {done, applier.damaged()};
+  return {done, applier.damaged(), applier.exceeds_limit()};
 }
 
 }  // namespace clusterd::site

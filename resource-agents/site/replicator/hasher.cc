@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <iterator>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
@@ -19,9 +18,8 @@ constexpr std::uint64_t kBlocksPerHashRead = 32;
 }  // namespace
 
 Hasher::Hasher(ServedDisk& disk, std::uint64_t size, const ApplyTarget& target)
-    : disk_(disk),
+    : disk_(disk, size),
       target_(target),
-      stored_size_(size),
       size_(size),
       page_{target.range.first, target.range.end} {}
 
@@ -46,32 +44,10 @@ Status Hasher::resize(std::uint64_t from, std::uint64_t to) {
 
 void Hasher::change(std::uint64_t begin, std::uint64_t end, std::string_view data) {
   if (end <= page_.first * kDeltaBlock || begin >= page_.end * kDeltaBlock) return;
-  erase(begin, end);
-  changes_[begin] = {end, std::string(data)};
-  changed_bytes_ += data.size();
-  while (changed_bytes_ > kMaxChangedBytes || changes_.size() > kMaxChanges) {
-    page_.end = std::min(page_.end, changes_.rbegin()->first / kDeltaBlock);
-    erase(page_.end * kDeltaBlock, UINT64_MAX);
-  }
-}
-
-// Returns the first change that begins at `offset` or later. None crosses that offset afterwards.
-Hasher::Changes::iterator Hasher::split_at(std::uint64_t offset) {
-  const auto next = changes_.lower_bound(offset);
-  if (next == changes_.begin() || std::prev(next)->second.end <= offset) return next;
-  auto& [begin, head] = *std::prev(next);
-  const std::size_t kept = head.data.empty() ? 0 : offset - begin;
-  Change tail{head.end, head.data.substr(kept)};
-  head.end = offset;
-  head.data.resize(kept);
-  head.data.shrink_to_fit();
-  return changes_.emplace_hint(next, offset, std::move(tail));
-}
-
-void Hasher::erase(std::uint64_t begin, std::uint64_t end) {
-  auto at = split_at(begin);
-  for (const auto last = split_at(end); at != last; at = changes_.erase(at)) {
-    changed_bytes_ -= at->second.data.size();
+  disk_.change(begin, end, data);
+  while (disk_.changed_bytes() > kMaxChangedBytes || disk_.changes() > kMaxChanges) {
+    page_.end = std::min(page_.end, disk_.last_change() / kDeltaBlock);
+    disk_.erase(page_.end * kDeltaBlock, UINT64_MAX);
   }
 }
 
@@ -83,31 +59,16 @@ Result<std::set<std::uint64_t>> Hasher::blocks_with_data(std::uint64_t begin, st
          ++block) {
       blocks.insert(block);
     }
+    return ok_status();
   };
-  const Status scanned =
-      disk_.for_each_data(begin, std::min(end, stored_size_), [&](auto from, auto to) {
-        add(from, to);
-        return ok_status();
-      });
-  if (!scanned) return scanned.error();
-  for (auto at = split_at(begin); at != changes_.end() && at->first < end; ++at) {
-    if (!at->second.data.empty()) add(at->first, at->second.end);
-  }
+  if (const Status scanned = disk_.for_each_data(begin, end, add); !scanned) return scanned.error();
   return blocks;
 }
 
 Status Hasher::hash_blocks(std::uint64_t first, std::uint64_t end) {
-  const std::uint64_t begin = first * kDeltaBlock;
-  const std::uint64_t limit = std::min(size_, end * kDeltaBlock);
-  std::string data(std::clamp(stored_size_, begin, limit) - begin, '\0');
-  if (Status read = data.empty() ? ok_status() : disk_.read(begin, data); !read) return read;
-  data.resize(limit - begin);
-  auto at = split_at(begin);
-  for (const auto last = split_at(limit); at != last; ++at) {
-    char* place = data.data() + (at->first - begin);
-    std::fill_n(place, at->second.end - at->first, '\0');
-    std::ranges::copy(at->second.data, place);
-  }
+  const auto read = disk_.read(first * kDeltaBlock, std::min(size_, end * kDeltaBlock));
+  if (!read) return read.error();
+  const std::string& data = read.value();
   for (std::uint64_t block = first; block < end; ++block) {
     const BlockHash hash =
         hash_block(std::string_view(data).substr((block - first) * kDeltaBlock, kDeltaBlock));
@@ -146,9 +107,7 @@ Status Hasher::fill_page() {
 }
 
 Status Hasher::finish() {
-  if (disk_.size() < stored_size_) {
-    return Error{"the disk is smaller than the journal has recorded"};
-  }
+  if (Status whole = disk_.check_size(); !whole) return whole;
   if (Status filled = fill_page(); !filled) return filled;
   const std::string bytes = to_bytes(page_);
   errno = ENOSPC;  // for a short write

@@ -2,13 +2,12 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <set>
 #include <string>
 #include <string_view>
 
 #include "resource-agents/site/delta/apply_request.h"
-#include "resource-agents/site/replicator/served_disk.h"
+#include "resource-agents/site/replicator/changed_disk.h"
 
 namespace clusterd::site {
 
@@ -26,27 +25,16 @@ class Hasher final : public BlockSink {
   Status finish() override;
 
  private:
-  struct Change {
-    std::uint64_t end = 0;
-    std::string data;  // empty for zeros
-  };
-  using Changes = std::map<std::uint64_t, Change>;  // by offset, without overlap
-
   void change(std::uint64_t begin, std::uint64_t end, std::string_view data);
-  Changes::iterator split_at(std::uint64_t offset);
-  void erase(std::uint64_t begin, std::uint64_t end);
   [[nodiscard]] Result<std::set<std::uint64_t>> blocks_with_data(std::uint64_t begin,
                                                                  std::uint64_t end);
   [[nodiscard]] Status hash_blocks(std::uint64_t first, std::uint64_t end);
   [[nodiscard]] Status fill_page();
 
-  ServedDisk& disk_;
+  ChangedDisk disk_;
   const ApplyTarget& target_;
-  const std::uint64_t stored_size_;
   std::uint64_t size_;  // after the deltas so far
   HashPage page_;
-  Changes changes_;
-  std::uint64_t changed_bytes_ = 0;  // of data in `changes_`
 };
 
 }  // namespace clusterd::site

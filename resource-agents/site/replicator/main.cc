@@ -17,7 +17,7 @@ namespace {
 constexpr const char* kUsage = R"(Usage: clusterd-replicator pack|apply < REQUEST
 
   pack   Compress the changed blocks of a VM's disks into the parts of a delta.
-  apply  Verify deltas, write them to disks, or hash the result.
+  apply  Verify deltas, write them to disks, record how to undo them, or hash the result.
 
 clusterd runs this program.
 )";

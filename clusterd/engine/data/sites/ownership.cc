@@ -80,7 +80,8 @@ void follow_peer(ClusterState& state, const std::string& name, PlanState& plan) 
   // Only an answer is known to be recent. A late view may describe a deleted plan of this name,
   // whose generation would look like a handover (D9).
   if (peer == state.sites.peers.end() || !is_answered(peer->second)) return;
-  if (is_disputed(state, name) || refuses_handover(state, name)) return;
+  if (is_disputed(state, name)) return;
+  if (refuses_handover(state, name)) return;  // V8
   const PlanView* view = peer_view(state, name);
   if (view != nullptr && view->generation > plan.generation) {
     const bool was_owner = plan.is_owner();

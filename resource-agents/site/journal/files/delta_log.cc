@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/vfs.h>
 
 #include <algorithm>
@@ -20,9 +21,21 @@ namespace {
 
 constexpr std::uint64_t kFileOverhead = 4096;  // bytes that each delta counts beyond its parts
 constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware;
+constexpr std::uint64_t kExtentOverhead = 128;  // bytes of a node in a map of changes
 constexpr uid_t kSquashedRoot = 65534;
 
 using Trailer = std::pair<PointRecord, PackedFirmware>;
+
+struct UploadNote {
+  Upload upload;
+  std::uint64_t length = 0;  // with `unpacked`, as in PointRecord
+  std::uint64_t unpacked = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.upload, s.length, s.unpacked);
+  }
+};
 
 // The checksum covers `number`, so a file is valid only under its own name.
 template <class T>
@@ -46,13 +59,21 @@ std::string delta_path(const std::string& journal, std::uint64_t number) {
   return journal + "/deltas/" + std::to_string(number);
 }
 
+std::string undo_path(const std::string& journal, std::uint64_t number) {
+  return journal + "/deltas/" + undo_name(number);
+}
+
+std::string encode_trailer(const Trailer& trailer, std::uint64_t number) {
+  const std::string frame = frame_of(trailer, number);
+  return frame + to_bytes(static_cast<std::uint32_t>(frame.size()));
+}
+
 std::uint64_t space_of(const PointRecord& delta) {
   return delta.length + (delta.has_firmware ? kMaxTrailer : kFileOverhead);
 }
 
 // Returns nullopt if the file is missing or damaged.
-Result<std::optional<Trailer>> read_trailer(const std::string& journal, std::uint64_t number) {
-  const std::string path = delta_path(journal, number);
+Result<std::optional<Trailer>> read_trailer(const std::string& path, std::uint64_t number) {
   const Descriptor file(::open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
   if (!file && errno == ENOENT) return std::optional<Trailer>();
   off_t position = file ? ::lseek(file.get(), 0, SEEK_END) : -1;
@@ -69,6 +90,10 @@ Result<std::optional<Trailer>> read_trailer(const std::string& journal, std::uin
   if (error != 0) return system_error("cannot read " + path, error);
   if (trailer && trailer->first.length != static_cast<std::uint64_t>(position)) trailer.reset();
   return trailer;
+}
+
+Result<std::optional<Trailer>> read_undo_trailer(const std::string& journal, std::uint64_t number) {
+  return read_trailer(undo_path(journal, number), ~number);
 }
 
 Result<std::set<std::uint64_t>> list_deltas(const std::string& journal) {
@@ -114,7 +139,7 @@ Status check_journal_trusted(const std::string& path) {
 }  // namespace
 
 std::optional<std::uint64_t> JournalContent::select(std::optional<ClusterTime> time) const {
-  for (std::uint64_t end = last() + 1; end > record.touched; --end) {
+  for (std::uint64_t end = last() + 1; end > first(); --end) {
     const auto& found = at(end - 1).time;
     if (found && (!time || *found <= *time)) return end - 1;
   }
@@ -122,10 +147,14 @@ std::optional<std::uint64_t> JournalContent::select(std::optional<ClusterTime> t
 }
 
 std::optional<ClusterTime> JournalContent::oldest_time() const {
-  for (std::uint64_t number = record.touched; number <= last(); ++number) {
+  for (std::uint64_t number = first(); number <= last(); ++number) {
     if (at(number).time) return at(number).time;
   }
   return std::nullopt;
+}
+
+std::string undo_name(std::uint64_t number) {
+  return std::to_string(number) + ".undo";
 }
 
 std::string journal_path(const std::string& journal_dir, const VmId& vm) {
@@ -145,8 +174,15 @@ Result<StoredJournal> read_journal(const std::string& path) {
   const std::uint64_t last =
       std::max(record->touched, numbers.value().empty() ? 0 : *numbers.value().rbegin());
   JournalContent content{std::move(*record), {}};
-  while (content.last() < last) {
-    const auto trailer = read_trailer(path, content.last() + 1);
+  while (content.first() > content.record.oldest) {
+    const auto trailer = read_undo_trailer(path, content.first());
+    if (!trailer) return trailer.error();
+    if (!trailer.value()) break;
+    content.history.push_front(trailer.value()->first);
+  }
+  // A rewind has given up the redo deltas, even if their files remain.
+  while (!content.record.rewind && content.last() < last) {
+    const auto trailer = read_trailer(delta_path(path, content.last() + 1), content.last() + 1);
     if (!trailer) return trailer.error();
     if (!trailer.value()) return StoredJournal{std::move(content), true};
     content.deltas.push_back(trailer.value()->first);
@@ -170,27 +206,132 @@ Result<DeltaLog> DeltaLog::open(const std::string& path) {
   if (!stored) return stored.error();
   log.is_new_ = !stored.value().content;
   log.content_ = stored.value().content.value_or(JournalContent{});
-  for (const PointRecord& delta : log.content_.deltas) log.delta_space_ += space_of(delta);
+  log.count_space();
   done = stored.value().cut ? log.cut(log.content_.last() + 1) : log.remove_stale_files();
+  if (done) done = log.resume_upload();
   const auto firmware = done ? log.firmware_at(log.content_.last()) : done.error();
   if (!firmware) return firmware.error();
   log.firmware_ = firmware.value();
   return Result<DeltaLog>(std::move(log));
 }
 
+void DeltaLog::count_space() {
+  delta_space_ = 0;
+  for (const PointRecord& delta : content_.deltas) delta_space_ += space_of(delta);
+  for (const PointRecord& undo : content_.history) delta_space_ += space_of(undo);
+}
+
+Result<FreeSpace> DeltaLog::free_space() const {
+  struct statvfs space {};
+  if (::statvfs(path_.c_str(), &space) != 0) return system_error("cannot examine " + path_, errno);
+  return FreeSpace{std::uint64_t{space.f_bavail} * space.f_frsize,
+                   std::uint64_t{space.f_blocks} * space.f_frsize};
+}
+
+Status DeltaLog::write_record(const ReplicaRecord& record) {
+  const Status written = write_file(path_ + "/replica.new", frame_of(record, 0), ::fdatasync);
+  return written ? rename_durably(path_ + "/replica.new", path_ + "/replica") : written;
+}
+
 Status DeltaLog::save(ReplicaRecord record) {
-  Status done = write_file(path_ + "/replica.new", frame_of(record, 0), ::fdatasync);
-  if (done) done = rename_durably(path_ + "/replica.new", path_ + "/replica");
+  Status done = write_record(record);
   if (!done) return done;
   const std::uint64_t first = std::exchange(content_.record, record).applied + 1;
   is_new_ = false;
+  std::deque<PointRecord>& history = content_.history;
+  const auto shorten_history = [&](std::uint64_t length) {
+    for (; history.size() > length; history.pop_front()) delta_space_ -= space_of(history.front());
+  };
   for (std::uint64_t number = first; number <= record.applied; ++number) {
     delta_space_ -= space_of(content_.deltas.at(0));
     content_.deltas.pop_front();
     if (done) done = remove_journal_file(delta_path(path_, number));
+    if (number <= record.oldest) continue;
+    const auto undo = read_undo_trailer(path_, number);
+    if (undo && undo.value()) {
+      delta_space_ += space_of(history.emplace_back(undo.value()->first));
+    } else {
+      shorten_history(0);
+      done = undo ? Error{undo_path(path_, number) + " is damaged"} : undo.error();
+    }
   }
+  shorten_history(record.applied - std::min(record.applied, record.oldest));
   if (content_.deltas.empty()) firmware_ = std::move(record.firmware);
   return done;
+}
+
+Status DeltaLog::remove_expired() {
+  for (; removed_ < content_.first(); ++removed_) {
+    if (Status done = remove_journal_file(undo_path(path_, removed_ + 1)); !done) return done;
+  }
+  return ok_status();
+}
+
+Result<std::vector<Descriptor>> DeltaLog::create_undo(std::uint64_t last) {
+  std::vector<Descriptor> files;
+  for (std::uint64_t number = content_.record.touched + 1; number <= last; ++number) {
+    const std::string path = undo_path(path_, number);
+    const Descriptor& file = files.emplace_back(
+        ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600));
+    if (!file || ::fchmod(file.get(), 0644) != 0) {
+      return system_error("cannot create " + path, errno);
+    }
+  }
+  return Result<std::vector<Descriptor>>(std::move(files));
+}
+
+Result<Rewind> DeltaLog::seal_undo(const std::vector<Descriptor>& files) {
+  Rewind reversal{content_.at(content_.record.touched + files.size()).disks, {}};
+  std::uint64_t number = content_.record.touched;
+  for (const Descriptor& file : files) {
+    PointRecord before = content_.at(number);
+    before.has_firmware = content_.at(number + 1).has_firmware;
+    const auto firmware = before.has_firmware ? firmware_at(number) : PackedFirmware();
+    if (!firmware) return firmware.error();
+    ++number;
+    const off_t end = ::lseek(file.get(), 0, SEEK_END);
+    before.length = static_cast<std::uint64_t>(end);
+    const std::string trailer = encode_trailer({before, firmware.value()}, ~number);
+    if (end < 0 || !write_fully(file.get(), before.length, trailer) ||
+        ::fdatasync(file.get()) != 0) {
+      return system_error("cannot write " + undo_path(path_, number), errno);
+    }
+    reversal.deltas.push_back({undo_name(number), before.length, before.disks});
+  }
+  std::ranges::reverse(reversal.deltas);
+  if (const Status synced = sync_folder(delta_directory()); !synced) return synced.error();
+  return reversal;
+}
+
+Status DeltaLog::discard_undo(std::uint64_t last) {
+  for (std::uint64_t number = content_.record.touched + 1; number <= last; ++number) {
+    if (Status done = remove_journal_file(undo_path(path_, number)); !done) return done;
+  }
+  return ok_status();
+}
+
+Status DeltaLog::begin_rewind(std::uint64_t number, Rewind rewind) {
+  const auto firmware = firmware_at(number);
+  if (!firmware) return firmware.error();
+  ReplicaRecord record = content_.record;
+  record.applied = record.touched = number;
+  record.base = content_.at(number);
+  record.firmware = firmware.value();
+  record.rewind = std::move(rewind);
+  if (Status written = write_record(record); !written) return written;
+  content_.history.resize(content_.history.size() - (content_.record.applied - number));
+  content_.deltas.clear();
+  content_.record = std::move(record);
+  firmware_ = firmware.value();
+  count_space();
+  return remove_stale_files();
+}
+
+Status DeltaLog::end_rewind() {
+  ReplicaRecord record = content_.record;
+  record.rewind.reset();
+  const Status saved = save(std::move(record));
+  return saved ? remove_stale_files() : saved;
 }
 
 Status DeltaLog::cut(std::uint64_t number) {
@@ -202,11 +343,13 @@ Status DeltaLog::cut(std::uint64_t number) {
   if (record.touched >= number) {
     // The disks may have a part of the lost deltas, so only a comparison of hashes repairs them.
     // Without a name, the record makes the replica begin again.
-    record.applied = record.touched = content_.last();
+    record.oldest = record.applied = record.touched = content_.last();
     record.base = {};
+    record.reversal.reset();
     record.firmware.clear();
   }
-  Status done = save(std::move(record));
+  Status done = discard_upload();
+  if (done) done = save(std::move(record));
   if (done) done = remove_stale_files();
   const auto firmware = done ? firmware_at(content_.last()) : done.error();
   if (!firmware) return firmware.error();
@@ -215,25 +358,75 @@ Status DeltaLog::cut(std::uint64_t number) {
 }
 
 Status DeltaLog::remove_stale_files() {
-  const auto numbers = list_deltas(path_);
-  if (!numbers) return numbers.error();
-  for (const std::uint64_t number : numbers.value()) {
-    if (number > content_.record.applied && number <= content_.last()) continue;
-    if (Status removed = remove_journal_file(delta_path(path_, number)); !removed) return removed;
+  const auto names = list_directory(delta_directory());
+  if (!names) return names.error();
+  const ReplicaRecord& record = content_.record;
+  for (const std::string& name : names.value()) {
+    std::uint64_t number = 0;
+    std::from_chars(name.data(), name.data() + name.size(), number);
+    const bool is_stale =
+        name == undo_name(number)
+            ? number <= content_.first() || (number > record.touched && !record.rewind)
+            : name == std::to_string(number) &&
+                  (number <= record.applied || number > content_.last());
+    if (!is_stale) continue;
+    if (Status done = remove_journal_file(delta_directory() + "/" + name); !done) return done;
   }
-  const Status discarded = discard_upload();
-  return discarded ? sync_folder(delta_directory()) : discarded;
+  removed_ = content_.first();
+  return sync_folder(delta_directory());
 }
 
 Result<PackedFirmware> DeltaLog::firmware_at(std::uint64_t number) const {
-  for (; number > content_.record.applied; --number) {
+  const std::uint64_t applied = content_.record.applied;
+  // The nearest file on the way to the disks that has firmware files decides.
+  for (; number != applied; number > applied ? --number : ++number) {
     if (!content_.at(number).has_firmware) continue;
-    const auto trailer = read_trailer(path_, number);
+    const std::string path =
+        number > applied ? delta_path(path_, number) : undo_path(path_, number + 1);
+    const auto trailer =
+        number > applied ? read_trailer(path, number) : read_undo_trailer(path_, number + 1);
     if (!trailer) return trailer.error();
-    if (!trailer.value()) return Error{delta_path(path_, number) + " is damaged"};
+    if (!trailer.value()) return Error{path + " is damaged"};
     return trailer.value()->second;
   }
   return content_.record.firmware;
+}
+
+// The note is valid only for the delta after the newest one.
+Status DeltaLog::resume_upload() {
+  const auto bytes = read_file(path_ + "/upload");
+  if (!bytes) return bytes.error();
+  auto note = value_of_frame<UploadNote>(bytes.value().value_or(""), content_.last());
+  const std::string path = delta_directory() + "/upload";
+  std::error_code absent;
+  if (!note || std::filesystem::file_size(path, absent) < note->length || absent) {
+    return discard_upload();
+  }
+  auto opened = File::open(path, O_WRONLY | O_NOFOLLOW);
+  if (!opened) return opened.error();
+  upload_ = std::move(opened).value();
+  upload_length_ = note->length;
+  upload_unpacked_ = note->unpacked;
+  found_upload_ = std::move(note->upload);
+  return upload_.truncate(upload_length_);
+}
+
+Status DeltaLog::keep_upload(const Upload& upload) {
+  has_upload_note_ = true;
+  const UploadNote note{upload, upload_length_, upload_unpacked_};
+  Status done = open_upload();
+  if (done) done = upload_.sync(::fdatasync);
+  if (done) done = write_file(path_ + "/upload.new", frame_of(note, content_.last()), ::fdatasync);
+  return done ? rename_durably(path_ + "/upload.new", path_ + "/upload") : done;
+}
+
+// A note that survived its upload would vouch for the parts of the next one.
+Status DeltaLog::remove_upload_note() {
+  if (!has_upload_note_) return ok_status();
+  Status done = remove_journal_file(path_ + "/upload");
+  if (done) done = sync_folder(path_);
+  has_upload_note_ = !done;
+  return done;
 }
 
 Status DeltaLog::open_upload() {
@@ -252,6 +445,9 @@ Status DeltaLog::append(const DeltaPart& part) {
   Status done = open_upload();
   if (done) done = upload_.write_at(upload_length_, bytes);
   upload_length_ += bytes.size();
+  for (const DeltaExtent& extent : part.extents) {
+    upload_unpacked_ += kExtentOverhead + (extent.zeros ? 0 : extent.length);
+  }
   return done;
 }
 
@@ -260,21 +456,22 @@ Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
   const PointRecord& previous = content_.newest();
   if (!point.time) point.check = previous.check;
   point.length = upload_length_;
+  point.unpacked = upload_unpacked_;
   point.has_firmware = firmware != firmware_;
   point.unchanged = point.length == 0 && !point.has_firmware && point.disks == previous.disks;
   point.is_final = point.is_final || (point.unchanged && previous.is_final);
   const bool replaces = point.unchanged && previous.unchanged && !content_.deltas.empty();
   const std::uint64_t number = content_.last() + (replaces ? 0 : 1);
-  std::string trailer =
-      frame_of(Trailer(point, point.has_firmware ? firmware : PackedFirmware()), number);
-  trailer += to_bytes(static_cast<std::uint32_t>(trailer.size()));
+  const std::string trailer =
+      encode_trailer({point, point.has_firmware ? firmware : PackedFirmware()}, number);
   Status done = open_upload();
   if (done) done = upload_.write_at(upload_length_, trailer);
   if (done) done = upload_.sync(::fdatasync);
+  if (done) done = remove_upload_note();
   if (done) done = rename_durably(delta_directory() + "/upload", delta_path(path_, number));
   if (!done) return done;
   upload_ = File();
-  upload_length_ = 0;
+  upload_length_ = upload_unpacked_ = 0;
   firmware_ = std::move(firmware);
   if (!replaces) delta_space_ += space_of(point);
   (replaces ? content_.deltas.back() : content_.deltas.emplace_back()) = point;
@@ -286,8 +483,9 @@ Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
 
 Status DeltaLog::discard_upload() {
   upload_ = File();
-  upload_length_ = 0;
-  return remove_journal_file(delta_directory() + "/upload");
+  upload_length_ = upload_unpacked_ = 0;
+  const Status removed = remove_upload_note();
+  return removed ? remove_journal_file(delta_directory() + "/upload") : removed;
 }
 
 }  // namespace clusterd::site

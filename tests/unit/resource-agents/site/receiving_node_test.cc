@@ -136,7 +136,7 @@ TEST_CASE("An idle VM does not fill the journal, and a fast clock does not make 
   CHECK(clock <= Bench::now());
 }
 
-TEST_CASE("Deltas that are older than the history are applied to the disks") {
+TEST_CASE("Points that are older than the history expire") {
   Bench bench("qcow2");
   History history(bench);
   bench.plan.declaration.history = Duration(60'000);
@@ -271,11 +271,9 @@ TEST_CASE("An interrupted first copy is no recovery point, and is continued") {
   const std::string base = bench.ask(QueryReplica{}).status.base;
   const PutPart put{{"first", base, bench.time, {{"vda", disk.size()}}}, 0, builder.take()};
   REQUIRE(bench.ask(put).code == DataCode::ok);
-  if (GENERATE(false, true)) {
-    CHECK(bench.ask(put).code == DataCode::wrong_base);
-  } else {
-    bench.stop();
-  }
+  if (GENERATE(false, true)) bench.stop();
+  CHECK(bench.ask(QueryReplica{}).status.next_part == 1);
+  CHECK(bench.ask(put).code == DataCode::wrong_base);
   CHECK(bench.activate().error);
   bench.replicate({{"vda", disk}});
   CHECK(bench.blocks_sent == 2);
@@ -292,9 +290,7 @@ TEST_CASE("A full journal gives up history, but never the newest point") {
     disk.replace(0, 6 * kBlock, bench.noise(6 * kBlock));
     newest = bench.replicate({{"vda", disk}});
   }
-  CHECK(bench.content().deltas.size() <= 2);
-  CHECK(bench.send({{"vda", bench.noise(disk.size())}}, 4).code == DataCode::journal_full);
-  CHECK_FALSE(bench.observed()->error.empty());
+  CHECK(bench.content().last() - bench.content().first() <= 2);
   CHECK(bench.activate().point == newest);
   CHECK(has(bench, "vda", disk));
 }

@@ -8,6 +8,7 @@
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/point_guard.h"
 #include "clusterd/runtime/sanitize.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
@@ -130,6 +131,44 @@ TEST_CASE_METHOD(TwoSites, "offers: a VM whose data the home site may lack is no
   reply();
   receive();
   CHECK_FALSE(state().config.vms.contains("app"));
+}
+
+TEST_CASE_METHOD(TwoSites, "offers: a change that spoils guarded points needs consent") {
+  ApplyOffer first = offer();
+  first.offer.declarations.vms["db"].domain.devices["disk/vdb"].writes = "/replicas/db";
+  cluster.must(first);
+  for (auto& [id, member] : cluster.state().sites.plans.at("shop").vms) member.has_point = true;
+  const auto declare = [&](std::set<std::string> allowed) {
+    ChangeConfiguration here = cluster.change();
+    Site& site = here.upsert.sites["north"] = state().config.sites.at("north");
+    site.min_point_age = std::chrono::hours(1);
+    site.allow_point_loss = std::move(allowed);
+    cluster.must(here);
+    reply();
+  };
+  declare({"mail"});
+  CHECK(refusal(offer()).contains(notice::guarded_device));
+  declare({"shop"});
+  cluster.must(offer());
+  CHECK(state().config.vms.at("db").domain.devices.empty());
+}
+
+TEST_CASE_METHOD(TwoSites, "offers: a forged claim during a failover keeps guarded points") {
+  receive();
+  cluster.state().config.sites.at("north").min_point_age = std::chrono::hours(1);
+  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  PlanState& plan = cluster.state().sites.plans.at("shop");
+  plan.generation = PlanGeneration(1);
+  plan.vms.at(kDb).disks = DiskRole::activating;
+  SiteView view;
+  view.answers = state().sites.peers.at("north").question;
+  view.plans["shop"] = {.home = true, .generation = PlanGeneration(2), .cleared = true};
+  view.plans["shop"].vms[kDb] = {DiskRole::live, false};
+  cluster.must(ReportSiteContact{"north", view});
+  const PlanMember& member = state().sites.plans.at("shop").vms.at(kDb);
+  CHECK(member.disks == DiskRole::replica);
+  CHECK(member.has_point);
+  CHECK(member.term == PlanGeneration(0));
 }
 
 TEST_CASE_METHOD(TwoSites, "offers: a VM that an operator has stopped is offered as stopped") {

@@ -1,0 +1,80 @@
+#include "resource-agents/site/journal/retention.h"
+
+#include <algorithm>
+
+namespace clusterd::site {
+namespace {
+
+constexpr Duration kShortestExpiry{10'000};  // of the points that are removed together
+// Deltas are applied in batches, because each batch starts several programs. A failover to the
+// newest point applies at most one batch.
+constexpr Duration kBatchSpan{30'000};
+constexpr std::uint64_t kMaxBatchDeltas = 64;  // each needs a file descriptor
+// The applier keeps the changes of a batch in memory, except those of its last delta.
+constexpr std::uint64_t kMaxBatchBytes = 32U << 20;
+
+bool has_undeclared_disk(const PointRecord& point, const ReplicaDisks& declared) {
+  return std::ranges::any_of(point.disks,
+                             [&](const auto& disk) { return !declared.contains(disk.first); });
+}
+
+}  // namespace
+
+bool is_too_young(const JournalContent& content, std::uint64_t number, Duration min_age,
+                  ClusterTime now) {
+  if (min_age == Duration(0) || !content.at(number).time) return false;
+  return number == content.last() || content.at(number + 1).received + min_age > now;
+}
+
+std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
+                             const ReplicaDisks& declared, ClusterTime now, bool shrinks) {
+  const std::uint64_t first = content.first();
+  const std::uint64_t last = content.last();
+  if (first >= last) return first;
+  std::uint64_t wanted = first + (shrinks ? (last - first + 1) / 2 : 0);
+  // Nothing precedes the first point, so applying it costs no history.
+  while (wanted < last && !content.at(wanted).time) ++wanted;
+  const Duration history = plan.declaration.history;
+  // The history ends at the newest point, so it does not run out after the other site is lost.
+  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
+  if (content.at(first + 1).time < horizon + -std::max(history / 4, kShortestExpiry)) {
+    while (wanted < last && content.at(wanted + 1).time <= horizon) ++wanted;
+  }
+  const Duration min_age = plan.site.min_point_age;
+  // Without pressure, the points that have reached the minimum age are also removed together.
+  if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
+  std::uint64_t oldest = first;
+  while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
+  if (oldest <= content.record.applied) return oldest;
+  // A disk that is not declared would miss the deltas, which would spoil the points that have it.
+  for (std::uint64_t number = oldest; number <= last; ++number) {
+    if (is_too_young(content, number, min_age, now) &&
+        has_undeclared_disk(content.at(number), declared)) {
+      return std::max(first, content.record.applied);
+    }
+  }
+  return oldest;
+}
+
+std::uint64_t end_of_batch(const JournalContent& content, const ReplicaDisks& declared) {
+  const std::uint64_t applied = content.record.applied;
+  if (!content.record.base.time || has_undeclared_disk(content.record.base, declared)) {
+    return applied;
+  }
+  std::uint64_t end = applied;
+  std::uint64_t bytes = 0;
+  bool is_due = false;
+  for (std::uint64_t number = applied + 1; number <= content.last(); ++number) {
+    const PointRecord& delta = content.at(number);
+    if (has_undeclared_disk(delta, declared)) break;
+    // The delta of an idle VM is replaced by the next one, so it must not end a batch.
+    if (delta.unchanged) continue;
+    end = number;
+    bytes += delta.unpacked;
+    if (bytes >= kMaxBatchBytes || number - applied >= kMaxBatchDeltas) return end;
+    is_due = is_due || (delta.time && *delta.time + kBatchSpan <= content.newest().time);
+  }
+  return is_due ? end : applied;
+}
+
+}  // namespace clusterd::site

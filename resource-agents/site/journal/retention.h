@@ -1,0 +1,27 @@
+// Which points a journal keeps, and when its deltas are applied. These functions do no I/O.
+#pragma once
+
+#include <cstdint>
+
+#include "resource-agents/site/journal/replica_disks.h"
+
+namespace clusterd::site {
+
+// Returns whether the point `number` was superseded less than `min_age` before `now`, or not at
+// all. Only this site's clock counts, so the other site cannot shorten that time (V8).
+[[nodiscard]] bool is_too_young(const JournalContent& content, std::uint64_t number,
+                                Duration min_age, ClusterTime now);
+
+// Returns the number of the oldest point that the journal should keep, which is at least
+// JournalContent::first(). With `shrinks`, the older half of the history gives way. A point that is
+// too young never does. `declared` are the disks that can be written.
+[[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
+                                           const ReplicaDisks& declared, ClusterTime now,
+                                           bool shrinks);
+
+// Returns the last delta of the batch that should now be applied with undo deltas, or
+// `record.applied` if none is due.
+[[nodiscard]] std::uint64_t end_of_batch(const JournalContent& content,
+                                         const ReplicaDisks& declared);
+
+}  // namespace clusterd::site
