@@ -353,7 +353,13 @@ class Validator {
     if (r.error) text(*r.error, kSiteDetailLimit);
   }
   void rules(const PairSite& p) { name(p.site); }
+  void rules(const RenewSiteCertificates& r) { name(r.site); }
+  void rules(const RenewalView& v) { at_most(v.next_authority.size(), kMaxPemBytes, "authority"); }
   void rules(const SiteCredentials& c) {
+    at_most(std::max({c.pairing.size(), c.peer_authority.size(), c.next_peer_authority.size()}),
+            kMaxPemBytes, "authority");
+  }
+  void rules(const SiteCertificate& c) {
     at_most(std::max({c.authority.size(), c.certificate.size(), c.key.size()}), kMaxPemBytes,
             "credentials");
   }

@@ -170,6 +170,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const StoppedVmRead& event) { replication.on(*this, event); }
   void on(const OffersReceived& event) { offers.on(*this, event); }
   void on(const GuestCommandEnded& event) { after_start.on(*this, event); }
+  void on(const SiteCertificateCreated& event) { messenger.on(*this, event); }
   void on(const SiteUnreachable& event) { messenger.on(*this, event); }
   void on(const SiteContacted& event) {
     messenger.on(*this, event);

@@ -52,7 +52,7 @@ using Effect =
                  CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
                  PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
                  EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
-                 CheckRepository>;
+                 CheckRepository, CreateSiteCertificate>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

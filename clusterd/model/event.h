@@ -69,6 +69,6 @@ using Event = std::variant<
     DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted, SiteUnreachable,
     ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
     GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
-    CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked>;
+    CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated>;
 
 }  // namespace clusterd

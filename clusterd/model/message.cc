@@ -106,6 +106,7 @@ auto sites(const DedupKey& by_type) {
       [by_type](const ShareReplication&) { return row(not_logged, by_type, kAny); },
       [](const ReportSiteContact& b) { return named(site_contact, b.site); },
       [](const ReportSiteSilent& b) { return named(site_contact, b.site); },
+      [by_type](const RenewSiteCertificates&) { return row(awaited, by_type, kAny); },
       [](const ChangeReceivingNode& b) { return named(plan_receiving_node, b.plan); },
       [](const ReportPoints& b) { return named(plan_points, b.plan); },
       [](const ApplyOffer& b) { return named(plan_offer, b.site); },

@@ -46,7 +46,7 @@ using Body =
                  SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
                  SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
                  ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain, AmendHello,
-                 ReportConditions, ReportRepositories>;
+                 ReportConditions, ReportRepositories, RenewSiteCertificates>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)

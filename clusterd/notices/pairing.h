@@ -8,8 +8,15 @@ namespace clusterd::notice {
 // History events.
 CLUSTERD_NOTICE(command_site_pair, (site, expires), "Paired with the site {site} until {expires}");
 CLUSTERD_NOTICE(command_site_unpair, (site), "Removed the pairing with the site {site}");
+CLUSTERD_NOTICE(site_certificate_renewed, (site, expires),
+                "Renewed the certificate for the site {site} until {expires}");
+
+// A line of the log.
+CLUSTERD_NOTICE(site_renewal_failed, (site, cause),
+                "Cannot renew the certificate for the site {site}: {cause}");
 
 // Rejections.
+CLUSTERD_NOTICE(site_renewal_not_due, (site), "The certificate for the site {site} is not due");
 CLUSTERD_NOTICE(pair_site_undeclared, (site),
                 "The site {site} is not declared. Add it to `sites` in the configuration, or give "
                 "its addresses with --address");

@@ -14,8 +14,8 @@ CLUSTERD_NOTICE(alarm_site_unreachable, (site, since, error),
 CLUSTERD_NOTICE(alarm_site_incompatible, (site, error),
                 "This node cannot read the messages of site {site}: {error}");
 CLUSTERD_NOTICE(alarm_site_certificate_expires, (site, expires),
-                "The certificates for site {site} expire at {expires}. Renew them with `clusterctl "
-                "site pair {site} --output FILE`");
+                "The certificate for site {site} expires at {expires}, and could not be renewed. "
+                "Restore the link, or run `clusterctl site pair {site} --output FILE`");
 CLUSTERD_NOTICE(alarm_site_certificate_expired, (site, expired),
                 "The certificates for site {site} expired at {expired}. Renew them with "
                 "`clusterctl site pair {site} --output FILE`");

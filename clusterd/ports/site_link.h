@@ -12,13 +12,16 @@
 
 namespace clusterd {
 
-using SiteLinkEvent = std::variant<SiteContacted, SiteUnreachable, OffersReceived>;
+using SiteLinkEvent =
+    std::variant<SiteContacted, SiteUnreachable, OffersReceived, SiteCertificateCreated>;
 
 class SiteLink {
  public:
   virtual ~SiteLink() = default;
   virtual void configure(const ConfigureSiteLink& request) = 0;
   virtual void publish(const PublishSiteView& request) = 0;
+  // Posts one SiteCertificateCreated. The caller has configured the site.
+  virtual void create_certificate(const CreateSiteCertificate& request) = 0;
 };
 
 }  // namespace clusterd

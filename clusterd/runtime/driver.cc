@@ -408,6 +408,9 @@ void Driver::execute(const ConfigureSiteLink& effect) {
 void Driver::execute(const PublishSiteView& effect) {
   if (ports_.site_link != nullptr) ports_.site_link->publish(effect);
 }
+void Driver::execute(const CreateSiteCertificate& effect) {
+  if (ports_.site_link != nullptr) ports_.site_link->create_certificate(effect);
+}
 void Driver::execute(const ConfigureReplication& effect) {
   if (ports_.replication != nullptr) ports_.replication->configure(effect);
 }

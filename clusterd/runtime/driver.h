@@ -216,6 +216,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const CheckRepository& effect);
   void execute(const ConfigureSiteLink& effect);
   void execute(const PublishSiteView& effect);
+  void execute(const CreateSiteCertificate& effect);
   void execute(const ConfigureReplication& effect);
   void execute(const RunReplicationTask& effect);
   void execute(const Exit& effect);

@@ -227,6 +227,7 @@ void sanitize(Event& event) {
             if (e.progress.result) sanitize(*e.progress.result);
           },
           [](SiteUnreachable& e) { e.error = sanitize_line(e.error, kSiteDetailLimit); },
+          [](SiteCertificateCreated& e) { e.error = sanitize_line(e.error, kSiteDetailLimit); },
           [](SiteContacted& e) { sanitize(e); },
           [](ReplicationObserved& e) { sanitize(e.replication); },
           [](ReplicationTaskEnded& e) { sanitize(e); },

@@ -15,7 +15,7 @@ Result<libvirt::firmware::KeyRing> load_key_ring(const KeyFiles& files) {
 
 }  // namespace
 
-Result<SiteCredentials> seal_credentials(const KeyFiles& files, SiteCredentials plain) {
+Result<SiteCertificate> seal_certificate(const KeyFiles& files, SiteCertificate plain) {
   const auto ring = load_key_ring(files);
   if (!ring) return ring.error();
   FirmwareFile sealed;
@@ -28,14 +28,14 @@ Result<SiteCredentials> seal_credentials(const KeyFiles& files, SiteCredentials 
 }
 
 Result<SiteCredentials> open_credentials(const KeyFiles& files, SiteCredentials credentials) {
-  if (credentials.sealed_with == FirmwareKeyId{}) return credentials;
+  if (credentials.own.sealed_with == FirmwareKeyId{}) return credentials;
   const auto ring = load_key_ring(files);
   if (!ring) return ring.error();
-  auto key = ring.value().open(kSealedSiteKey,
-                               {.key = credentials.sealed_with, .content = credentials.key});
+  auto key = ring.value().open(
+      kSealedSiteKey, {.key = credentials.own.sealed_with, .content = credentials.own.key});
   if (!key) return key.error().in("cannot decrypt the credentials of the pairing");
-  credentials.key = Ciphertext(std::move(key).value());
-  credentials.sealed_with = {};
+  credentials.own.key = Ciphertext(std::move(key).value());
+  credentials.own.sealed_with = {};
   return credentials;
 }
 

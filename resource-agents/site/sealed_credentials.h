@@ -16,11 +16,11 @@ struct KeyFiles {
 };
 
 // Fails if Corosync has no authentication key.
-[[nodiscard]] Result<SiteCredentials> seal_credentials(const KeyFiles& files,
-                                                       SiteCredentials plain);
+[[nodiscard]] Result<SiteCertificate> seal_certificate(const KeyFiles& files,
+                                                       SiteCertificate plain);
 
-// Returns credentials whose key is plain, for Client and Server. Fails if this node has never had
-// the Corosync key with which they were encrypted.
+// Returns credentials whose own key is plain, for Client and Server. Fails if this node has never
+// had the Corosync key with which they were encrypted.
 [[nodiscard]] Result<SiteCredentials> open_credentials(const KeyFiles& files,
                                                        SiteCredentials credentials);
 

@@ -178,7 +178,7 @@ TEST_CASE_METHOD(TwoSites, "A node without a view is passed over for the next ad
 
 TEST_CASE_METHOD(TwoSites, "The key is encrypted, and only for a node with the Corosync key") {
   const SiteCredentials sealed = north.seal(pairing.first).value();
-  CHECK(sealed.key.find("PRIVATE KEY") == std::string::npos);
+  CHECK(sealed.own.key.find("PRIVATE KEY") == std::string::npos);
   CHECK(open_credentials(north.keys, sealed).value() == pairing.first);
   CHECK_FALSE(open_credentials(south.keys, sealed).ok());
   CHECK_FALSE(north.seal(pairing.second).ok());

@@ -45,6 +45,15 @@ std::string describe_site(const ShareReplication& value) {
 std::string describe_site(const ReportSiteContact& value) {
   return "ReportSiteContact " + value.site + view_text(value.view);
 }
+std::string describe_site(const RenewSiteCertificates& value) {
+  return "RenewSiteCertificates " + value.site;
+}
+std::string describe_site(const SiteCertificateCreated& value) {
+  return "the next certificate for " + value.site + " exists";
+}
+std::string describe_site(const CreateSiteCertificate& value) {
+  return "creates the next certificate for " + value.site;
+}
 std::string describe_site(const ReportSiteSilent& value) {
   return "ReportSiteSilent " + value.site;
 }

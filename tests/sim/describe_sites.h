@@ -15,6 +15,9 @@ namespace clusterd::sim {
 [[nodiscard]] std::string describe_site(const SiteTestCommand& value);
 [[nodiscard]] std::string describe_site(const ShareReplication& value);
 [[nodiscard]] std::string describe_site(const ReportSiteContact& value);
+[[nodiscard]] std::string describe_site(const RenewSiteCertificates& value);
+[[nodiscard]] std::string describe_site(const SiteCertificateCreated& value);
+[[nodiscard]] std::string describe_site(const CreateSiteCertificate& value);
 [[nodiscard]] std::string describe_site(const ReportSiteSilent& value);
 [[nodiscard]] std::string describe_site(const ChangeReceivingNode& value);
 [[nodiscard]] std::string describe_site(const ReportPoints& value);

@@ -39,12 +39,20 @@ void SimSiteLink::disconnect() {
 
 void SimSiteLink::configure(const ConfigureSiteLink& request) {
   paired_ = request.peers.contains(site_.peer().name());
+  if (paired_) credentials_ = request.peers.at(site_.peer().name()).credentials;
   next(SimTime(0), &SimSiteLink::begin_round);
 }
 
 void SimSiteLink::publish(const PublishSiteView& request) {
   published_ = std::make_shared<PublishSiteView>(request);
   next(SimTime(0), &SimSiteLink::begin_round);
+}
+
+void SimSiteLink::create_certificate(const CreateSiteCertificate& request) {
+  SiteCertificate next = credentials_.own;
+  next.authority += " renewed at " + site_.name();
+  next.expires = next.expires + kSiteCertificateLifetime;
+  post_(SiteCertificateCreated{request.site, digest_of(credentials_.pairing), next});
 }
 
 void SimSiteLink::next(SimTime delay, void (SimSiteLink::*step)()) {

@@ -22,6 +22,7 @@ class SimSiteLink final : public SiteLink {
 
   void configure(const ConfigureSiteLink& request) override;
   void publish(const PublishSiteView& request) override;
+  void create_certificate(const CreateSiteCertificate& request) override;
 
  private:
   using Sent = std::shared_ptr<const PublishSiteView>;
@@ -40,6 +41,7 @@ class SimSiteLink final : public SiteLink {
   SimHost& host_;
   Post post_;
   bool paired_ = false;
+  SiteCredentials credentials_;
   Sent published_;
   std::uint64_t step_ = 0;     // identifies the pending step, and the request that it waits for
   std::uint32_t address_ = 0;  // the node that is asked next, minus one

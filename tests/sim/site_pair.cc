@@ -92,8 +92,8 @@ std::string SimSitePair::bootstrap() {
     if (std::string problem = cluster.bootstrap(); !problem.empty()) {
       return site->name() + ": " + problem;
     }
-    const SiteCredentials credentials{"authority", "certificate", Ciphertext("key"),
-                                      kSimFirmwareKey, kCertificatesExpire};
+    const SiteCredentials credentials{
+        {"authority", "certificate", Ciphertext("key"), kSimFirmwareKey, kCertificatesExpire}};
     const ControlReply paired =
         cluster.request(NodeId(1), PairSite{site->peer().name(), credentials});
     if (paired.code != ReplyCode::done) return "pair: " + describe_reply(paired);

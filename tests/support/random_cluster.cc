@@ -277,8 +277,11 @@ RandomCluster::Submission RandomCluster::command_entry() {
   }
   if (prng_.chance(40)) {
     PairSite request{"south"};
-    if (prng_.chance(800)) request.credentials = SiteCredentials{"ca", "cert", Ciphertext("key")};
+    if (prng_.chance(800)) request.credentials = SiteCredentials{{"ca", "cert", Ciphertext("key")}};
     return submit(sender, PairSiteEntry{request, 1});
+  }
+  if (!state_.sites.credentials.empty() && prng_.chance(40)) {
+    return submit(sender, RenewSiteCertificates{state_.sites.credentials.begin()->first});
   }
   if (prng_.chance(state_.is_armed() ? 30 : 700)) {
     const auto command = state_.is_armed() ? ClusterCommandKind::disarm : ClusterCommandKind::arm;

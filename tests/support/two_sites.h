@@ -21,7 +21,7 @@ struct PlanSite : LoggedCluster {
     state().name = state().config.cluster.name = name;
     state().position.chain = digest_of(name);
     state().config.sites[peer].addresses = {"192.0.2.1"};
-    state().sites.credentials[peer] = {"ca", "cert", Ciphertext("key")};
+    state().sites.credentials[peer] = {{"ca", "cert", Ciphertext("key")}};
     state().config.recovery_plans["shop"] = {.site = peer, .vms = {"web"}, .received = !home};
     if (!home) vm_state("web").holders.clear();
     update_plans(state());

@@ -1,7 +1,6 @@
 // `clusterctl site pair`, `join` and `unpair`.
 #include <unistd.h>
 
-#include <chrono>
 #include <cstring>
 #include <ctime>
 #include <fstream>
@@ -14,8 +13,6 @@
 namespace clusterd::ctl {
 namespace {
 
-constexpr Duration kPairingLifetime = std::chrono::days(5 * 365);
-constexpr Duration kPairingClockSkew = std::chrono::days(1);
 constexpr std::size_t kMaxPairingFile = 16 * 1024;
 
 // The options that declare the other site.
@@ -37,9 +34,9 @@ struct PairingFile {
 std::string format_pairing_file(const PairingFile& file) {
   const Json json{{"from", file.from},
                   {"to", file.to},
-                  {"authority", file.credentials.authority},
-                  {"certificate", file.credentials.certificate},
-                  {"key", static_cast<const std::string&>(file.credentials.key)}};
+                  {"authority", file.credentials.own.authority},
+                  {"certificate", file.credentials.own.certificate},
+                  {"key", static_cast<const std::string&>(file.credentials.own.key)}};
   return json.dump(2) + "\n";
 }
 
@@ -55,7 +52,7 @@ std::variant<PairingFile, Notice> read_pairing_file(const std::string& path) {
     const auto member = [&](const char* name) { return json.at(name).get<std::string>(); };
     return PairingFile{member("from"),
                        member("to"),
-                       {member("authority"), member("certificate"), Ciphertext(member("key"))}};
+                       {{member("authority"), member("certificate"), Ciphertext(member("key"))}}};
   } catch (const Json::exception&) {
     return notice::pair_file_malformed(path);
   }
@@ -106,9 +103,9 @@ int run_site_pair(const Options& options, const std::string& site, const std::st
   const auto& own = std::get<std::string>(name);
   if (own == site) return reject(options, notice::pair_own_site(site));
   const ClusterTime now{std::int64_t{std::time(nullptr)} * 1000};
-  const ClusterTime from{now.ms - kPairingClockSkew.count()};
+  const ClusterTime from{now.ms - kSiteClockTolerance.count()};
   const auto pairing =
-      site::create_pairing(own, site, from, until.value_or(now + kPairingLifetime));
+      site::create_pairing(own, site, from, until.value_or(now + kSiteCertificateLifetime));
   if (!pairing) {
     return reject(options, notice::pair_credentials_unusable(site, pairing.error().message));
   }
@@ -167,28 +164,30 @@ Commands site_pairing_commands() {
   };
   const Argument other{
       .name = "site", .target = &site, .help = "Name of the other cluster", .required = true};
-  return {{"pair", "Create or renew the certificates with which two sites authenticate each other",
-           with_declaration({other,
-                             {.name = "-o,--output",
-                              .target = &path,
-                              .help = "New file for `clusterctl site join` at the other site",
-                              .required = true},
-                             {"--until", &until, "Expiry of the pairing (default: in 5 years)"}}),
-           [](const Options& options) {
-             return run_site_pair(options, site, path, declaration, until);
-           }},
-          {"join", "Complete the pairing that `clusterctl site pair` has begun at the other site",
-           with_declaration({{.name = "file",
-                              .target = &path,
-                              .help = "File that the other site has written",
-                              .required = true}}),
-           [](const Options& options) { return run_site_join(options, path, declaration); }},
-          {"unpair",
-           "Remove the certificates for a site, which ends all communication with it",
-           {other},
-           [](const Options& options) {
-             return run_command(options, PairSite{site, std::nullopt});
-           }}};
+  return {
+      {"pair", "Create or replace the certificates with which two sites authenticate each other",
+       with_declaration(
+           {other,
+            {.name = "-o,--output",
+             .target = &path,
+             .help = "New file for `clusterctl site join` at the other site",
+             .required = true},
+            {"--until", &until, "Expiry of the first certificates (default: in a year)"}}),
+       [](const Options& options) {
+         return run_site_pair(options, site, path, declaration, until);
+       }},
+      {"join", "Complete the pairing that `clusterctl site pair` has begun at the other site",
+       with_declaration({{.name = "file",
+                          .target = &path,
+                          .help = "File that the other site has written",
+                          .required = true}}),
+       [](const Options& options) { return run_site_join(options, path, declaration); }},
+      {"unpair",
+       "Remove the certificates for a site, which ends all communication with it",
+       {other},
+       [](const Options& options) {
+         return run_command(options, PairSite{site, std::nullopt});
+       }}};
 }
 
 }  // namespace clusterd::ctl

@@ -19,6 +19,7 @@
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"
 #include "clusterd/engine/data/restore/apply_restore.h"
+#include "clusterd/engine/data/sites/certificate_renewal.h"
 #include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/data/sites/receiving_node.h"

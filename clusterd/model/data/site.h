@@ -107,10 +107,11 @@ struct SiteView {
   Digest question;  // new after each cold start of either site (P2)
   Digest answers;   // the receiver's last question that the sender has logged
   std::map<std::string, PlanView> plans;
+  RenewalView renewal{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.life, s.index, s.question, s.answers, s.plans);
+    f(s.life, s.index, s.question, s.answers, s.plans, s.renewal);
   }
   friend bool operator==(const SiteView&, const SiteView&) = default;
 };

@@ -137,9 +137,10 @@ struct Client::Handle {
   }
 
   void configure_tls() {
-    set_pem(CURLOPT_CAINFO_BLOB, credentials.authority);
-    set_pem(CURLOPT_SSLCERT_BLOB, credentials.certificate);
-    set_pem(CURLOPT_SSLKEY_BLOB, credentials.key);
+    std::string trusted = trusted_authorities(credentials);
+    set_pem(CURLOPT_CAINFO_BLOB, trusted);
+    set_pem(CURLOPT_SSLCERT_BLOB, credentials.own.certificate);
+    set_pem(CURLOPT_SSLKEY_BLOB, credentials.own.key);
     // The system's authorities must not be trusted.
     set(CURLOPT_CAINFO, static_cast<const char*>(nullptr));
     set(CURLOPT_CAPATH, static_cast<const char*>(nullptr));
@@ -192,7 +193,7 @@ struct Client::Handle {
     const auto parsed = parse_site_address(address);
     if (!parsed) return ClientFailure{Cause::other, "invalid address"};
     if (!curl) return ClientFailure{Cause::other, "cannot initialize libcurl"};
-    if (std::time(nullptr) > credentials.expires.ms / 1000) {
+    if (std::time(nullptr) > credentials.own.expires.ms / 1000) {
       return ClientFailure{Cause::certificate,
                            "the certificates have expired. Run `clusterctl site pair` again"};
     }
@@ -203,7 +204,7 @@ struct Client::Handle {
 Client::Client(const std::string& site, SiteCredentials credentials)
     : handle_(std::make_unique<Handle>()) {
   static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
-  handle_->host = certificate_name(credentials.authority, site);
+  handle_->host = certificate_name(credentials.pairing, site);
   handle_->credentials = std::move(credentials);
   if (initialized == CURLE_OK) handle_->curl.reset(curl_easy_init());
 }

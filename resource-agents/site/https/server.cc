@@ -293,9 +293,9 @@ Result<std::unique_ptr<Server>> Server::open(Descriptor socket, ServerOptions op
   for (const auto& [site, credentials] : options.peers) {
     auto loaded = load_credentials(credentials);
     if (!loaded) return loaded.error().in("cannot load the credentials for " + site);
-    state.peers.emplace(certificate_name(credentials.authority, options.site),
-                        State::Peer{site, certificate_name(credentials.authority, site),
-                                    credentials.expires, std::move(loaded).value()});
+    state.peers.emplace(certificate_name(credentials.pairing, options.site),
+                        State::Peer{site, certificate_name(credentials.pairing, site),
+                                    credentials.own.expires, std::move(loaded).value()});
   }
   // An evicted connection counts until its thread has ended.
   const auto limit = static_cast<unsigned>(

@@ -6,6 +6,7 @@
 #include "clusterd/codec/site_message.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/os/wall_clock.h"
 #include "resource-agents/site/pairing/certificates.h"
 
 namespace clusterd::site {
@@ -102,9 +103,26 @@ void LinkAdapter::seal(SiteCredentials plain, std::string own_name,
   worker_.submit([plain, own_name, done, keys = options_.receiver.keys]() -> Worker::Completion {
     const auto expires = verify_credentials(plain, own_name);
     if (!expires) return [done, error = expires.error()] { done(error); };
-    SiteCredentials verified = plain;
+    SiteCertificate verified = plain.own;
     verified.expires = expires.value();
-    return [done, sealed = seal_credentials(keys, verified)] { done(sealed); };
+    const auto sealed = seal_certificate(keys, verified);
+    if (!sealed) return [done, error = sealed.error()] { done(error); };
+    return [done, credentials = SiteCredentials{sealed.value()}] { done(credentials); };
+  });
+}
+
+void LinkAdapter::create_certificate(const CreateSiteCertificate& request) {
+  const std::string& pairing = configuration_.peers.at(request.site).credentials.pairing;
+  worker_.submit([this, request, pairing, name = configuration_.name,
+                  keys = options_.receiver.keys]() -> Worker::Completion {
+    const ClusterTime now = wall_now();
+    const auto plain = renew_certificate(pairing, name, now + -kSiteClockTolerance,
+                                         now + kSiteCertificateLifetime);
+    const auto sealed = plain ? seal_certificate(keys, plain.value()) : plain;
+    SiteCertificateCreated event{request.site, digest_of(pairing)};
+    if (sealed) event.next = sealed.value();
+    if (!sealed) event.error = sealed.error().message;
+    return [this, event] { events_.post(event); };
   });
 }
 

@@ -35,6 +35,7 @@ class LinkAdapter final : public SiteLink {
 
   void configure(const ConfigureSiteLink& request) override;
   void publish(const PublishSiteView& request) override;
+  void create_certificate(const CreateSiteCertificate& request) override;
 
   // Verifies that the credentials are those of the site `own_name`, and encrypts their key for the
   // cluster state. Calls `done` later on the main loop, unless the adapter is destroyed first.

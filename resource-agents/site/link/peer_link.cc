@@ -10,6 +10,7 @@
 #include "clusterd/domain/standby.h"
 #include "clusterd/os/start_thread.h"
 #include "resource-agents/site/channel/channel.h"
+#include "resource-agents/site/pairing/certificates.h"
 
 namespace clusterd::site {
 namespace {
@@ -24,6 +25,16 @@ constexpr std::size_t kSlowLinkBytesPerMs = 100;
 // Requests are answered at most at this rate: 100 a second, and 8 MB a second.
 constexpr Duration kAnswerPause{10};
 constexpr std::size_t kAnsweredBytesPerMs = 8000;
+
+// An authority that cannot be loaded would stop the receiver for all sites.
+Result<SiteMessage> read_site_message(std::string_view bytes) {
+  auto message = decode_site_message(bytes);
+  if (!message || !message.value().view) return message;
+  const std::string& authority = message.value().view->renewal.next_authority;
+  const Status usable = authority.empty() ? ok_status() : check_authority(authority);
+  if (!usable) return usable.error().in("cannot use its next authority");
+  return message;
+}
 
 }  // namespace
 
@@ -117,7 +128,7 @@ Result<bool> PeerLink::exchange_with(const std::string& address, const std::stri
 
 Result<bool> PeerLink::receive(std::string_view bytes) {
   if (stopping_) return false;
-  const auto message = decode_site_message(bytes);
+  const auto message = read_site_message(bytes);
   if (!message) {
     // Even an invalid message shows that a host of that site is on (P5).
     events_.post(SiteContacted{site_, std::nullopt, message.error().message});

@@ -97,6 +97,13 @@ Signed issue(const std::string& name, const Signed* authority, ClusterTime from,
   return made;
 }
 
+SiteCertificate issue_for_site(const Signed& authority, const std::string& name, ClusterTime from,
+                               ClusterTime until) {
+  const Signed made = issue(name, &authority, from, until);
+  return {authority.certificate_pem(), made.certificate_pem(), Ciphertext(made.key_pem()),
+          FirmwareKeyId{}, ClusterTime{until.ms / 1000 * 1000}};
+}
+
 Certificate parse_certificate(const std::string& pem) {
   Certificate certificate = make_object(gnutls_x509_crt_init, gnutls_x509_crt_deinit);
   const gnutls_datum_t text = datum_of(pem);
@@ -109,19 +116,42 @@ Certificate parse_certificate(const std::string& pem) {
 Result<Pairing> create_pairing(const std::string& first, const std::string& second,
                                ClusterTime from, ClusterTime until) try {
   const Signed authority = issue("clusterd pairing", nullptr, from, until);
-  const std::string authority_pem = authority.certificate_pem();
   const auto half = [&](const std::string& site) {
-    const Signed made = issue(certificate_name(authority_pem, site), &authority, from, until);
-    return SiteCredentials{authority_pem, made.certificate_pem(), Ciphertext(made.key_pem()),
-                           FirmwareKeyId{}, ClusterTime{until.ms / 1000 * 1000}};
+    const std::string name = certificate_name(authority.certificate_pem(), site);
+    return SiteCredentials{issue_for_site(authority, name, from, until)};
   };
   return Pairing{half(first), half(second)};
 } catch (const TlsError& failure) {
   return failure.error().in("cannot create the certificates");
 }
 
-std::string certificate_name(const std::string& authority, const std::string& site) {
-  const std::string input = authority + site;
+Result<SiteCertificate> renew_certificate(const std::string& pairing, const std::string& site,
+                                          ClusterTime from, ClusterTime until) try {
+  // TLS libraries find an issuer by its name, so two trusted authorities need different names.
+  const Signed authority = issue(fmt::format("clusterd renewal {}", from.ms), nullptr, from, until);
+  return issue_for_site(authority, certificate_name(pairing, site), from, until);
+} catch (const TlsError& failure) {
+  return failure.error().in("cannot create the certificate");
+}
+
+Status check_authority(const std::string& pem) try {
+  gnutls_datum_t text{};
+  const Certificate authority = parse_certificate(pem);
+  require(gnutls_x509_crt_export2(authority.get(), GNUTLS_X509_FMT_PEM, &text));
+  if (take_text(text) == pem && gnutls_x509_crt_get_ca_status(authority.get(), nullptr) == 1) {
+    return ok_status();
+  }
+  return Error{"it is not one certificate of an authority"};
+} catch (const TlsError& failure) {
+  return failure.error();
+}
+
+std::string trusted_authorities(const SiteCredentials& credentials) {
+  return credentials.peer_authority + credentials.next_peer_authority;
+}
+
+std::string certificate_name(const std::string& pairing, const std::string& site) {
+  const std::string input = pairing + site;
   std::array<unsigned char, 32> hash{};
   const int code = gnutls_hash_fast(GNUTLS_DIG_SHA256, input.data(), input.size(), hash.data());
   CLUSTERD_ASSERT(code == 0);
@@ -132,9 +162,10 @@ Result<TlsObject<gnutls_certificate_credentials_t>> load_credentials(
     const SiteCredentials& credentials) try {
   auto loaded =
       make_object(gnutls_certificate_allocate_credentials, gnutls_certificate_free_credentials);
-  const gnutls_datum_t authority = datum_of(credentials.authority);
-  const gnutls_datum_t certificate = datum_of(credentials.certificate);
-  const gnutls_datum_t key = datum_of(credentials.key);
+  const std::string trusted = trusted_authorities(credentials);
+  const gnutls_datum_t authority = datum_of(trusted);
+  const gnutls_datum_t certificate = datum_of(credentials.own.certificate);
+  const gnutls_datum_t key = datum_of(credentials.own.key);
   require(gnutls_certificate_set_x509_trust_mem(loaded.get(), &authority, GNUTLS_X509_FMT_PEM));
   require(
       gnutls_certificate_set_x509_key_mem(loaded.get(), &certificate, &key, GNUTLS_X509_FMT_PEM));
@@ -146,8 +177,8 @@ Result<TlsObject<gnutls_certificate_credentials_t>> load_credentials(
 Result<ClusterTime> verify_credentials(const SiteCredentials& credentials,
                                        const std::string& site) try {
   if (const auto loaded = load_credentials(credentials); !loaded) return loaded.error();
-  const Certificate authority = parse_certificate(credentials.authority);
-  const Certificate certificate = parse_certificate(credentials.certificate);
+  const Certificate authority = parse_certificate(credentials.own.authority);
+  const Certificate certificate = parse_certificate(credentials.own.certificate);
   gnutls_x509_crt_t trusted = authority.get();
   unsigned problems = 0;
   require(gnutls_x509_crt_verify(certificate.get(), &trusted, 1, 0, &problems));
@@ -156,7 +187,7 @@ Result<ClusterTime> verify_credentials(const SiteCredentials& credentials,
     require(gnutls_certificate_verification_status_print(problems, GNUTLS_CRT_X509, &text, 0));
     return Error{trimmed(take_text(text))};
   }
-  const std::string name = certificate_name(credentials.authority, site);
+  const std::string name = certificate_name(credentials.pairing, site);
   if (gnutls_x509_crt_check_hostname(certificate.get(), name.c_str()) == 0) {
     return Error{"the certificate was not issued for " + site};
   }

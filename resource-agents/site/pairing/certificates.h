@@ -19,9 +19,19 @@ struct Pairing {
 [[nodiscard]] Result<Pairing> create_pairing(const std::string& first, const std::string& second,
                                              ClusterTime from, ClusterTime until);
 
+// Creates a new authority and a certificate of `site` for an existing pairing, as create_pairing()
+// does. `pairing` is SiteCredentials::pairing.
+[[nodiscard]] Result<SiteCertificate> renew_certificate(const std::string& pairing,
+                                                        const std::string& site, ClusterTime from,
+                                                        ClusterTime until);
+// Fails unless `pem` is one certificate of an authority. Accepts any input.
+[[nodiscard]] Status check_authority(const std::string& pem);
+// Returns the authorities that may sign the other site's certificate, as one PEM text.
+[[nodiscard]] std::string trusted_authorities(const SiteCredentials& credentials);
+
 // Returns the DNS name in the certificate of `site`. It differs for each pairing, so it also
 // selects the credentials in a server with several peers. It is never resolved.
-[[nodiscard]] std::string certificate_name(const std::string& authority, const std::string& site);
+[[nodiscard]] std::string certificate_name(const std::string& pairing, const std::string& site);
 
 // Checks that the certificate is that of `site`, is signed by the authority, is valid now and
 // matches the plain key. Returns when it expires.

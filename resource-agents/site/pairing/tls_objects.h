@@ -15,7 +15,8 @@ namespace clusterd::site {
 template <class Handle>
 using TlsObject = std::unique_ptr<std::remove_pointer_t<Handle>, void (*)(Handle)>;
 
-// Returns credentials for a session that presents the certificate and trusts only the authority.
+// Returns credentials for a session that presents the certificate and trusts only the other
+// site's authorities.
 // Fails if a PEM text is invalid, or if the key does not match the certificate.
 [[nodiscard]] Result<TlsObject<gnutls_certificate_credentials_t>> load_credentials(
     const SiteCredentials& credentials);

@@ -2,6 +2,7 @@
 # ctest: full
 """Two sites pair with one command each, renew and end the pairing, and store no plain key."""
 
+import datetime
 import json
 import os
 import stat
@@ -20,6 +21,14 @@ def wait_reachable(sites, wanted):
         return all([peer["reachable"] for peer in sites.require(site, "status").final["sites"]]
                    == [wanted] for site in (sites.home, sites.recovery))
     wait_until(holds, 60.0, f"reachable is {wanted} at both sites", 0.5)
+
+
+def wait_renewed(sites, first_expiry):
+    def holds():
+        peers = [sites.require(site, "status").final["sites"][0]
+                 for site in (sites.home, sites.recovery)]
+        return all(peer["certificate_expires"][:10] > f"{first_expiry:%F}" for peer in peers)
+    wait_until(holds, 60.0, "both sites have renewed their certificates", 0.5)
 
 
 def listens(site):
@@ -61,11 +70,15 @@ def body(scenario):
         key = json.load(file)["key"]
     os.unlink(path)
 
-    scenario.step("a renewal locks out the old certificate until the other site has joined")
-    sites.require(home, *pair)
+    scenario.step("a new pairing locks out the old certificate until the other site has joined")
+    expiry = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
+    sites.require(home, *pair, "--until", f"{expiry:%FT%TZ}")
     wait_reachable(sites, False)
     sites.require(recovery, "join", path)
     wait_reachable(sites, True)
+
+    scenario.step("both sites renew certificates that expire soon")
+    wait_renewed(sites, expiry)
 
     scenario.step("the pairing survives a power cut, and its key is not stored in the clear")
     sites.power_cut(recovery)
@@ -73,6 +86,10 @@ def body(scenario):
     wait_until(lambda: listens(recovery), 30.0, "the receiver runs again")
     wait_reachable(sites, True)
     expect_no_key(recovery, key)
+
+    scenario.step("after the renewal, the file of the pairing is useless")
+    sites.require(recovery, "join", path)
+    wait_reachable(sites, False)
 
     scenario.step("after unpair nothing listens")
     sites.require(home, "unpair", sites.name(recovery))

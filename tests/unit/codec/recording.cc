@@ -65,6 +65,7 @@ std::vector<Event> sample_events() {
       BackupsCleanedUp{},
       RepositoryChecked{"vault", {BackupError::wrong_password, "no key", 5, 9}, Digest(4), {2049}},
       SiteContacted{"south", SiteView{Digest(1), LogIndex(7)}},
+      SiteCertificateCreated{"south", Digest(3), SiteCertificate{"ca", "cert"}},
       SiteUnreachable{"south", "connection refused"},
       ReplicationConfigured{3},
       ReplicationObserved{vm, {PlanGeneration(2), ClusterTime{9000}}},

@@ -94,7 +94,8 @@ inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op)
           sample_of(ReportSiteTest{
               "shop", op, {1, SiteTestResult{SiteTestOutcome::failed, "db: no", {{"db"}}}, true}}),
           sample_of(PairSiteEntry{
-              {"south", SiteCredentials{"ca", "cert", Ciphertext("key"), FirmwareKeyId(1)}}, 7}),
+              {"south", SiteCredentials{{"ca", "cert", Ciphertext("key"), FirmwareKeyId(1)}}}, 7}),
+          sample_of(RenewSiteCertificates{"south", Digest(3), SiteCertificate{"ca", "cert"}}),
           sample_of(ApplyOffer{"north", {"shop", Digest(3), Digest(1)}}),
           sample_of(ReportOfferStatus{"shop", {Digest(3), true}}),
           sample_of(ReportAfterStart{vm, op, DisplayText("exit code 1")}),

@@ -18,7 +18,7 @@ std::optional<Notice> on(ApplyContext& entry, const PairSiteEntry& body) {
     if (!state.config.sites.contains(site)) return notice::pair_site_undeclared(site);
     state.sites.credentials[site] = *credentials;
     record(state, EventKind::command, std::nullopt, std::nullopt,
-           notice::command_site_pair(site, credentials->expires));
+           notice::command_site_pair(site, credentials->own.expires));
   } else {
     // Plans do not prevent this, because an operator must be able to lock out a compromised site.
     if (state.sites.credentials.erase(site) == 0) return notice::unpair_not_paired(site);

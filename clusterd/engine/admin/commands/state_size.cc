@@ -185,7 +185,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
                      (kEndedTaskLimit + nodes) * kTaskAllowance + nodes * kNodeAllowance +
                      stored_size(config);
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
-  size += config.sites.size() * (3 * kMaxPemBytes + limits::kName + 64);  // their credentials
+  size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;

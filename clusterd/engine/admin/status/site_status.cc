@@ -253,7 +253,7 @@ PeerSiteReport report_peer_site(const ClusterState& state, const std::string& na
     report.reason = notice::alarm_site_not_paired(name);
     return report;
   }
-  report.certificate_expires = credentials->second.expires;
+  report.certificate_expires = credentials->second.own.expires;
   if (site_reachable(state, name)) {
     report.reachable = synced;
     return report;

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/data/offers/after_start.h"
 #include "clusterd/engine/data/offers/point_guard.h"
+#include "clusterd/engine/data/sites/certificate_renewal.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -149,6 +150,7 @@ SiteView own_view(const ClusterState& state, const std::string& site) {
   const PeerState& peer = state.sites.peers.at(site);
   SiteView view{peer.life, state.position.index, peer.question, {}, {}};
   if (peer.view) view.answers = peer.view->question;
+  view.renewal = renewal_view(state, site);
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.site == site) view.plans[name] = view_of(state, name, plan);
   }
@@ -158,8 +160,9 @@ SiteView own_view(const ClusterState& state, const std::string& site) {
 bool supersedes_known_view(const PeerState& peer, const SiteView& view) {
   if (!peer.view || peer.view->life != view.life) return true;
   const SiteView& known = *peer.view;
-  return view.index > known.index && (view.question != known.question ||
-                                      view.answers != known.answers || view.plans != known.plans);
+  return view.index > known.index &&
+         (view.question != known.question || view.answers != known.answers ||
+          view.plans != known.plans || view.renewal != known.renewal);
 }
 
 void update_plans(ClusterState& state) {

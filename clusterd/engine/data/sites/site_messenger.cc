@@ -4,9 +4,11 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/sites/certificate_renewal.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/model/config/annotations.h"
+#include "clusterd/notices/pairing.h"
 #include "clusterd/notices/site_status.h"
 
 namespace clusterd {
@@ -16,6 +18,8 @@ namespace {
 constexpr Duration kViewReportInterval{100};
 constexpr Duration kViewDurabilityPoll{250};
 constexpr Duration kViewDurabilityWait{2000};
+constexpr Duration kRenewalCheckInterval{1000};
+constexpr Duration kRenewalRetry = std::chrono::minutes(1);
 
 }  // namespace
 
@@ -49,6 +53,14 @@ void SiteMessenger::on(StepContext&, const SiteUnreachable& event) {
   if (found != links_.end()) found->second.error = event.error;
 }
 
+void SiteMessenger::on(StepContext& context, const SiteCertificateCreated& event) {
+  const auto found = links_.find(event.site);
+  if (found == links_.end()) return;
+  if (!event.next) return context.log(notice::site_renewal_failed(event.site, event.error));
+  found->second.created = RenewSiteCertificates{event.site, event.pairing, event.next};
+  found->second.renew_at = context.now();
+}
+
 // A view is logged only once. Two nodes that have received different lives of a site would
 // otherwise replace each other's view forever.
 void SiteMessenger::on_applied(const Body& body) {
@@ -70,6 +82,7 @@ void SiteMessenger::reconcile(StepContext& context) {
   for (auto& [site, link] : links_) {
     if (context.now() >= link.contact_at + kSiteContactTimeout) link.decode_error.clear();
     if (context.may_act()) report(context, site, link);
+    if (context.may_act() && context.is_coordinator()) renew(context, site, link);
     publish(context, site, link, changed);
   }
 }
@@ -114,6 +127,21 @@ void SiteMessenger::report(StepContext& context, const std::string& site, Link& 
   if (listed && context.now() < link.next_report) return context.wake_at(link.next_report);
   if (context.propose(ReportSiteContact{site, link.unlogged})) {
     link.next_report = context.now() + kViewReportInterval;
+  }
+}
+
+// Needs no timer, because a renewal needs contact, and each contact is an event.
+void SiteMessenger::renew(StepContext& context, const std::string& site, Link& link) {
+  if (context.now() < link.renew_at) return;
+  link.renew_at = context.now() + kRenewalCheckInterval;
+  if (link.created) {
+    if (context.propose(*link.created)) link.created.reset();
+  } else if (can_advance_renewal(context.state(), site, context.cluster_now())) {
+    context.propose(RenewSiteCertificates{site});
+  } else if (needs_next_certificate(context.state(), site, context.cluster_now()) &&
+             context.now() >= link.create_at) {
+    context.emit(CreateSiteCertificate{site});
+    link.create_at = context.now() + kRenewalRetry;
   }
 }
 

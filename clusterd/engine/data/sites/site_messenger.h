@@ -1,4 +1,5 @@
 // SiteMessenger publishes this site's durable view to other sites, and logs their views.
+// On the coordinator, it also renews the certificates.
 #pragma once
 
 #include <map>
@@ -14,6 +15,7 @@ class SiteMessenger {
  public:
   void on(StepContext& context, const SiteContacted& event);
   void on(StepContext& context, const SiteUnreachable& event);
+  void on(StepContext& context, const SiteCertificateCreated& event);
   // Call this when an entry of this daemon has been applied.
   void on_applied(const Body& body);
 
@@ -42,16 +44,21 @@ class SiteMessenger {
     bool published = false;
     std::string decode_error{};
     Instant ask_at{};  // when to ask the members whether the state of `pending` is durable
+    Instant renew_at{};                              // no step of a renewal is taken earlier
+    Instant create_at{};                             // no further certificate is requested earlier
+    std::optional<RenewSiteCertificates> created{};  // until it is proposed
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
       f(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error, s.error_reported,
-        s.content, s.pending, s.published, s.decode_error, s.ask_at);
+        s.content, s.pending, s.published, s.decode_error, s.ask_at, s.renew_at, s.create_at,
+        s.created);
     }
   };
 
   void configure(StepContext& context);
   static void report(StepContext& context, const std::string& site, Link& link);
+  static void renew(StepContext& context, const std::string& site, Link& link);
   static void publish(StepContext& context, const std::string& site, Link& link, bool changed);
 
   std::map<std::string, Link> links_;  // for each paired site

@@ -130,18 +130,18 @@ TEST_CASE("Each half of a pairing is valid only for its site, with its key, and 
   const Pairing pairing = pair_sites("north", "south");
   const auto expires = verify_credentials(pairing.second, "south");
   REQUIRE(expires.ok());
-  CHECK(expires.value() == pairing.second.expires);
-  CHECK(pairing.second.authority.size() <= kMaxPemBytes);
+  CHECK(expires.value() == pairing.second.own.expires);
+  CHECK(pairing.second.own.authority.size() <= kMaxPemBytes);
   CHECK_FALSE(verify_credentials(pairing.second, "north").ok());
   SiteCredentials mixed = pairing.second;
-  mixed.key = pairing.first.key;
+  mixed.own.key = pairing.first.own.key;
   CHECK_FALSE(verify_credentials(mixed, "south").ok());
   mixed = pair_sites("north", "south").second;
-  mixed.authority = pairing.second.authority;
+  mixed.own.authority = pairing.second.own.authority;
   CHECK_FALSE(verify_credentials(mixed, "south").ok());
   CHECK_FALSE(verify_credentials(pair_sites("north", "south", -2h, -1h).second, "south").ok());
   CHECK_FALSE(verify_credentials(pair_sites("north", "south", 1h, 2h).second, "south").ok());
-  CHECK_FALSE(verify_credentials({"x", "y", Ciphertext("z")}, "south").ok());
+  CHECK_FALSE(verify_credentials({{"x", "y", Ciphertext("z")}}, "south").ok());
 }
 
 TEST_CASE("The server names each peer by its certificate, also after it has restarted") {
@@ -184,14 +184,44 @@ TEST_CASE("Wrong and expired certificates fail as such, and reach no handler") {
   SiteCredentials used = south.north.second;
   if (problem == "another pairing") used = pair_sites("south", "north").second;
   if (problem == "the server's own") used = south.north.first;
-  if (problem == "expired, as only TLS notices") used.expires = south.east.first.expires;
+  if (problem == "expired, as only TLS notices") used.own.expires = south.east.first.own.expires;
   if (problem == "another peer's certificate") {
-    used.certificate = south.east.second.certificate;
-    used.key = south.east.second.key;
+    used.own.certificate = south.east.second.own.certificate;
+    used.own.key = south.east.second.own.key;
   }
   CHECK(failed_with(south.send(used, {.path = "/echo"}), Cause::certificate));
-  CHECK(RawClient(south, used, certificate_name(used.authority, "south")).ask(kValid) == 0);
+  CHECK(RawClient(south, used, certificate_name(used.pairing, "south")).ask(kValid) == 0);
   CHECK(south.handled == 0);
+}
+
+TEST_CASE("A renewed certificate is accepted while its authority is trusted, at either end") {
+  South south;
+  const bool server_renews = GENERATE(false, true);
+  SiteCredentials& renewing = server_renews ? south.north.first : south.north.second;
+  SiteCredentials& other = server_renews ? south.north.second : south.north.first;
+  const SiteCertificate former = renewing.own;
+  const SiteCertificate next =
+      renew_certificate(renewing.pairing, server_renews ? "south" : "north", ClusterTime{1000},
+                        former.expires)
+          .value();
+  const auto connects_with = [&](const SiteCertificate& certificate) {
+    renewing.own = certificate;
+    south.start();
+    const ClientResult result = south.send(south.north.second, {.path = "/echo"});
+    return std::holds_alternative<ClientResponse>(result);
+  };
+  CHECK_FALSE(connects_with(next));
+  other.next_peer_authority = next.authority;
+  CHECK(connects_with(former));
+  CHECK(connects_with(next));
+  other.peer_authority = std::exchange(other.next_peer_authority, "");
+  CHECK_FALSE(connects_with(former));
+  CHECK(connects_with(next));
+
+  CHECK(check_authority(next.authority).ok());
+  for (const std::string& text : {next.certificate, next.authority + "x", std::string("x")}) {
+    CHECK_FALSE(check_authority(text).ok());
+  }
 }
 
 TEST_CASE("The client sends nothing to a server that has a certificate of another site") {
@@ -206,7 +236,7 @@ TEST_CASE("A client needs TLS 1.3, a certificate, and the name of its pairing") 
   South south;
   south.start();
   const SiteCredentials& north = south.north.second;
-  const std::string name = certificate_name(north.authority, "south");
+  const std::string name = certificate_name(north.pairing, "south");
   CHECK(RawClient(south, north, name, 0).ask(kValid) == 0);
   CHECK(RawClient(south, north, "").ask(kValid) == 0);
   CHECK(
@@ -224,7 +254,7 @@ TEST_CASE("The server refuses invalid requests of a paired site") {
   south.start();
   const auto status = [&](const std::string& bytes) {
     const SiteCredentials& north = south.north.second;
-    return RawClient(south, north, certificate_name(north.authority, "south")).ask(bytes);
+    return RawClient(south, north, certificate_name(north.pairing, "south")).ask(bytes);
   };
   CHECK(status(head("Content-Length: 0\r\n", "POST /../etc/passwd")) == 404);
   CHECK(status(head("", "GET /echo")) == 405);
@@ -262,7 +292,7 @@ TEST_CASE("A site's further connection replaces its own oldest one") {
   South south;
   south.options.max_connections = 1;
   south.start();
-  const auto name = [](const Pairing& of) { return certificate_name(of.first.authority, "south"); };
+  const auto name = [](const Pairing& of) { return certificate_name(of.first.pairing, "south"); };
   RawClient east(south, south.east.second, name(south.east));
   RawClient north(south, south.north.second, name(south.north));
   REQUIRE(east.ask(kValid) == 200);
@@ -277,7 +307,7 @@ TEST_CASE("Large bodies of one site delay neither its small ones nor those of an
   south.options.max_buffered = kLimit;
   south.start();
   const SiteCredentials& north = south.north.second;
-  RawClient holder(south, north, certificate_name(north.authority, "south"));
+  RawClient holder(south, north, certificate_name(north.pairing, "south"));
   REQUIRE(holder.ask(head("Content-Length: 1000000\r\nExpect: 100-continue\r\n")) == 100);
   const std::string large(100'000, 'x');
   CHECK(status_of(south.send(north, {.path = "/echo", .body = large})) == 503);

@@ -5,7 +5,7 @@
 namespace clusterd::test::apply_pairing {
 
 SiteCredentials credentials(const char* key) {
-  return {"authority", "certificate", Ciphertext(key), FirmwareKeyId(1), ClusterTime{5000}};
+  return {{"authority", "certificate", Ciphertext(key), FirmwareKeyId(1), ClusterTime{5000}}};
 }
 
 struct WithSite : LoggedCluster {
