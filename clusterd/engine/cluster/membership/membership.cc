@@ -171,13 +171,15 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
     if (known != state.nodes.end()) unlisted.erase(known->second.name);
   }
   const std::size_t configured = view.quorum.names.size() + unlisted.size();
-  const bool continuously_quorate =
-      std::any_of(hellos.begin(), hellos.end(),
-                  [](const auto& received) { return received.second.hello.continuously_quorate; });
+  // A member in a later epoch has followed an untrusted history, which this state replaces.
+  const bool continuously_quorate = std::ranges::any_of(hellos, [&](const auto& received) {
+    const Hello& hello = received.second.hello;
+    return hello.continuously_quorate && hello.position.epoch <= own.position.epoch;
+  });
   install.trusted = all_survivors_present(state, hellos) ||
                     (is_trusted(hellos, own, configured) &&
                      (continuously_quorate || !absent_nodes_may_be_ahead(view, hellos)));
-  install.cold_start = true;
+  install.cold_start = !continuously_quorate;
   install.wait_for_all = all_wait_for_all(view, hellos);
   for (const GroupMember& process : view.members) {
     Member member;
@@ -190,7 +192,6 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
       const bool same =
           can_win(hello) && hello.cluster == own.cluster && hello.position == own.position;
       member.phase = same ? MemberPhase::synced : MemberPhase::joining;
-      if (hello.continuously_quorate) install.cold_start = false;
     }
     install.members.try_emplace(process.node, member);
   }

@@ -170,6 +170,17 @@ TEST_CASE("membership: trust needs a strict majority of intact states, or contin
   }
 }
 
+TEST_CASE("membership: an accepted state that replaces an untrusted one starts cold") {
+  View view;
+  view.add_hello(n1, Epoch(5), LogIndex(10));
+  Hello& running = view.add_hello(n2, Epoch(5), LogIndex(9));
+  running.continuously_quorate = true;
+  CHECK_FALSE(view.built(n1).cold_start);
+  running.position.epoch = Epoch(1000000);
+  running.accepted = false;
+  CHECK(view.built(n1).cold_start);
+}
+
 TEST_CASE("membership: a late Hello reopens the view only if its state is better") {
   View view;
   Hello opened_by = view.add_hello(n1, Epoch(5), LogIndex(10));
