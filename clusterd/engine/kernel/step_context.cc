@@ -67,6 +67,10 @@ bool StepContext::propose(Body body) {
   return send;
 }
 
+bool StepContext::is_unsettled(const Body& body) const {
+  return in_flight_.contains(dedup_key(body));
+}
+
 void StepContext::wake_at(Instant at) {
   deadline_ = std::min(deadline_, std::max(at, now_));
 }

@@ -114,6 +114,9 @@ class StepContext {
   // for the time at which it may be sent again. Returns whether it was sent now. A message is in
   // flight until it is delivered, the view changes, or kProposalTimeout has passed.
   bool propose(Body body);
+  // Returns whether the last message with the deduplication key of `body` has not been applied. It
+  // may still be, unless it was lost or rejected. Proposing another one settles that.
+  [[nodiscard]] bool is_unsettled(const Body& body) const;
   // Requests an InputsDrained step no later than `at`. Every full round of reconciliation resets
   // the deadline, so a component repeats its request in each round.
   void wake_at(Instant at);

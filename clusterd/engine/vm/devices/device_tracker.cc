@@ -7,6 +7,14 @@
 #include "clusterd/engine/vm/devices/devices.h"
 
 namespace clusterd {
+namespace {
+
+// A change that was undone equals the log, but its own report may still arrive there.
+bool are_devices_logged(const StepContext& context, const ReportDevices& report) {
+  return report.changes.empty() && (report.late || !context.is_unsettled(report));
+}
+
+}  // namespace
 
 void DeviceTracker::reconcile(StepContext& context, const VmScope& changed) {
   VmScope scope = unfinished_.take();
@@ -40,7 +48,7 @@ void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& v
   } else if (!held_.contains(id)) {
     report.changes = late_changes(context.state(), id, self.node, devices);
   }
-  if (report.changes.empty()) return forget_saved(context, id, domain);
+  if (are_devices_logged(context, report)) return forget_saved(context, id, domain);
 
   unlogged_.insert(id);
   unfinished_.add(id);
@@ -79,9 +87,9 @@ bool log_final_devices(StepContext& context, const VmId& id,
   if (vm.operation->kind == VmOpKind::start && saved->started_by != vm.operation->id) return true;
   // So are those that a restore finds, unless the guest was running when the restore began.
   if (is_restore(vm.operation->kind) && !active_on(vm)) return true;
-  DeviceChanges changes = changes_between(vm.definition.running, saved->devices);
-  if (changes.empty()) return true;
-  context.propose(ReportDevices{id, vm.generation, std::move(changes)});
+  ReportDevices report{id, vm.generation, changes_between(vm.definition.running, saved->devices)};
+  if (are_devices_logged(context, report)) return true;
+  context.propose(std::move(report));
   return false;
 }
 
