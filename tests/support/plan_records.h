@@ -16,7 +16,7 @@ inline LocalView add_standby_plan(ClusterBuilder& cluster,
                                   const std::map<std::string, Duration>& ages) {
   ClusterState& state = cluster.state();
   state.config.sites["north"].addresses = {"192.0.2.11"};
-  state.sites.credentials["north"].expires = state.time + std::chrono::days(365);
+  state.sites.credentials["north"].own.expires = state.time + std::chrono::days(365);
   state.sites.peers["north"].in_contact = {NodeId(1)};
   RecoveryPlan& declaration = state.config.recovery_plans["shop"];
   declaration = {.site = "north", .received = true};
