@@ -13,12 +13,13 @@ DEADLINE = 120.0
 
 class BareReplica:
     """vm1 on the node n1 of the home site, with the disks in {target: (path, format)}. Their paths
-    are in the site's shared directory. `site` are further keys of the other site at home."""
+    are in the site's shared directory. `site` and `standby` are further keys with which the home
+    site and the recovery site declare each other."""
 
-    def __init__(self, sites, disks, site=None, **plan):
+    def __init__(self, sites, disks, site=None, standby=None, **plan):
         self.sites, self.disks = sites, disks
         self.node = sites.home.node("n1")
-        for cluster, keys in ((sites.home, site or {}), (sites.recovery, {})):
+        for cluster, keys in ((sites.home, site or {}), (sites.recovery, standby or {})):
             cluster.initialize(workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 4),
                                sections=sites.site_section(cluster, **keys))
             view.wait_online(cluster)
