@@ -65,7 +65,7 @@ class BareReplica:
         return path
 
     def fail_over_and_compare(self):
-        """Destroys the home site, and raises LabError unless the recovered disks equal its disks."""
+        """Destroys the home site. Raises LabError unless the recovered disks equal its disks."""
         self.sites.wait_protected(self.sites.recovery)
         self.sites.power_cut(self.sites.home)
         self.sites.fail_over(self.sites.recovery)
