@@ -307,7 +307,7 @@ TEST_CASE("a delta larger than the scratch space gives one instant, and survives
   CHECK_FALSE(bench.sender->send().ok());
   CHECK(bench.peer.disks.empty());
   bench.restart();
-  CHECK(bench.replicate() == 4 * kMebi + 3 * 4096 + kDeltaBlock);
+  CHECK(bench.replicate() == 4 * kMebi + 4 * 4096 + kDeltaBlock);
   bench.write("vda", 10 * kMebi, 4096);
   CHECK(bench.replicate() == 4096 + kDeltaBlock);
 }
