@@ -25,8 +25,9 @@ VM_STATES = {"running": GOOD, "starting": INFO, "stopping": INFO, "migrating": I
              "stopped": "gray", "preempted": WARN, "pending": BAD, "paused": WARN,
              "stuck": WARN, "failed": BAD, "unknown": BAD, "duplicate": SEVERE, "held": BAD}
 BACKUP_STATES = {"ok": GOOD, "pending": INFO, "off": "gray", "unknown": "gray", "no_policy": WARN,
-                 "incomplete": WARN, "failing": BAD, "overdue": SEVERE}
-TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items() if state != "no_policy"}
+                 "incomplete": WARN, "failing": BAD, "overdue": SEVERE, "lost": SEVERE}
+TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items()
+               if state not in ("no_policy", "lost")}
 REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
                   "missing": BAD, "diverged": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
@@ -338,8 +339,8 @@ def backups():
         return f"max by ({by}) (increase({metric}{{{CLUSTER}}}[1h]))"
 
     return dashboard("clusterd-backups", "clusterd: backups", [
-        count("Overdue backups", "VMs with no backup, or with one that is too old.", BAD,
-              backup, 'state="overdue"'),
+        count("Overdue backups", "VMs with no backup, or with one that is too old or lost.", BAD,
+              backup, 'state=~"overdue|lost"'),
         count("Failing jobs", "Backups, tests, copies, prunes and checks whose last run failed.",
               BAD, 'state="failing"'),
         count("Unproven restores", "VMs whose restore test is incomplete, overdue or failing.",

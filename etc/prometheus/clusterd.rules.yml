@@ -363,6 +363,26 @@ groups:
           summary: "The backup repository {{ $labels.repository }} is damaged"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryDamaged.html
 
+      - alert: ClusterdBackupPointsLost
+        expr: max without (code, vm) (clusterd:alarm{runbook="BackupPointsLost"})
+        annotations:
+          summary: "Restore points have vanished from {{ $labels.repository }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupPointsLost.html
+
+      - alert: ClusterdBackupRepositoryUnusable
+        expr: max without (cause) (clusterd:alarm{runbook="BackupRepositoryUnusable"})
+        for: 20m
+        annotations:
+          summary: "{{ $labels.node }} cannot use the backup repository {{ $labels.repository }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryUnusable.html
+
+      - alert: ClusterdBackupRepositoryLimit
+        expr: max without (node) (clusterd:alarm{runbook="BackupRepositoryLimit"})
+        for: 15m
+        annotations:
+          summary: "The backup repository {{ $labels.repository }} has outgrown its storage or the memory of its jobs"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryLimit.html
+
       - alert: ClusterdBackupJobOverdue
         expr: clusterd:alarm{runbook="BackupJobOverdue"}
         for: 15m

@@ -79,7 +79,7 @@ class Repository:
         with open(self.password_file, "rb") as file:
             password = file.read().strip()
         salt = secrets.token_bytes(64)
-        data = _seal(hashlib.scrypt(password, salt=salt, n=2, r=1, p=1, dklen=64),
+        data = seal(hashlib.scrypt(password, salt=salt, n=2, r=1, p=1, dklen=64),
                      self.restic("cat", "masterkey").encode())
         key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1,
                           "salt": base64.b64encode(salt).decode(),
@@ -119,7 +119,7 @@ class Repository:
                                              if each["paths"][0].endswith("/point")][-1]})
 
 
-def _seal(key, text):
+def seal(key, text):
     """Encrypts as restic does, with AES-256-CTR and Poly1305-AES."""
     def openssl(data, *words):
         return subprocess.run(["openssl", *words], input=data, capture_output=True,

@@ -53,6 +53,7 @@ repositories:
     location: /srv/nfs/vault
     secrets: {{ password: {PASSWORD} }}
     prune_every: 0s
+    scan_every: 0s
     check_every: 0s
 vms:
   vm1:

@@ -50,6 +50,7 @@ repositories:
     location: {LOCATION}
     secrets: {{ password: {PASSWORD} }}
     prune_every: 0s
+    scan_every: 0s
     check_every: 0s
 vms:
   {VM}:
