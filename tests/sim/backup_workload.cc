@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/restore/restore_checks.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/resources/holders.h"
@@ -84,8 +85,10 @@ void relax_admission(SimCluster& cluster, const SimNode& via) {
 // Fails the run if the status calls the VM's backup or copy `ok` for too long after `lost_at`.
 void watch_lost_point(SimCluster& cluster, const std::string& repository, VmId vm,
                       const std::string& point, ClusterTime lost_at) {
+  if (cluster.env().world.backups.repositories[repository].find(vm, point) != nullptr) return;
   if (const SimNode* best = cluster.authority()) {
     const ClusterState& state = best->state();
+    if (is_away(state, vm)) return;
     const BackupReport report = report_backups(state, true, best->cluster_time());
     const auto reported = std::ranges::find(report.vms, name_of(vm), &VmBackupReport::name);
     if (reported == report.vms.end() || !state.backups.vms.contains(vm)) return;

@@ -57,11 +57,11 @@ bool tests_other_point(const ClusterState& state, const BackupOutcome& outcome) 
 // Call this before a successful job replaces its predecessor in its series.
 void record_new_point(VmBackups& record, const BackupTask& task) {
   if (task.kind == BackupJobKind::backup && record.points) record.points->missing.clear();
-  if (task.kind != BackupJobKind::copy || task.point.empty()) return;
+  if (task.kind != BackupJobKind::copy) return;
   // A repeated copy does not bring back a point that an operator has deleted in the target.
   if (record.copy.success && record.copy.success->task.point == task.point) return;
   record.newest_copy = task.point;
-  if (record.copies) record.copies->missing.clear();
+  if (record.copies && !task.point.empty()) record.copies->missing.clear();
 }
 
 void update_series(ClusterState& state, const BackupOutcome& outcome) {
