@@ -63,10 +63,8 @@ def body(scenario):
         virsh_of(sites)("vm1", "attach-disk", "vm1", image, "vdb", "--subdriver", "qcow2")
         witness.records.wait_write("vm1", disk="vdb")
         write("vdb", 1)
-        # QEMU rejects this while a capture is open.
-        wait_until(lambda: home.node("n1").run(
-            ["virsh", "blockresize", "vm1", "vdb", f"{2 * DISK_BYTES}B"], check=False
-        ).returncode == 0, 30.0, "the disk grows")
+        home.ctl("n1", "vm", "pause-captures", "vm1", "--",
+                 "virsh", "blockresize", "vm1", "vdb", f"{2 * DISK_BYTES}B")
         sectors = "cat /sys/block/vdb/size"
         wait_until(lambda: int(in_guest(sites, "vm1", sectors)) * 512 > DISK_BYTES, 30.0,
                    "the guest sees the new size")
