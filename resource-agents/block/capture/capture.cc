@@ -490,15 +490,22 @@ Status Capture::add_export(const Disk& disk) {
   return exported ? ok_status() : exported.error();
 }
 
-// An administrator's snapshot drains the disks too. libvirt rewrites the domain's status file when
-// it begins that job, and delays monitor commands until the job has ended.
+// An administrator's snapshot drains the disks too. libvirt records that job in the domain's status
+// file before it sends the first command. Every monitor command also rewrites the file.
 Status Capture::watch_libvirt_jobs() {
   if (xml_.find("iothread") == std::string::npos) return ok_status();
   const std::string file = std::string(virDomainGetName(domain_.get())) + ".xml";
-  const auto on_change = [this, file](const std::string&, const std::set<std::string>& names) {
-    if (!names.empty() && !names.contains(file) && !names.contains(file + ".new")) return;
-    const CaptureGroup::Pause pause(CaptureGroup::of(request_.domain));
-    (void)monitor().attempt("query-status", {});  // a capture does not need libvirt to continue
+  const auto on_change = [this, file](const std::string& directory,
+                                      const std::set<std::string>& names) {
+    if (!names.empty() && !names.contains(file)) return;
+    pugi::xml_document status;
+    status.load_file((directory + "/" + file).c_str());  // a domain without the file has no job
+    const auto job = status.child("domstatus").child("job");
+    if (std::string_view(job.attribute("async").value()) != "snapshot") {
+      snapshot_pause_.reset();
+    } else if (!snapshot_pause_) {
+      snapshot_pause_.emplace(CaptureGroup::of(request_.domain));
+    }
   };
   try {
     job_watcher_.emplace(Duration(0), on_change).watch(libvirt::kStatusDirectory);

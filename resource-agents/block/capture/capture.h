@@ -100,7 +100,8 @@ class Capture {
   std::string xml_;
   CaptureRecord record_;
   std::vector<Disk> disks_;
-  std::optional<DirectoryWatcher> job_watcher_;  // its thread uses the members above
+  std::optional<CaptureGroup::Pause> snapshot_pause_;  // belongs to the watcher's thread
+  std::optional<DirectoryWatcher> job_watcher_;
 };
 
 struct LiveDisks {
