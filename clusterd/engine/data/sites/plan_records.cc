@@ -109,6 +109,7 @@ void make_live(ClusterState& state, PlanState& plan, const VmId& id) {
   vm.guest_off = false;
   vm.restart_requested = false;
   vm.failures = FailureRecord{};
+  vm.disks.changed_blocks.clear();  // it lacks the writes of the receiving node (V6)
 }
 
 }  // namespace clusterd
