@@ -410,7 +410,7 @@ TEST_CASE_METHOD(TwoSites, "after_start: the command waits for the guest agent, 
   CHECK(all<RunInGuest>().size() == 1);
 }
 
-TEST_CASE_METHOD(TwoSites, "offers: a VM is offered with its profile's keys, except `backup`") {
+TEST_CASE_METHOD(TwoSites, "offers: a VM is offered with its profile's keys") {
   VmPolicy& profile = home.state().config.profiles["gold"];
   profile.priority = 900;
   profile.preemptible = true;
@@ -420,7 +420,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a VM is offered with its profile's keys, exc
   const VmPolicy offered = offer().offer.declarations.vms.at("db").policy;
   CHECK(offered.priority == 900U);
   CHECK(offered.preemptible == false);
-  CHECK_FALSE(offered.backup);
+  CHECK(offered.backup == profile.backup);
 }
 
 TEST_CASE_METHOD(TwoSites, "offers: a plan of this site, or of a third one, keeps its name") {

@@ -104,11 +104,13 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
   CHECK(kept.receives);
   CHECK(kept.has_point);
   south.node_state("n1").maintenance = true;
+  south.must(Tick{});
   daemon.step();
   const auto request = daemon.only<ConfigureReplication>();
   CHECK(request.kept.empty());
   CHECK(daemon.none<ChangeReceivingNode>());
   south.node_state("n1").maintenance = false;
+  south.must(Tick{});
   daemon.executor.on(daemon, ReplicationConfigured{request.revision});
   daemon.step();
   CHECK_FALSE(daemon.only<ChangeReceivingNode>().keeps);
