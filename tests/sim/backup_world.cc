@@ -41,6 +41,8 @@ void SimBackupWorld::write(const SimDomain& guest) {
     if (disk.overlay) disk.overlay->at(block) = ++last_write;
     return;
   }
+  // With so few blocks, the guest would otherwise hide every bypassing write before it is compared.
+  if (block % 2 == 1 && bypassed.contains(disk.content.at(block))) return;
   disk.content.at(block) = ++last_write;
   for (auto& [name, bitmap] : disk.bitmaps) {
     if (!bitmap.inconsistent) bitmap.dirty.set(block);
