@@ -104,7 +104,7 @@ static void describe(JsonObject& out, const RepositoryReport& repository) {
   out("scan", repository.scan);
   out("nodes", repository.nodes);
   out("blobs", repository.blobs, "The size of the index. Null until a scan has counted it.");
-  out("job_memory", repository.job_memory, "The estimate for a prune or a check, in bytes.");
+  out("job_memory", repository.job_memory, "The estimate for its largest job, in bytes.");
   out("alarms", repository.alarms);
   out("warnings", repository.warnings);
 }

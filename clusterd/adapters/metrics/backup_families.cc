@@ -139,7 +139,7 @@ void add_repository_conditions(std::vector<MetricFamily>& page, const BackupRepo
   MetricFamily blobs = family("clusterd_backup_repository_blobs",
                               "Number of blobs in the repository's index.", MetricType::Gauge);
   MetricFamily memory = family("clusterd_backup_repository_job_memory_bytes",
-                               "Estimated memory of a prune or a check.", MetricType::Gauge);
+                               "Estimated memory of its largest job.", MetricType::Gauge);
   for (const RepositoryReport& repository : report.repositories) {
     for (const RepositoryNodeReport& node : repository.nodes) {
       const LabelList labels = {{"repository", repository.name}, {"node", node.name}};

@@ -117,10 +117,10 @@ def estimates():
     """Returns the engine's estimate for each job in MiB."""
     path = os.path.join(REPOSITORY, "clusterd/engine/data/backup/job_memory.cc")
     with open(path, encoding="utf-8") as file:
-        base, per_blob, upkeep = map(int, re.findall(r"k\w*Memory\w* =\s+(\d+)", file.read()))
-    return {"empty incremental": base + per_blob * BLOBS / MIB, "scan": base,
-            "count of blobs": base + per_blob * BLOBS / MIB,
-            "check": base + upkeep * BLOBS / MIB, "prune": base + upkeep * BLOBS / MIB}
+        base, per_blob, pruning = map(int, re.findall(r"k\w*Memory\w* =\s+(\d+)", file.read()))
+    loaded = base + per_blob * BLOBS / MIB
+    return {"empty incremental": loaded, "scan": base, "count of blobs": loaded, "check": loaded,
+            "prune": base + pruning * BLOBS / MIB}
 
 
 def measure(options):

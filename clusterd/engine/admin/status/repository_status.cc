@@ -54,7 +54,9 @@ void report_repository_condition(const ClusterState& state, const RepositoryStat
   }
   report_repository_nodes(state, record, report);
   if (record.blobs_counted) report.blobs = record.blobs;
-  report.job_memory = job_memory(state, {BackupJobKind::prune, std::nullopt, report.name});
+  const bool is_pruned = !state.config.repositories.at(report.name).append_only;
+  const BackupJobKind largest = is_pruned ? BackupJobKind::prune : BackupJobKind::check;
+  report.job_memory = job_memory(state, {largest, std::nullopt, report.name});
   const std::uint64_t allowed = state.config.cluster.backup_memory_per_node;
   if (report.job_memory > allowed) {
     report.alarms.push_back(notice::alarm_repository_too_large(

@@ -9,9 +9,8 @@ namespace {
 
 // In bytes. tests/bench/production/large_index.py compares these with restic 0.14 and 0.18.
 constexpr std::uint64_t kJobBaseMemory = 128 << 20;
-constexpr std::uint64_t kMemoryPerBlob = 200;
-constexpr std::uint64_t kUpkeepMemoryPerBlob =
-    500;  // a prune and a check also track each blob's use
+constexpr std::uint64_t kMemoryPerBlob = 250;
+constexpr std::uint64_t kPruneMemoryPerBlob = 900;  // it also builds a new index
 
 }  // namespace
 
@@ -24,7 +23,7 @@ std::uint64_t job_memory(const ClusterState& state, const BackupTask& task) {
     if (record == state.backups.repositories.end()) continue;
     blobs += std::min(record->second.blobs, limits::kMemory);  // the product must not overflow
   }
-  return kJobBaseMemory + blobs * (is_exclusive(task.kind) ? kUpkeepMemoryPerBlob : kMemoryPerBlob);
+  return kJobBaseMemory + blobs * (task.kind == prune ? kPruneMemoryPerBlob : kMemoryPerBlob);
 }
 
 }  // namespace clusterd
