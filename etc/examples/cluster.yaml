@@ -125,6 +125,7 @@ recovery_plans: # only at the home site; recovery-site.yaml has the other side
     history: 10m # how far back a failover can go
     disks: { /dev/san-a/: /srv/replicas/ }
     bridges: { vlan12: br-south }
+    placement: { rules: relax } # south has one host; `nodes` and `labels` would map the rules
     after_start: { web1: [/usr/local/sbin/readdress] } # in the guest, with the site's name appended
     test_every: 168h
 

@@ -31,7 +31,11 @@ struct Before {
         nodes(s.nodes),
         vms(s.vms),
         next_event(s.next_event),
-        durable_floor(s.durable_floor) {}
+        durable_floor(s.durable_floor) {
+    for (const auto& [name, plan] : s.sites.plans) {
+      if (plan.receiving_node) receiving_nodes.insert(*plan.receiving_node);
+    }
+  }
 
   Position position;
   ClusterTime time;
@@ -43,6 +47,7 @@ struct Before {
   VmTable vms;
   std::uint64_t next_event;
   LogIndex durable_floor;
+  std::set<NodeBoot> receiving_nodes;
 };
 
 bool is_dead(const std::map<NodeId, NodeState>& nodes, const NodeBoot& host) {
@@ -438,7 +443,9 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
     REQUIRE(was.fence_requested == operate->target.boot);
     return;
   }
-  REQUIRE((was.loss || was.fence_requested == operate->target.boot));
+  const bool blocks_a_plan =
+      was.daemon_down_since && step.before.receiving_nodes.contains(operate->target);
+  REQUIRE((was.loss || was.fence_requested == operate->target.boot || blocks_a_plan));
   if (!was.loss) return;
   REQUIRE(was.loss->boot == operate->target.boot);
   REQUIRE((!step.before.armed ? was.loss->manual == ManualFence::requested : true));

@@ -16,7 +16,9 @@ void check_jobs(const ClusterState& state) {
   std::set<NodeId> nodes;
   bool exclusive = false;
   for (const auto& [id, job] : state.backups.jobs) {
-    if (!job.run || job.task.kind == BackupJobKind::restore) continue;
+    const bool has_own_slots =
+        job.task.kind == BackupJobKind::restore || job.task.kind == BackupJobKind::scan;
+    if (!job.run || has_own_slots) continue;
     REQUIRE(nodes.insert(job.run->executor.node).second);
     REQUIRE(state.view.members.contains(job.run->executor.node));
     exclusive = exclusive || is_exclusive(job.task.kind);

@@ -138,7 +138,9 @@ class Loadable {
   void rules(RecoveryPlan& p) {
     p.vms.insert("web");
     p.disks["/" + text()] = "/" + text();
-    for (auto& [from, to] : p.bridges) to = from;
+    for (auto* names : {&p.bridges, &p.placement.nodes, &p.repositories}) {
+      for (auto& [from, to] : *names) to = from;
+    }
     for (auto& [vm, words] : p.after_start) words = command();
     p.received = false;
     p.files.clear();

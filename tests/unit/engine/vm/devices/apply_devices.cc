@@ -210,6 +210,7 @@ TEST_CASE_METHOD(DeviceBench, "device tracker: a change stays on disk until it i
   find(DomainState::running, {{{"disk/vda", disk("/san/overlay")}}});
   CHECK(only<KeepDevices>().devices);
   cluster.must(only<ReportDevices>(), n1);
+  proposal_delivered(only<ReportDevices>());
   bool& condition = GENERATE(false, true) ? all_durable : membership.quorum.quorate;
   condition = false;
   next_step();

@@ -84,6 +84,7 @@ TEST_CASE_METHOD(ReporterBench, "device tracker: an absence waits for the last c
   reporter.reconcile(*this);
   CHECK(none<ReportVm>());
   cluster.must(only<ReportDevices>(), n1);
+  proposal_delivered(only<ReportDevices>());
   next_step();
   reporter.mark_dirty();
   reporter.reconcile(*this);
