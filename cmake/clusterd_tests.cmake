@@ -222,6 +222,9 @@ function(clusterd_lab_tests)
     endif()
     set_tests_properties(lab.mover_${name} PROPERTIES LABELS ${label} TIMEOUT 300)
   endforeach()
+  add_test(NAME lab.backup_server COMMAND ${CMAKE_SOURCE_DIR}/tests/integration/backup_server.py
+    ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  set_tests_properties(lab.backup_server PROPERTIES LABELS full TIMEOUT 600)
   # Some mutants are detected by the tests of the mover.
   add_test(NAME mutants
     COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --build-dir ${CMAKE_BINARY_DIR} --no-build)

@@ -76,18 +76,7 @@ class Repository:
 
     def weaken_key(self):
         """Replaces the key file with one that saves each call of restic half a second of scrypt."""
-        with open(self.password_file, "rb") as file:
-            password = file.read().strip()
-        salt = secrets.token_bytes(64)
-        data = seal(hashlib.scrypt(password, salt=salt, n=2, r=1, p=1, dklen=64),
-                     self.restic("cat", "masterkey").encode())
-        key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1,
-                          "salt": base64.b64encode(salt).decode(),
-                          "data": base64.b64encode(data).decode()})
-        for path in glob.glob(os.path.join(self.location, "keys", "*")):
-            os.unlink(path)
-        name = hashlib.sha256(key.encode()).hexdigest()
-        write_file(os.path.join(self.location, "keys", name), key)
+        weaken_key(self.location, self.password_file)
 
     def restic(self, *words):
         """Runs restic outside the nodes, and returns its output."""
@@ -117,6 +106,24 @@ class Repository:
         snapshots = json.loads(self.restic("--no-lock", "snapshots", "--json"))
         return self.read_disks({"snapshot": [each["id"] for each in snapshots
                                              if each["paths"][0].endswith("/point")][-1]})
+
+
+def weaken_key(location, password_file):
+    """Like Repository.weaken_key, for the repository in any directory."""
+    master = run(["restic", "--no-cache", "--no-lock", "--repo", location, "--password-file",
+                  password_file, "cat", "masterkey"], timeout=JOB_TIMEOUT).stdout
+    with open(password_file, "rb") as file:
+        password = file.read().strip()
+    salt = secrets.token_bytes(64)
+    data = seal(hashlib.scrypt(password, salt=salt, n=2, r=1, p=1, dklen=64),
+                master.encode())
+    key = json.dumps({"kdf": "scrypt", "N": 2, "r": 1, "p": 1,
+                      "salt": base64.b64encode(salt).decode(),
+                      "data": base64.b64encode(data).decode()})
+    for path in glob.glob(os.path.join(location, "keys", "*")):
+        os.unlink(path)
+    name = hashlib.sha256(key.encode()).hexdigest()
+    write_file(os.path.join(location, "keys", name), key)
 
 
 def seal(key, text):

@@ -150,7 +150,7 @@ class Store:
 
     @contextlib.contextmanager
     def backing_up(self, point, images, settings=None, *, vm=VM, vm_name="web", name="",
-                   order=0, cluster="", **members):
+                   order=0, cluster="", time_ms=None, **members):
         """Exports the images, and yields the Job that stores them."""
         with contextlib.ExitStack() as stack:
             disks = []
@@ -160,7 +160,8 @@ class Store:
                 disks.append({"target": image.target, "sockets": connect(stack, path),
                               "bitmaps": {image.since: image.since} if image.since else {}})
             description = {"id": point, "vm": vm, "vm_name": vm_name, "name": name,
-                           "time_ms": int(time.time() * 1000), "order": order, "cluster": cluster}
+                           "time_ms": time_ms or int(time.time() * 1000), "order": order,
+                           "cluster": cluster}
             job = self.start("backup", settings, [fd for disk in disks for fd in disk["sockets"]],
                              point=description, disks=disks, **members)
             try:
