@@ -4,6 +4,7 @@
 #include <array>
 
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/notices/backup_server.h"
@@ -29,7 +30,7 @@ int run_at_location(const Options& options, const RepositoryArguments& arguments
 
 Notice describe_suspicion(const mover::Suspicion& suspicion) {
   using enum mover::Suspicion::Kind;
-  const std::string& file = suspicion.file;
+  const std::string file = sanitize_line(suspicion.file);  // a node has chosen the name
   const ClusterTime arrived{suspicion.arrived_ms};
   switch (suspicion.kind) {
     case duplicated:
