@@ -118,7 +118,11 @@ BackupReport backups() {
   vm.backup.failure->result->error = BackupError::repository_full;
   vm.test = {.state = BackupStatus::incomplete, .success = done};
   vm.test.success->state = BackupJobStatus::incomplete;
-  return {.vms = {vm}, .repositories = {{"vault"}}};
+  vm.points = PointsReport{3, ClusterTime{8000}};
+  RepositoryReport vault{"vault"};
+  vault.nodes.push_back({"n1", true, std::nullopt, 5, 9});
+  vault.blobs = 1000;
+  return {.vms = {vm}, .repositories = {vault}};
 }
 
 MetricsSnapshot snapshot() {
