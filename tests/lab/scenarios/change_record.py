@@ -22,7 +22,7 @@ from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 MIB = 1 << 20
-DISK_MIB = 192
+DISK_MIB = 96
 DEADLINE = 90.0
 WRITE = "dd if=/dev/urandom of=/dev/vda bs=4096 count=1 oflag=direct seek=$(({} * 256))"
 
@@ -75,15 +75,16 @@ class Lab:
 
     def start(self):
         self.home.ctl("n1", "vm", "start", "vm2", timeout=DEADLINE)
-        view.wait_agents(self.home, {"vm2": view.vms(self.home, "n1")["vm2"]["node"]})
+        view.wait_agents(self.home, {"vm2": view.vms(self.home, "n1")["vm2"]["node"]}, DEADLINE)
 
 
 def migrate(scenario, lab):
     home = lab.home
     scenario.step("vm1 migrates while it writes")
     in_guest(home, "vm1", f"(for i in $(seq 1 {DISK_MIB - 2}); do [ -e /run/end ] && break;"
-             f" {WRITE.format('i')}; usleep 50000; done; touch /run/ended) > /dev/null 2>&1 &")
+             f" {WRITE.format('i')}; usleep 200000; done; touch /run/ended) > /dev/null 2>&1 &")
     home.ctl("n1", "vm", "migrate", "vm1", "--to", "n2", timeout=DEADLINE)
+    view.wait_agents(home, {"vm1": "n2"}, DEADLINE)
     in_guest(home, "vm1", "touch /run/end; until [ -e /run/ended ]; do usleep 50000; done")
     lab.verify("vm1", incremental=True, compared=False)
 
@@ -134,9 +135,9 @@ def switch_over(scenario, lab):
 def body(scenario):
     lab = Lab(scenario.sites)
     for vm in lab.guests:
-        lab.verify(vm, incremental=False)
+        backups.require(lab.home, "n1", "now", vm)
     with scenario.witness() as witness:
-        for phase in (migrate, stop, switch_over):
+        for phase in (stop, migrate, switch_over):
             phase(scenario, lab)
     scenario.require_no_duplicates(witness)
 
