@@ -4,6 +4,7 @@ The VM has no operating system. Its writes are made through QEMU's monitor, on t
 Each public method of DiskChanges that returns nothing is one step; call verify() after it.
 """
 
+import datetime
 import glob
 import os
 import time
@@ -22,6 +23,7 @@ SIZES = range(4 * MIB, 9 * MIB, MIB // 4)
 DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"
 DEADLINE = 90.0
 MAX_CHAIN = 4
+READ_ATTEMPTS = 10
 DOMAIN = """<domain type='qemu'>
   <name>{name}</name>
   <uuid>{uuid}</uuid>
@@ -69,7 +71,6 @@ class DiskChanges:
         wait_until(lambda: 1 not in self.journal.numbers(), DEADLINE, "the first copy is applied")
         self.first_point = self._points()[0]
         self.first_copy = self.read_disk()
-        self._replayed = (1, {"vda": bytearray(self.first_copy)})
 
     @property
     def top(self):
@@ -305,15 +306,19 @@ class DiskChanges:
         wait_until(lambda: list(map(os.path.basename, self._replicas())) == [name], DEADLINE,
                    f"{name} is the only replica disk")
 
-    def _recovery_point_after(self, moment):
-        wait_until(lambda: self.journal.first_after(moment), DEADLINE, "a new recovery point", 0.1)
-        last = self.journal.first_after(moment)
-        replayed, disks = self._replayed
-        # Applying a delta twice does no harm, and one without data may have been replaced.
-        for number in range(max(replayed, 2), last + 1):
-            self.journal.delta(number).apply(disks)
-        self._replayed = (last, disks)
-        return disks["vda"]
+    def _require_recovery_points(self, moment, disk):
+        """The replica is read without a lock, so a wrong result is read again."""
+        wait_until(lambda: datetime.datetime.fromisoformat(self._points()[-1]).timestamp() > moment,
+                   DEADLINE, "a new recovery point", 0.3)
+        self._wait_replica_moved()
+        for _ in range(READ_ATTEMPTS):
+            found = self.journal.newest_and_first(lambda: self.read_disk(self._replicas()[0]))
+            if found == [disk, self.first_copy]:
+                return
+            time.sleep(1)
+        expect(found, "the journal is readable")
+        require_equal("the recovery point", found[0], disk)
+        require_equal("the first recovery point", found[1], self.first_copy)
 
     def verify(self):
         """Requires that a new restore point and a new recovery point equal the disk, and that the
@@ -322,9 +327,7 @@ class DiskChanges:
         disk = self.read_disk()
         result = backups.require(self.home, "n1", "now", VM).final["job"]["result"]
         require_equal("the restore point", self.vault.read_newest()["vda"], disk)
-        require_equal("the recovery point", self._recovery_point_after(moment), disk)
-        self._wait_replica_moved()
-        require_equal("the replica disk", self.read_disk(self._replicas()[0]), self.first_copy)
+        self._require_recovery_points(moment, disk)
         expect(self.first_point in self._points(), "the first recovery point still exists")
         return result["full_read"] is None
 

@@ -59,24 +59,31 @@ class Delta:
 
 
 class Journal:
-    """The journal of one VM. Its `history` must exceed the test's duration, so that only the first
-    delta is applied to the replica disks."""
+    """The journal of one VM. Its `history` must exceed the test's duration."""
 
     def __init__(self, site, vm_uuid):
         self._folder = os.path.join(site.topology.directory, "journal", vm_uuid, "deltas")
 
-    def numbers(self):
-        """Returns the numbers of the stored deltas, in ascending order."""
-        return sorted(int(name) for name in os.listdir(self._folder) if name.isdigit())
+    def numbers(self, suffix=""):
+        """Returns the numbers of the stored redo deltas, or of those whose names have the suffix
+        ".undo", in ascending order."""
+        names = [os.path.splitext(name) for name in os.listdir(self._folder)]
+        return sorted(int(stem) for stem, end in names if stem.isdigit() and end == suffix)
 
-    def delta(self, number):
-        return Delta.read(os.path.join(self._folder, str(number)))
-
-    def first_after(self, time):
-        """Returns the number of the oldest delta whose point is later than `time`, or None."""
-        found = None
-        for number in reversed(self.numbers()):
-            if self.delta(number).time <= time:
-                break
-            found = number
-        return found
+    def newest_and_first(self, read_replica):
+        """Returns the content of vda at the newest point and at the first one, from the bytes that
+        `read_replica` returns. The result can be wrong, or None, while deltas are being applied."""
+        try:
+            redo = [Delta.read(f"{self._folder}/{number}") for number in self.numbers()]
+            replica = read_replica()
+            undo = [Delta.read(f"{self._folder}/{number}.undo")
+                    for number in reversed(self.numbers(".undo")) if number > 1]
+        except (FileNotFoundError, struct.error, UnicodeDecodeError):
+            return None
+        points = []
+        for deltas in (redo, undo):
+            disks = {"vda": bytearray(replica)}
+            for delta in deltas:
+                delta.apply(disks)
+            points.append(disks["vda"])
+        return points
