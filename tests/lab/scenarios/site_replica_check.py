@@ -32,11 +32,16 @@ def make_disks(folder):
     return {"vda": (device, "raw"), "vdb": (image, "qcow2")}
 
 
-def overwrite(path, image_format, offset):
+def overwrite_device(path, offset):
+    """Acts as another host, which ignores QEMU's lock."""
+    system.run(["dd", "if=/dev/urandom", f"of={path}", "bs=4096", "count=1",
+                f"seek={offset // 4096}", "oflag=direct", "conv=notrunc"])
+
+
+def overwrite_image(path, offset):
     """Acts as another program. The recovery site locks a replica disk while it uses it."""
-    wait_until(lambda: system.run(
-        ["qemu-io", "-t", "none", "-f", image_format, "-c", f"write -P 66 {offset} 4096", path],
-        check=False).returncode == 0, DEADLINE, f"{path} is written", 0.1)
+    wait_until(lambda: system.run(["qemu-io", "-c", f"write -P 66 {offset} 4096", path],
+                                  check=False).returncode == 0, DEADLINE, f"{path} is written", 0.1)
 
 
 def alarm(status):
@@ -85,11 +90,11 @@ def body(scenario):
     expect(DIFFERENCE not in watch_sweep(vm, write), "a false difference was reported")
 
     scenario.step("another host writes to the device of the idle VM")
-    overwrite(*disks["vda"], 12 * MIB)
+    overwrite_device(disks["vda"][0], 12 * MIB)
     require_found(scenario, vm, "a write to the disk")
 
     scenario.step("another program writes to a hole of the replica, and the sender restarts")
-    overwrite(vm.replica("vdb"), "qcow2", 13 * MIB + 512 * 1024)
+    overwrite_image(vm.replica("vdb"), 13 * MIB + 512 * 1024)
     vm.node.kill_service("clusterd")
     require_found(scenario, vm, "a write to the replica")
 
@@ -98,7 +103,7 @@ def body(scenario):
     home.ctl("n1", "vm", "stop", "vm1", "--force")
     wait_until(lambda: not home.qemu_processes(), DEADLINE, "QEMU has exited")
     scenario.sites.wait_protected(scenario.sites.recovery)
-    overwrite(*disks["vda"], MIB)
+    overwrite_device(disks["vda"][0], MIB)
     require_found(scenario, vm, "a write to the stopped VM")
 
     scenario.step("a failover has all of the data")
