@@ -102,7 +102,8 @@ def body(scenario):
     view.wait_online(home)
     home.ctl("n1", "vm", "stop", "vm1", "--force")
     wait_until(lambda: not home.qemu_processes(), DEADLINE, "QEMU has exited")
-    scenario.sites.wait_protected(scenario.sites.recovery)
+    for _ in range(2):  # the comparison after the stop counts as the first sweep
+        expect(DIFFERENCE not in watch_sweep(vm), "the stop has caused a false difference")
     overwrite_device(disks["vda"][0], MIB)
     require_found(scenario, vm, "a write to the stopped VM")
 
