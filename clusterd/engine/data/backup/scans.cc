@@ -121,8 +121,12 @@ std::optional<Notice> record_scan(ClusterState& state, const BackupJob& job,
   }
   const bool is_pruned = removal != nullptr && !removal->vm;
   const std::uint64_t explained = is_pruned ? kUnknownRemovals : repository.removed;
-  // The listing may have preceded a removal that ended after the scan began.
-  if (repository.removed_at < job.run->since) repository.removed = 0;
+  // The listing may have preceded a removal that ended after the scan began, so the next scan may
+  // find the rest of it.
+  const bool overlaps = repository.removed_at >= job.run->since;
+  repository.removed = overlaps && losses.points < repository.removed
+                           ? repository.removed - static_cast<std::uint32_t>(losses.points)
+                           : 0;
   const std::uint64_t vanished =
       std::max(losses.newest, losses.points - std::min(losses.points, explained));
   if (vanished == 0) {
