@@ -26,6 +26,7 @@ SIZES = {"1 TiB": 1 << 40, "16 GiB": 16 << 30}
 PIECES = 64
 COMPARISONS = 3
 WRITES, WRITE = 1000, 8192
+BLOCK = 65536  # has at most one write
 
 
 @contextlib.contextmanager
@@ -70,13 +71,15 @@ def compare(vm):
 
 def write_scattered(vm, size):
     """Returns the bytes on the link for writes that are aligned to 4 KiB only. Each has its own
-    random data, because zstd would find repetitions."""
+    random data, and random data around it, because zstd would remove repetitions and zeros."""
     places, folder = random.Random(1), vm.sites.home.topology.shared_directory
     requests = []
     for number in range(WRITES):
         path = os.path.join(folder, f"write{number}")
         os.rename(vm.noise(WRITE), path)
-        requests.append(f"write -q -s {path} {places.randrange(0, size - WRITE, 4096)} {WRITE}")
+        block = number % PIECES * size // PIECES + number // PIECES * BLOCK
+        offset = block + places.randrange(0, BLOCK - WRITE, 4096)
+        requests.append(f"write -q -s {path} {offset} {WRITE}")
     before = vm.sites.wan.bytes_carried()
     for first in range(0, WRITES, 250):
         vm.as_guest("vda", requests[first:first + 250])
