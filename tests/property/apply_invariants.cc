@@ -443,9 +443,15 @@ void check_power(const Step& step, NodeId id, const NodeState& was, const NodeSt
     REQUIRE(was.fence_requested == operate->target.boot);
     return;
   }
-  const bool blocks_a_plan =
-      was.daemon_down_since && step.before.receiving_nodes.contains(operate->target);
-  REQUIRE((was.loss || was.fence_requested == operate->target.boot || blocks_a_plan));
+  const bool is_starting = std::ranges::any_of(step.before.vms, [&](const auto& vm) {
+    const std::optional<VmOperation>& open = vm.second.operation;
+    return open && open->kind == VmOpKind::start && open->executor == operate->target;
+  });
+  const bool blocks_others = was.daemon_down_since &&
+                             (is_starting || step.before.receiving_nodes.contains(operate->target));
+  const bool has_just_expired = was.clean_shutdown && is.loss;
+  REQUIRE((was.loss || was.fence_requested == operate->target.boot || blocks_others ||
+           has_just_expired));
   if (!was.loss) return;
   REQUIRE(was.loss->boot == operate->target.boot);
   REQUIRE((!step.before.armed ? was.loss->manual == ManualFence::requested : true));

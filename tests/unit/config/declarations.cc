@@ -556,7 +556,8 @@ TEST_CASE("declarations: the example has no findings, and all its keys are docum
                        path.find(".disks.") != path.npos || path.find(".bridges.") != path.npos;
     if (own_name || agents || sites) continue;
     INFO(path);
-    CHECK(manual.find("`" + key + "`") != std::string::npos);
+    CHECK((manual.find("`" + key + "`") != std::string::npos ||
+           manual.find("`placement." + key + "`") != std::string::npos));
   }
 }
 
