@@ -104,6 +104,10 @@ Reply perform(const Restic& restic, const List& request) {
   if (const auto* failed = std::get_if<Failure>(&catalog)) return *failed;
   Points reply{std::move(std::get<Catalog>(catalog).points),
                std::get<Catalog>(catalog).unreadable.value_or(Failure{}).message};
+  if (const auto& contested = std::get<Catalog>(catalog).contested; !contested.empty()) {
+    reply.unreadable = fmt::format("restore point {} exists twice, so one of the two is forged",
+                                   contested.begin()->second);
+  }
   std::erase_if(reply.points, [&](const Point& point) {
     return !request.vm.empty() && point.vm != request.vm && point.vm_name != request.vm;
   });

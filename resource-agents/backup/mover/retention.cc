@@ -99,11 +99,9 @@ Expiry plan_expiry(const Catalog& catalog, const Prune& request) {
   return expiry;
 }
 
-Expiry plan_server_expiry(Catalog catalog, const Retention& keep, std::int64_t now_ms) {
-  catalog.points = points_by_arrival(catalog);
-  // Points in future periods would use up the counts of the rules.
-  for (Point& point : catalog.points) point.time_ms = std::min(point.time_ms, point.arrived_ms);
-  std::ranges::stable_sort(catalog.points, {}, &Point::time_ms);
+namespace {
+
+Expiry plan_for_all_clusters(const Catalog& catalog, const Retention& keep, std::int64_t now_ms) {
   std::map<std::string, Prune> requests;  // by cluster
   for (const Snapshot& snapshot : catalog.snapshots) {
     requests[snapshot.cluster].keep[snapshot.vm] = keep;
@@ -117,6 +115,29 @@ Expiry plan_server_expiry(Catalog catalog, const Retention& keep, std::int64_t n
     all.snapshots.insert(all.snapshots.end(), part.snapshots.begin(), part.snapshots.end());
   }
   return all;
+}
+
+}  // namespace
+
+// A node can claim any time for its points, and so fill many periods at once. A point is therefore
+// removed only if it has also expired by the times of arrival, which gain one period at a time.
+Expiry plan_server_expiry(Catalog catalog, const Retention& keep, std::int64_t now_ms) {
+  const std::vector<Point> points = catalog.points = points_by_arrival(catalog);
+  for (Point& point : catalog.points) point.time_ms = point.arrived_ms;
+  const Expiry by_arrival = plan_for_all_clusters(catalog, keep, now_ms);
+  const std::set<std::string> snapshots(by_arrival.snapshots.begin(), by_arrival.snapshots.end());
+  std::set<PointKey> expired;
+  for (const Point& point : by_arrival.points) expired.emplace(point.vm, point.id);
+
+  catalog.points = points;
+  for (Point& point : catalog.points) point.time_ms = std::min(point.time_ms, point.arrived_ms);
+  std::ranges::stable_sort(catalog.points, {}, &Point::time_ms);
+  Expiry expiry = plan_for_all_clusters(catalog, keep, now_ms);
+  std::erase_if(expiry.points, [&](const Point& one) {
+    return !expired.contains({one.vm, one.id});
+  });
+  std::erase_if(expiry.snapshots, [&](const std::string& id) { return !snapshots.contains(id); });
+  return expiry;
 }
 
 std::vector<Point> points_by_arrival(const Catalog& catalog) {

@@ -158,6 +158,18 @@ TEST_CASE("On the server, no forged point displaces a young one or the first one
   }
 }
 
+TEST_CASE("On the server, backdated points that arrive together count as one period") {
+  Catalog catalog;
+  for (const std::int64_t day : {100, 101, 102}) {
+    add_point(catalog, std::to_string(day), day * kDayMs, day * kDayMs + 1000);
+  }
+  for (std::int64_t day = 390; day < 400; ++day) {
+    add_point(catalog, "f" + std::to_string(day), day * kDayMs, 400 * kDayMs + day);
+  }
+  const Retention keep{.daily = 4, .min_age = std::chrono::days(2)};
+  CHECK(plan_server_expiry(catalog, keep, 401 * kDayMs).points.empty());
+}
+
 TEST_CASE("On the server, an unsealed snapshot stays for the minimum age") {
   Catalog catalog;
   catalog.snapshots = {{.id = "old", .vm = kVm, .arrived_ms = kDayMs},
@@ -183,6 +195,13 @@ TEST_CASE("A point is selected by id, by name or as the newest one of the newest
   CHECK(selected(kOtherVm, "") == "a");
   CHECK(selected(kVm, "a") == "point_missing");
   CHECK(selected("db", "") == "point_missing");
+
+  Point& forged = points.emplace_back(point_at("c", "2026-03-01T13"));
+  forged.vm = kOtherVm;
+  CHECK(std::get<Failure>(select_point(points, "web", "c")).code ==
+        FailureCode::repository_damaged);
+  forged.vm_name = kVm;
+  CHECK(std::get<Point>(select_point(points, kVm, "c")).vm == kVm);
 }
 
 TEST_CASE("Unlocking removes no live lock, and signals no other program") {
