@@ -518,6 +518,9 @@ class VmReplica::Jobs {
         });
       }
       if (!done) return done.error();
+    } else if (current.reversal) {
+      // A batch that has failed may fail again, and must then still be reversible.
+      if (auto applied = apply_up_to(current.touched); !applied || !applied.value()) return applied;
     }
     return number < record().applied ? rewind_to(number) : apply_up_to(number, Points::expire);
   }

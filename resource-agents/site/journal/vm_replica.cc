@@ -336,7 +336,10 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
   // The other plans and the other users of the file system need room too.
   const std::uint64_t reserve =
       std::min(std::uint64_t{plan.kept.site.journal_size} << 20, total / 10);
-  const bool is_within_share = !is_too_long && log_->delta_space() <= share;
+  // While the newest point has a disk that was removed, only another delta lets it expire.
+  const bool has_removed_disk = std::ranges::any_of(
+      content.newest().disks, [&](const auto& disk) { return !disks_.contains(disk.first); });
+  const bool is_within_share = has_removed_disk || (!is_too_long && log_->delta_space() <= share);
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
   refused_ = demand;
   std::string cause = fmt::format("the file system of {} has only {} free",

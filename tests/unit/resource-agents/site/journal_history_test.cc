@@ -178,6 +178,7 @@ TEST_CASE("An application that has failed halfway costs no point") {
     overwrite(bench.path("vda"), kBlock);
     CHECK(bench.test_reads(0));
     CHECK(bench.test_reads(2));
+    if (GENERATE(false, true)) REQUIRE(bench.activate(bench.times[4]).error);
     bench.stop();
   }
   bench.kept().receives = GENERATE(false, true);
