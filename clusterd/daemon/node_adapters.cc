@@ -105,7 +105,7 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   };
   options.domain_started = [this](VmId vm) { disks_.on_domain_started(vm); };
   options.io_error = [this](VmId vm, const std::string& alias) {
-    disks_.on_io_error(vm, alias);
+    if (!alias.empty()) disks_.on_io_error(vm, alias);
     bitmaps_->on_io_error(vm);
   };
   options.change_carrier = bitmaps_;

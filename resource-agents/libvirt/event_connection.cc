@@ -62,8 +62,8 @@ void on_watchdog(virConnectPtr, virDomainPtr domain, int action, void* opaque) {
 
 void on_io_error(virConnectPtr, virDomainPtr domain, const char*, const char* alias, int action,
                  void* opaque) {
-  if (action == VIR_DOMAIN_EVENT_IO_ERROR_PAUSE || alias == nullptr) return;
-  handlers_of(opaque).io_error(id_of(domain), alias);
+  const bool names_disk = action != VIR_DOMAIN_EVENT_IO_ERROR_PAUSE && alias != nullptr;
+  handlers_of(opaque).io_error(id_of(domain), names_disk ? alias : "");
 }
 
 // libvirt stores all callbacks as one function type, and casts them back by the event ID.

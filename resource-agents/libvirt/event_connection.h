@@ -26,7 +26,7 @@ struct EventHandlers {
   // The guest restarted within the same QEMU process. `reason` is empty unless the guest's watchdog
   // reset it; libvirt then also sends an ordinary reboot event.
   std::function<void(VmId vm, const std::string& reason)> rebooted;
-  // A request to the disk `alias` has failed, and QEMU has not paused the guest.
+  // A request to the disk `alias` has failed. `alias` is empty if QEMU has paused the guest.
   std::function<void(VmId vm, const std::string& alias)> io_error;
 };
 

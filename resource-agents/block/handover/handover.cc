@@ -240,9 +240,10 @@ Status IncomingChanges::track() {
     const std::string& node = live_.nodes.at(target).name;
     const bool unwritten = std::any_of(devices.value().begin(), devices.value().end(),
                                        [&](const json& one) { return is_unwritten(one, node); });
-    if (!unwritten || (changes.file && !has_same_file(target, *changes.file))) {
-      changes.bitmaps.clear();
-    }
+    // virtio-blk does not count discards, so a migrated guest must not have been resumed yet.
+    const bool is_proven =
+        changes.file ? has_same_file(target, *changes.file) : !is_guest_running(domain_.get());
+    if (!unwritten || !is_proven) changes.bitmaps.clear();
   }
   return ok_status();
 }
