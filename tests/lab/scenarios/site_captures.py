@@ -42,7 +42,8 @@ class Test:
     def set_up(self):
         disks = "".join(guests.disk_element(
             guests.make_image(os.path.join(self.shared, f"{disk}.{kind}"), kind), disk,
-            image_format=kind, driver="cache='none' iothread='1'") for disk, kind in FORMATS.items())
+            image_format=kind, driver="cache='none' iothread='1'")
+            for disk, kind in FORMATS.items())
         self.vault.create()
         self.sites.protect({"vm1": "n1"}, rpo="5s", home={
             "hardware": {"vm1": {"disk_xml": disks, "io_threads": 1}},
