@@ -598,7 +598,7 @@ void take_step(RandomCluster& world, Tally& tally) {
 }  // namespace
 
 TEST_CASE("apply property: the invariants hold after every entry of a random log") {
-  constexpr std::uint64_t kLogs = 360;
+  constexpr std::uint64_t kLogs = 480;
   Tally tally;
   for (std::uint64_t seed = 1; seed <= kLogs; ++seed) {
     CAPTURE(seed);
