@@ -64,6 +64,11 @@ function(clusterd_unit_tests)
   add_test(NAME integration.fence_ipmi
     COMMAND ${run_file} "[#fence_ipmi]")
   set_tests_properties(integration.fence_ipmi PROPERTIES LABELS full TIMEOUT 300)
+  # This test needs root, QEMU, and libvirt's QEMU driver.
+  target_sources(unit_tests PRIVATE ${CMAKE_SOURCE_DIR}/tests/integration/bitmap_handover.cc)
+  add_test(NAME integration.bitmap_handover
+    COMMAND ${run_file} "[#bitmap_handover]")
+  set_tests_properties(integration.bitmap_handover PROPERTIES LABELS full TIMEOUT 300)
 endfunction()
 
 function(clusterd_sim_tests)

@@ -16,6 +16,9 @@ class ChangeCarrier {
   using Perform = std::function<VmOperationEnded()>;
 
   virtual ~ChangeCarrier() = default;
+  // Reports whether libvirt's events are being received. They are not until the first call. Must
+  // not block.
+  virtual void on_event_connection(bool up) = 0;
   // These add the change record to the result.
   [[nodiscard]] virtual VmOperationEnded around(const DispatchStop&, const Perform& perform) = 0;
   [[nodiscard]] virtual VmOperationEnded around(const DispatchMigration&,

@@ -62,8 +62,7 @@ void on_watchdog(virConnectPtr, virDomainPtr domain, int action, void* opaque) {
 
 void on_io_error(virConnectPtr, virDomainPtr domain, const char*, const char* alias, int action,
                  void* opaque) {
-  const bool names_disk = action != VIR_DOMAIN_EVENT_IO_ERROR_PAUSE && alias != nullptr;
-  handlers_of(opaque).io_error(id_of(domain), names_disk ? alias : "");
+  report_io_error(handlers_of(opaque), id_of(domain), alias, action);
 }
 
 // libvirt stores all callbacks as one function type, and casts them back by the event ID.
@@ -231,6 +230,11 @@ void EventConnection::serve(const std::shared_ptr<State>& state, virConnectPtr c
   state->handlers->down(state->close_reason);
   for (const int handle : callbacks) virConnectDomainEventDeregisterAny(connection, handle);
   if (has_close) virConnectUnregisterCloseCallback(connection, on_close);
+}
+
+void report_io_error(const EventHandlers& handlers, VmId vm, const char* alias, int action) {
+  const bool names_disk = action != VIR_DOMAIN_EVENT_IO_ERROR_PAUSE && alias != nullptr;
+  handlers.io_error(vm, names_disk ? alias : "");
 }
 
 StopCause stop_cause(int event, int detail, bool killed_by_host) {

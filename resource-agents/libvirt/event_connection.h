@@ -62,6 +62,9 @@ class EventConnection {
   std::shared_ptr<State> state_;
 };
 
+// Passes an IO_ERROR event to `handlers.io_error`, whatever its action. `alias` may be null.
+void report_io_error(const EventHandlers& handlers, VmId vm, const char* alias, int action);
+
 // Returns the cause in a STOPPED or CRASHED lifecycle event. libvirt also reports a shutdown if
 // QEMU was terminated by a signal; `killed_by_host` identifies that case.
 [[nodiscard]] StopCause stop_cause(int event, int detail, bool killed_by_host);

@@ -43,9 +43,13 @@ void LibvirtHypervisor::Core::connect() {
     killer.on_connected();
     hook.on_reconnect();
     stops.all_may_have_changed();
+    if (options.change_carrier) options.change_carrier->on_event_connection(true);
     set_event_connection({true, ""});
   };
-  handlers.down = [this](const std::string& problem) { set_event_connection({false, problem}); };
+  handlers.down = [this](const std::string& problem) {
+    if (options.change_carrier) options.change_carrier->on_event_connection(false);
+    set_event_connection({false, problem});
+  };
   // The pid files belong to the system daemon of this host, which other URIs may not refer to.
   if (options.uri == "qemu:///system") {
     handlers.keepalive_expired = [this] { killer.on_keepalive_expired(); };

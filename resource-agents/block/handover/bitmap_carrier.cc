@@ -24,9 +24,16 @@ class BitmapCarrier::Rendezvous {
     lock.lock();
     done_ = ended.outcome == Outcome::done;
     changed_.notify_all();
-    if (prepared_) changed_.wait_for(lock, kLongestWait, [&] { return record_.has_value(); });
-    ended.changed_blocks = record_.value_or(ChangeRecord());
+    // Late steps yield no record, but the operation also waits until they have cleaned up.
+    const bool in_time = prepared_;
+    changed_.wait_for(lock, kLongestWait, [&] { return record_.has_value(); });
+    ended.changed_blocks = in_time && record_ ? *record_ : ChangeRecord();
     return ended;
+  }
+
+  bool has_operation_ended() {
+    const std::lock_guard lock(mutex_);
+    return done_.has_value();
   }
 
   // Lets the operation begin. Returns true when it is done, and false if it is not, or if the
@@ -65,11 +72,25 @@ Status catch_invalid_reply(const std::function<Status()>& step) {
   }
 }
 
+void log_lost_record(const JobRunner& runner, VmId vm, const std::string& cause) {
+  runner.options().log(
+      fmt::format("The record of changed blocks of the VM {} is lost, so its next backup or "
+                  "replication reads the whole disk: {}",
+                  vm.str(), cause));
+}
+
 }  // namespace
 
 void BitmapCarrier::on_io_error(VmId vm) {
   const std::lock_guard lock(mutex_);
-  if (const auto found = had_io_error_.find(vm); found != had_io_error_.end()) found->second = true;
+  if (may_lack_write_.contains(vm)) may_lack_write_[vm] = true;
+}
+
+void BitmapCarrier::on_event_connection(bool up) {
+  const std::lock_guard lock(mutex_);
+  receives_events_ = up;
+  if (up) return;
+  for (auto& [vm, may_lack_write] : may_lack_write_) may_lack_write = true;
 }
 
 // A forced stop does not wait at all.
@@ -125,17 +146,22 @@ VmOperationEnded BitmapCarrier::hand_over(VmId vm, bool stops, const Perform& pe
     };
     // If the guest stays here, the operation also waits for the end of the mirror jobs.
     const Status ran = runner.run_job(
-        session, [] { return false; },
+        session, [&] { return rendezvous.has_operation_ended(); },
         [&](JobContext& job) { outcome = catch_invalid_reply([&] { return record(job); }); });
     return ran ? outcome : ran;
   };
   std::unique_lock lock(mutex_);
-  had_io_error_[vm] = false;
+  may_lack_write_[vm] = !receives_events_;
   lock.unlock();
   VmOperationEnded ended = run_beside(vm, steps, perform);
   lock.lock();
-  const auto error = had_io_error_.extract(vm);
-  if (!error || error.mapped()) ended.changed_blocks.clear();
+  const auto may_lack_write = may_lack_write_.extract(vm);
+  lock.unlock();
+  if (ended.changed_blocks.empty() || (may_lack_write && !may_lack_write.mapped())) return ended;
+  ended.changed_blocks.clear();
+  if (const auto runner = runner_.lock()) {
+    log_lost_record(*runner, vm, "the guest had an I/O error, or libvirt's events were missed");
+  }
   return ended;
 }
 
@@ -144,12 +170,8 @@ VmOperationEnded BitmapCarrier::run_beside(VmId vm, const Steps& steps, const Pe
   if (!runner || runner->stopping()) return perform();
   const auto rendezvous = std::make_shared<Rendezvous>();
   const auto end = [runner, rendezvous, vm](const Status& outcome) {
+    if (!outcome) log_lost_record(*runner, vm, outcome.error().message);
     rendezvous->finish({});
-    if (outcome) return;
-    runner->options().log(
-        fmt::format("The record of changed blocks of the VM {} is lost, so its next backup or "
-                    "replication reads the whole disk: {}",
-                    vm.str(), outcome.error().message));
   };
   const Status started = runner->start([=](libvirt::Session& session) {
     end(catch_invalid_reply([&] { return steps(*runner, session, *rendezvous); }));

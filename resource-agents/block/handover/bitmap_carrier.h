@@ -18,6 +18,9 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
   // A failed write can change a part of a disk, but QEMU does not mirror it. This discards the
   // record that is being made for the VM.
   void on_io_error(VmId vm);
+  // libvirt does not repeat the I/O errors that occur while the connection is down. A record
+  // therefore counts only if the connection was up during its whole operation.
+  void on_event_connection(bool up) override;
 
   VmOperationEnded around(const DispatchStop& request, const Perform& perform) override;
   VmOperationEnded around(const DispatchMigration& request, const Perform& perform) override;
@@ -33,7 +36,8 @@ class BitmapCarrier final : public libvirt::ChangeCarrier {
 
   std::weak_ptr<JobRunner> runner_;
   std::mutex mutex_;
-  std::map<VmId, bool> had_io_error_;  // of the VMs that are being stopped or migrated
+  bool receives_events_ = false;
+  std::map<VmId, bool> may_lack_write_;  // of the VMs that are being stopped or migrated
 };
 
 }  // namespace clusterd::block

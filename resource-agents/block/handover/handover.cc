@@ -24,6 +24,10 @@ constexpr const char* kArrivalBitmap = "clusterd-arrival";
 constexpr const char* kArrivalNode = "clusterd-arrival-image";
 constexpr const char* kArrivalHelper = "clusterd-arrival-anchor";
 
+Error operation_has_ended() {
+  return {"the operation ended before the recording had begun"};
+}
+
 // The name becomes part of a log entry, and QEMU is not trusted.
 bool is_transferable(const std::string& bitmap) {
   return is_own_bitmap(bitmap) && is_plain_text(bitmap, "._-@");
@@ -117,7 +121,12 @@ Status OutgoingChanges::begin(const JobContext& job) {
   // A mirror drains the disk, which is not safe while a capture is being read. The engine has ended
   // a backup by now, but a stop does not wait for replication.
   const Status alone = job.await_capture(vm_, kReplicationBitmapPrefix, kLastCaptureWait);
-  const auto jobs = alone ? Monitor(session_, domain_.get()).run("query-jobs", {}) : alone.error();
+  if (!alone) return alone;
+  // A command can stay in libvirt for longer than the operation waits. No capture begins meanwhile.
+  const CaptureGroup::Turn turn(CaptureGroup::of(vm_));
+  if (!turn.status()) return turn.status();
+  if (job.cancelled()) return operation_has_ended();
+  const auto jobs = Monitor(session_, domain_.get()).run("query-jobs", {});
   if (!jobs) return jobs.error();
   if (!jobs.value().empty()) return Error{"the domain has another block job"};
   CaptureRecord record;
@@ -129,7 +138,7 @@ Status OutgoingChanges::begin(const JobContext& job) {
   }
   if (Status noted = write_capture_record(job.directory, record); !noted) return noted;
   for (auto& [target, disk] : disks_) {
-    if (Status started = start_mirror(disk); !started) return started;
+    if (Status started = start_mirror(job, disk); !started) return started;
   }
   // From now on, QEMU rejects snapshots, copies and new sizes of the disks. Until now it did not.
   const auto live = inspect_disks(session_, domain_.get());
@@ -156,11 +165,13 @@ Status OutgoingChanges::begin(const JobContext& job) {
 
 // A mirror is the only job that QEMU lets continue through a migration. It must not end early, and
 // a write marks the target's bitmaps even if it fails there, so such an error is ignored.
-Status OutgoingChanges::start_mirror(Disk& disk) {
+Status OutgoingChanges::start_mirror(const JobContext& job, Disk& disk) {
   const Monitor monitor(session_, domain_.get());
   auto image = attach_bitmap_image(monitor, disk.mirror, {disk.node.size}, ImageData::external);
   if (!image) return image.error();
   disk.image = std::move(image).value();
+  // This check follows the creation of the target, which a later QEMU process therefore lacks.
+  if (job.cancelled()) return operation_has_ended();
   // Writes to the same chunk wait for each other, so chunks are as small as their memory permits.
   const std::uint64_t chunk = change_block_size(disk.node.size) / 16;
   return run_command(monitor, "blockdev-mirror",

@@ -22,7 +22,7 @@ class OutgoingChanges {
   // Returns whether the domain has a usable bitmap that would end with QEMU. Changes nothing.
   [[nodiscard]] Result<bool> inspect();
   // Starts the mirrors, which end_capture() removes with the job. Fails if the domain has another
-  // block job.
+  // block job. Cancel the job when its operation ends: no further mirror is requested then.
   [[nodiscard]] Status begin(const JobContext& job);
   // Returns the record. After a stop, it has only the disks that can prove later that nothing has
   // written to them. Fails unless QEMU has closed the images.
@@ -36,7 +36,7 @@ class OutgoingChanges {
     Descriptor image{};
   };
 
-  [[nodiscard]] Status start_mirror(Disk& disk);
+  [[nodiscard]] Status start_mirror(const JobContext& job, Disk& disk);
 
   libvirt::Session& session_;
   const VmId vm_;

@@ -17,8 +17,10 @@
 #include "resource-agents/block/capture/scratch_file.h"
 #include "resource-agents/block/capture/stopped_changes.h"
 #include "resource-agents/block/guest/qmp.h"
+#include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/block/job/job_directory.h"
+#include "resource-agents/libvirt/event_connection.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -268,6 +270,31 @@ TEST_CASE("a change record that is too large loses its shortest gaps, and no cha
   CHECK(record["vdb"].bitmaps == ChangedBlocks{{"a", {{0, 3}, {5, 6}}}, {"b", {}}});
   coarsen(record, 1);
   CHECK(record["vda"].bitmaps == ChangedBlocks{{"a", {{0, 21}}}});
+}
+
+TEST_CASE("A failed write discards the change record, also if it has paused the guest") {
+  const int action = GENERATE(VIR_DOMAIN_EVENT_IO_ERROR_REPORT, VIR_DOMAIN_EVENT_IO_ERROR_PAUSE);
+  BitmapCarrier carrier;
+  carrier.on_event_connection(true);
+  std::optional<std::string> disk;
+  libvirt::EventHandlers handlers;
+  handlers.io_error = [&](VmId vm, const std::string& alias) {
+    disk = alias;
+    carrier.on_io_error(vm);
+  };
+  DispatchMigration request;
+  request.records_changes = true;
+  const auto migrate = [&](bool write_fails) {
+    return carrier.around(request, [&] {
+      if (write_fails) libvirt::report_io_error(handlers, request.vm, "virtio-disk0", action);
+      VmOperationEnded ended;
+      ended.changed_blocks["vda"].size = kMebibyte;
+      return ended;
+    });
+  };
+  CHECK(migrate(true).changed_blocks.empty());
+  CHECK(disk == (action == VIR_DOMAIN_EVENT_IO_ERROR_PAUSE ? "" : "virtio-disk0"));
+  CHECK(migrate(false).changed_blocks.contains("vda"));
 }
 
 }  // namespace

@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "clusterd/ports/sink.h"
+#include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/libvirt/event_connection.h"
 #include "resource-agents/libvirt/migration.h"
 #include "resource-agents/libvirt/observe.h"
@@ -66,6 +67,7 @@ struct Node {
   EventQueue events;
   libvirt::CallCounter called;
   libvirt::CallCounter returned;
+  std::shared_ptr<block::BitmapCarrier> carrier = std::make_shared<block::BitmapCarrier>();
   std::unique_ptr<LibvirtHypervisor> hypervisor;
 
   explicit Node(const std::string& uri = "test:///default", Duration timeout = 5000ms,
@@ -75,6 +77,7 @@ struct Node {
     options.run_dir = directory + "/run";
     options.state_dir = directory + "/state";
     options.hook = hook;
+    options.change_carrier = carrier;
     options.query_timeout = timeout;
     options.list_timeout = timeout;
     options.called = [this](const char* function) { called.count(function); };
@@ -116,6 +119,29 @@ DispatchStart start_request(VmId id, std::uint64_t index) {
 }
 
 }  // namespace
+
+TEST_CASE("libvirt: a change record counts only if no I/O error can have been missed") {
+  Node node;
+  // A carrier without a runner takes the record from the operation.
+  const auto keeps_record = [&](const std::function<void()>& meanwhile) {
+    const auto perform = [&] {
+      meanwhile();
+      return VmOperationEnded{.outcome = Outcome::done, .changed_blocks = {{"vda", {}}}};
+    };
+    const DispatchMigration request{.vm = vm(1), .records_changes = true};
+    return !node.carrier->around(request, perform).changed_blocks.empty();
+  };
+  CHECK(keeps_record([&] { node.carrier->on_io_error(vm(2)); }));
+  CHECK_FALSE(keeps_record([&] { node.carrier->on_io_error(vm(1)); }));
+  CHECK(keeps_record([&] { node.carrier->on_event_connection(true); }));  // `up` is repeated
+  CHECK_FALSE(keeps_record([&] {
+    node.carrier->on_event_connection(false);
+    node.carrier->on_event_connection(true);
+  }));
+  CHECK(keeps_record([] {}));
+  CHECK_FALSE(keeps_record([&] { node.hypervisor.reset(); }));  // closes the event connection
+  CHECK_FALSE(keeps_record([&] { node.carrier->on_event_connection(true); }));
+}
 
 TEST_CASE("libvirt: a started domain is running with its operation, and absent after a stop") {
   Node node;
