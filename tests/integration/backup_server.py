@@ -196,6 +196,33 @@ def test_retention(server):
         server.add_point("later")
 
 
+def test_pull(server):
+    """A forged point does not displace a real one of the same pull, and later pulls expire."""
+    copy = Store(os.path.dirname(server.clusterctl), server.folder, "copy")
+    copy.require("initialize")
+    backups.weaken_key(copy.location, copy.password_file)
+    month = calendar.timegm(time.gmtime(time.time() - 45 * DAY)[:2] + (1, 12, 0, 0))
+
+    def pull(arrived, **claims):
+        with server.serving():
+            for point, claimed in claims.items():
+                server.add_point(point, claimed)
+        before = set(glob.glob(f"{copy.location}/snapshots/*"))
+        pulled = server.command("pull", "--from", server.local.location, "--from-password-file",
+                                server.local.password_file, store=copy)
+        expect(pulled.get("points") == sorted(claims), pulled)
+        shift = arrived - time.time()
+        for path in set(glob.glob(f"{copy.location}/snapshots/*")) - before:
+            os.utime(path, (os.path.getmtime(path) + shift,) * 2)
+
+    pull(month, real=month - 3600, forged1=month - 7200, forged2=month - 1800)
+    pull(month + DAY, second=month + DAY - 7200, third=month + DAY - 3600)
+    pull(month + 2 * DAY, newest=month + 2 * DAY - 3600)
+    run(["chown", "-R", str(server.uid), copy.location])
+    server.command("prune", "--min-age-days=7", "--keep-monthly=3", store=copy)
+    expect(sorted(copy.ids()) == ["forged1", "forged2", "newest", "real"], copy.ids())
+
+
 def test_forgeries(server):
     """Each forged file stops the prune, and the real point is intact after the quarantine."""
     with server.serving():
@@ -213,7 +240,9 @@ def test_forgeries(server):
         server.forge("index", {"packs": [{**entry, "id": false_pack}]})
 
     def seal_again():
+        expect(not server.node.require("list")["unreadable"], "a sound repository fails a scan")
         server.node.require("seal", point={**real, "time_ms": 1})
+        expect(server.node.require("list")["unreadable"], "a point with two seals passes a scan")
         expect(server.node.run("read_point", vm=VM, point="real")["kind"] == "failure",
                "a point with two seals can be restored")
 

@@ -330,6 +330,9 @@ def test_access(binaries, folder):
     reply = store.run("list", {"location": "rest:http://user:hunter2@127.0.0.1:1/"})
     expect_failure(reply, "repository_unreachable")
     expect("hunter2" not in reply["message"], "the message contains a password")
+    for change in ({"password_file": wrong}, {"location": "rest:http://127.0.0.1:1/"}):
+        reply = store.run("prune", change, keep={VM: {"last": 1}})
+        expect(reply["removed_nothing"], f"this prune would explain a loss of points: {reply}")
 
 
 def test_damage(binaries, folder):

@@ -127,7 +127,8 @@ Command server_pull_command() {
                     const auto found = find_repository(options, target, "");
                     if (const auto* failed = std::get_if<ControlReply>(&found))
                       return finish(options, *failed);
-                    const mover::Copy copy{.to = std::get<SelectedRepository>(found).access};
+                    const mover::Copy copy{.to = std::get<SelectedRepository>(found).access,
+                                           .seals_last = true};
                     return run_at_location(options, source, copy, [&](const mover::Copied& copied) {
                       return finish(
                           options, {ReplyCode::done, {notice::server_pulled(copied.points.size())}},

@@ -33,4 +33,7 @@ namespace clusterd::mover {
 [[nodiscard]] std::optional<Failure> prune_snapshots(const Restic& restic,
                                                      const std::vector<std::string>& ids);
 
+// Returns the failure with `removed_nothing` set.
+[[nodiscard]] Failure before_removal(Failure failure);
+
 }  // namespace clusterd::mover

@@ -32,7 +32,7 @@ Reply handle(const std::string& input) {
   if (!confined) return Failure{FailureCode::internal, confined.error().message};
   if (auto failure = enter_private_namespace()) return *failure;
   const auto restic = Restic::open(request.value().repository);
-  if (const auto* failed = std::get_if<Failure>(&restic)) return *failed;
+  if (const auto* failed = std::get_if<Failure>(&restic)) return before_removal(*failed);
   return std::visit([&](const auto& action) { return perform(std::get<Restic>(restic), action); },
                     request.value().action);
 }

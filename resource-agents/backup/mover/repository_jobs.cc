@@ -86,6 +86,11 @@ PointSet points_to_copy(const Catalog& source, const Copy& request, Copied& repl
 
 }  // namespace
 
+Failure before_removal(Failure failure) {
+  failure.removed_nothing = true;
+  return failure;
+}
+
 Reply perform(const Restic& restic, const Initialize&) {
   const Reply opened = run_to_done(restic, {"cat", "config", "--no-lock"});
   const auto* failed = std::get_if<Failure>(&opened);
@@ -123,11 +128,11 @@ Reply perform(const Restic& restic, const ReadPoint& request) {
 Reply perform(const Restic& restic, const Delete& request) {
   if (request.point.empty()) return Failure{FailureCode::point_missing, "no point was named"};
   auto outcome = read_catalog(restic);
-  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return before_removal(*failed);
   Catalog& catalog = std::get<Catalog>(outcome);
   catalog.contested.clear();  // all snapshots with that id are removed
   const auto selected = catalog.select(request.vm, request.point);
-  if (const auto* failed = std::get_if<Failure>(&selected)) return *failed;
+  if (const auto* failed = std::get_if<Failure>(&selected)) return before_removal(*failed);
   const Point& point = std::get<Point>(selected);
   std::vector<std::string> ids;
   for (const Snapshot& snapshot : catalog.snapshots) {
@@ -143,9 +148,11 @@ Reply perform(const Restic& restic, const Delete& request) {
 
 Reply perform(const Restic& restic, const Prune& request) {
   const auto outcome = read_whole_catalog(restic);
-  if (const auto* failed = std::get_if<Failure>(&outcome)) return *failed;
+  if (const auto* failed = std::get_if<Failure>(&outcome)) return before_removal(*failed);
   const Expiry expiry = plan_expiry(std::get<Catalog>(outcome), request);
-  if (auto failure = prune_snapshots(restic, expiry.snapshots)) return *failure;
+  if (auto failure = prune_snapshots(restic, expiry.snapshots)) {
+    return expiry.points.empty() ? before_removal(*failure) : *failure;
+  }
   Removed reply;
   for (const Point& point : expiry.points) reply.points.push_back(point.id);
   return reply;
@@ -196,18 +203,24 @@ Reply perform(const Restic& restic, const Copy& request) {
   const Reply result = unreadable ? Reply(*unreadable) : Reply(reply);
   if (missing.empty()) return result;
 
-  // The order does not matter: a point exists only when the target has both of its snapshots.
+  // A point exists only when the target has both of its snapshots. restic chooses the order within
+  // a call, and skips the snapshots that an interrupted copy has left.
   std::vector<std::string> ids;
+  std::vector<std::string> last_ids;
   for (const Snapshot& snapshot : std::get<Catalog>(source).snapshots) {
     if (snapshot.sealed && missing.contains({snapshot.vm, snapshot.point})) {
-      ids.push_back(snapshot.id);
+      (request.seals_last && snapshot.is_seal ? last_ids : ids).push_back(snapshot.id);
     }
   }
-  auto failure = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
+  const auto copy_snapshots = [&] {
+    const auto failed = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
+    return failed ? failed : run_on_snapshots(std::get<Restic>(copier), "copy", last_ids);
+  };
+  auto failure = copy_snapshots();
   if (failure && failure->code == FailureCode::repository_locked) {
     // The copier has removed only the stale locks of the target.
     failure = restic.remove_stale_locks();
-    if (!failure) failure = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
+    if (!failure) failure = copy_snapshots();
   }
   if (!failure) failure = subtract_target();
   if (failure) return *failure;

@@ -31,14 +31,15 @@ std::array<std::int64_t, kRetentionRules> periods_of(const Point& point, std::si
 // The progress of one rule through the points of one VM, from the newest to the oldest.
 struct RuleProgress {
   std::optional<std::int64_t> period;
-  std::vector<std::size_t> kept;  // for each period so far, the position of its point
+  std::vector<std::vector<std::size_t>> members;  // for each period so far, its points' positions
 };
 
 }  // namespace
 
 std::vector<Point> expired_points(const std::vector<Point>& points,
                                   const std::map<std::string, Retention>& keep,
-                                  const UtcOffsets& zone) {
+                                  const UtcOffsets& zone,
+                                  const std::map<PointKey, std::int64_t>& begun_ms) {
   std::map<std::string, std::array<RuleProgress, kRetentionRules>> progress;  // by VM
   std::vector<std::size_t> candidates;
   for (std::size_t position = points.size(); position-- > 0;) {
@@ -51,18 +52,27 @@ std::vector<Point> expired_points(const std::vector<Point>& points,
     if (!is_newest) candidates.push_back(position);
     const auto periods = periods_of(point, position, zone);
     for (std::size_t rule = 0; rule < kRetentionRules; ++rule) {
-      auto& [period, kept] = of_vm->second[rule];
+      auto& [period, members] = of_vm->second[rule];
       if (period == periods[rule]) {
-        if (point.arrived_ms < points[kept.back()].arrived_ms) kept.back() = position;
-      } else if (kept.size() < counts[rule]) {
+        members.back().push_back(position);
+      } else if (members.size() < counts[rule]) {
         period = periods[rule];
-        kept.push_back(position);
+        members.push_back({position});
       }
     }
   }
   std::set<std::size_t> staying;
+  const auto arrival = [&](std::size_t position) { return points[position].arrived_ms; };
+  const auto keep_first = [&](const std::vector<std::size_t>& members) {
+    const std::size_t first = std::ranges::min(members, {}, arrival);
+    staying.insert(first);
+    for (const std::size_t position : members) {
+      const auto begun = begun_ms.find({points[position].vm, points[position].id});
+      if (begun != begun_ms.end() && begun->second <= arrival(first)) staying.insert(position);
+    }
+  };
   for (const auto& [vm, rules] : progress) {
-    for (const RuleProgress& rule : rules) staying.insert(rule.kept.begin(), rule.kept.end());
+    for (const RuleProgress& rule : rules) std::ranges::for_each(rule.members, keep_first);
   }
   std::vector<Point> expired;
   for (const std::size_t position : candidates) {
@@ -80,9 +90,15 @@ Expiry plan_expiry(const Catalog& catalog, const Prune& request) {
     return point.cluster != request.cluster || point.time_ms > request.now_ms ||
            catalog.contested.contains({point.vm, point.id});
   });
+  std::map<PointKey, std::int64_t> begun_ms;
+  for (const Snapshot& snapshot : catalog.snapshots) {
+    if (!snapshot.sealed || snapshot.arrived_ms == 0) continue;
+    const auto begun = begun_ms.try_emplace({snapshot.vm, snapshot.point}, INT64_MAX).first;
+    begun->second = std::min(begun->second, snapshot.arrived_ms);
+  }
   Expiry expiry;
   std::set<PointKey> expired;
-  for (const Point& point : expired_points(past, request.keep, request.utc_offsets)) {
+  for (const Point& point : expired_points(past, request.keep, request.utc_offsets, begun_ms)) {
     if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     if (is_young(point.vm, std::max(point.time_ms, point.arrived_ms))) continue;
     expired.emplace(point.vm, point.id);

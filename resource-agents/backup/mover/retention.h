@@ -16,10 +16,11 @@ namespace clusterd::mover {
 // Prune. The newest point of each VM always stays. Named points stay, and count for no rule.
 // Days and longer periods begin at midnight in `zone`. Of each period, the point that has arrived
 // first stays, so that no later one can displace it, or the newest one if the arrivals are unknown.
-// Retention::min_age is left to plan_expiry().
-[[nodiscard]] std::vector<Point> expired_points(const std::vector<Point>& points,
-                                                const std::map<std::string, Retention>& keep,
-                                                const UtcOffsets& zone = {});
+// So does every point that had begun to arrive by then, according to `begun_ms`: a node may have
+// chosen which of them was complete first. Retention::min_age is left to plan_expiry().
+[[nodiscard]] std::vector<Point> expired_points(
+    const std::vector<Point>& points, const std::map<std::string, Retention>& keep,
+    const UtcOffsets& zone = {}, const std::map<PointKey, std::int64_t>& begun_ms = {});
 
 struct Expiry {
   std::vector<Point> points;
@@ -32,7 +33,7 @@ struct Expiry {
 
 // Like the above, with the same rules for all VMs and clusters, and with days in UTC. Every
 // snapshot must have its `arrived_ms`. Whatever arrives later, a point stays for `keep.min_age`,
-// and the first one of a period stays for as many periods as its rule counts.
+// and the first ones of a period stay for as many periods as their rule counts.
 [[nodiscard]] Expiry plan_server_expiry(Catalog catalog, const Retention& keep,
                                         std::int64_t now_ms);
 

@@ -93,8 +93,11 @@ BackupResult run_repository_job(const RunBackupJob& job, MoverOptions options,
                                 const std::function<bool()>& cancelled) {
   const Reply reply = run_request({repository_of(job.repository), repository_action(job)},
                                   std::move(options), cancelled);
-  if (const auto* failure = std::get_if<Failure>(&reply)) return failed_result(*failure);
   BackupResult result;
+  if (const auto* failure = std::get_if<Failure>(&reply)) {
+    result = failed_result(*failure);
+    result.untouched = failure->removed_nothing;
+  }
   if (const auto* removed = std::get_if<Removed>(&reply)) {
     result.points_removed = static_cast<std::uint32_t>(removed->points.size());
     if (job.kind == BackupJobKind::delete_point && !removed->points.empty()) {

@@ -244,7 +244,7 @@ void from_json(const Json& json, Manifest& manifest) {
 
 CLUSTERD_JSON(Repository, location, password_file, secret_files, options, ca_file, bandwidth,
               stall_timeout_ms, off_hosts, cache_dir)
-CLUSTERD_JSON(Failure, code, message)
+CLUSTERD_JSON(Failure, code, message, removed_nothing)
 CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_read, bytes_added,
               snapshot, order, cluster, arrived_ms)
 CLUSTERD_JSON_EMPTY(Done)
@@ -259,7 +259,7 @@ CLUSTERD_JSON(Delete, vm, point)
 CLUSTERD_JSON(Removed, points, remaining)
 CLUSTERD_JSON(Prune, keep, now_ms, utc_offsets, kept_points, cluster)
 CLUSTERD_JSON(Check, part, parts)
-CLUSTERD_JSON(Copy, to, vms, target_id, until_ms, newest)
+CLUSTERD_JSON(Copy, to, vms, target_id, until_ms, newest, seals_last)
 CLUSTERD_JSON(Copied, points, target_id, until_ms)
 CLUSTERD_JSON_EMPTY(Unlock)
 CLUSTERD_JSON_EMPTY(CountBlobs)

@@ -57,7 +57,8 @@ enum class FailureCode : std::uint8_t {
 struct Failure {
   static constexpr const char* kKind = "failure";
   FailureCode code = FailureCode::internal;
-  std::string message;  // one printable line without secrets
+  std::string message;           // one printable line without secrets
+  bool removed_nothing = false;  // a Prune or a Delete has certainly removed no point
 };
 template <class T>
 using Outcome = std::variant<T, Failure>;
@@ -206,6 +207,9 @@ struct Copy {
   // The id of a point that no Copy has included yet, or empty. Its time becomes Copied::until_ms.
   // The latest time in the repository would not do, because it may come from a wrong clock.
   std::string newest;
+  // Copies no seal until the data of all points is in `to`, even if that takes several requests.
+  // A ServerPrune of `to` then finds that these points have arrived together (decision 0102).
+  bool seals_last = false;
 };
 
 struct BlobCount {

@@ -148,7 +148,8 @@ std::optional<Notice> record_scan(ClusterState& state, const BackupJob& job,
 void record_removals(ClusterState& state, const BackupOutcome& outcome) {
   const auto record = state.backups.repositories.find(outcome.task.repository);
   if (!removes_points(outcome.task.kind) || record == state.backups.repositories.end()) return;
-  // A job that has failed may have removed points before.
+  if (outcome.result.untouched) return;
+  // Any other job that has failed may have removed points before.
   std::uint64_t removed = 1;
   if (outcome.task.kind == BackupJobKind::prune) {
     removed = outcome.result.error ? kUnknownRemovals : outcome.result.points_removed;

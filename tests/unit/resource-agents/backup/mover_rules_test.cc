@@ -170,6 +170,30 @@ TEST_CASE("On the server, backdated points that arrive together count as one per
   CHECK(plan_server_expiry(catalog, keep, 401 * kDayMs).points.empty());
 }
 
+// Adds points as a pull does that begins at `time_ms`: all data, and then a seal every `step_ms`.
+void add_pull(Catalog& catalog, const Ids& ids, std::int64_t time_ms, std::int64_t step_ms = 1) {
+  std::int64_t sealed_ms = time_ms + std::ssize(ids);
+  for (const std::string& id : ids) {
+    add_point(catalog, id, time_ms - kHourMs, time_ms);
+    catalog.snapshots.back().arrived_ms = std::exchange(sealed_ms, sealed_ms + step_ms);
+    ++time_ms;
+  }
+}
+
+TEST_CASE("On the server, the points of the first pull of a period all stay, and no others") {
+  for (const std::int64_t step_ms : {std::int64_t{0}, std::int64_t{1}, 2 * kDayMs}) {
+    Catalog catalog;
+    add_pull(catalog, {"forged", "real", "also forged"}, 32 * kDayMs, step_ms);  // in February
+    add_pull(catalog, {"a", "b"}, 40 * kDayMs);
+    add_pull(catalog, {"march"}, 70 * kDayMs);
+    const auto expired = [&](std::uint32_t months) {
+      return ids_of(plan_server_expiry(catalog, {.monthly = months}, 80 * kDayMs).points);
+    };
+    CHECK(expired(2) == Ids{"b", "a"});
+    CHECK(expired(1) == Ids{"b", "a", "also forged", "real", "forged"});
+  }
+}
+
 TEST_CASE("On the server, an unsealed snapshot stays for the minimum age") {
   Catalog catalog;
   catalog.snapshots = {{.id = "old", .vm = kVm, .arrived_ms = kDayMs},

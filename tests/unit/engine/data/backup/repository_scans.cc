@@ -106,6 +106,18 @@ TEST_CASE_METHOD(ScanBench, "A prune explains as many missing points as it has r
   CHECK(record().loss.has_value() == (gone == 2));
 }
 
+TEST_CASE_METHOD(ScanBench, "A failed prune explains a loss only if its removal had begun") {
+  back_up();
+  back_up();
+  scan();
+  const bool untouched = GENERATE(false, true);
+  end(begin({Kind::prune, std::nullopt, "vault"}),
+      {.error = BackupError::repository_unreachable, .untouched = untouched});
+  listed.erase(listed.begin());
+  scan();
+  CHECK(record().loss.has_value() == untouched);
+}
+
 TEST_CASE_METHOD(ScanBench, "A scan beside the deletion of the newest point reports no loss") {
   back_up();
   scan();
