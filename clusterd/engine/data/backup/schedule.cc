@@ -139,6 +139,10 @@ Duration retry_delay(const ClusterState& state, const BackupTask& task, BackupEr
   if (const auto job = next_job(state, task); job && job->interval != Duration(0)) {
     limit = std::min(limit, job->interval);
   }
+  // A VM that is at the other site has no next backup, but it may return at any time.
+  const bool is_backup = task.kind == BackupJobKind::backup && task.vm;
+  const BackupPolicy* policy = is_backup ? backup_policy(state, *task.vm) : nullptr;
+  if (policy != nullptr && policy->every != Duration(0)) limit = std::min(limit, policy->every);
   // An operator who cancels a job does not want it to begin again at once.
   if (error == BackupError::cancelled) return limit;
   if (error == BackupError::preempted) return std::min<Duration>(limit, 10s);
