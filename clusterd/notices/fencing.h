@@ -127,6 +127,7 @@ CLUSTERD_NOTICE(daemon_down_fence_blocked, (outlook, reason),
                 "{outlook}; the node is not fenced: {reason}");
 CLUSTERD_NOTICE(daemon_down_no_fence_device, (), "it has no fence device");
 CLUSTERD_NOTICE(daemon_down_on_other_node, (other), "the daemon on {other} is also unavailable");
+CLUSTERD_NOTICE(daemon_down_needed_for_quorum, (other), "{other} would lose quorum");
 
 // What would happen if this node were isolated.
 CLUSTERD_NOTICE(isolation_fence_race, (),

@@ -4,12 +4,28 @@
 
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
+
+// Returns a member that would lack quorum without the node `id`, or nullopt. Corosync's own
+// threshold covers two_node, and each member has its own connection to a quorum device.
+// Precondition: all other nodes are members.
+std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId id) {
+  std::uint64_t remaining = 0;
+  for (const auto& [other, votes] : state.view.votes) remaining += other == id ? 0 : votes;
+  for (const auto& [other, member] : state.view.members) {
+    const VoteStatus& status = state.nodes.at(other).facts.votes;
+    const bool keeps = status.quorum == 0 ? synced_vote_majority(state, id)  // not reported yet
+                                          : remaining + status.device_votes >= status.quorum;
+    if (!keeps) return other;
+  }
+  return std::nullopt;
+}
 
 // A fence helps only if the fault is local to this node. If the daemon fails on several nodes,
 // fencing them one after another would destroy the quorum.
@@ -22,16 +38,34 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
     if (other == id || synced_member(state, other) != nullptr) continue;
     return notice::daemon_down_on_other_node(node_name(state, other));
   }
+  if (const auto other = member_losing_quorum(state, id)) {
+    return notice::daemon_down_needed_for_quorum(node_name(state, *other));
+  }
   if (!state.is_armed()) return disarm_notice(state);
   return fence_blocker(state, now);
 }
 
-// Returns whether the node ran nothing that a fence would end, when its daemon last reported.
+// The destination of an external migration is unknown, so it may be any node without a daemon.
+bool may_have_migrated_externally(const VmState& vm) {
+  return (vm.hold && vm.hold->cause != HoldCause::restored) || is_migrating_out(vm);
+}
+
+// Returns whether a receiving node is known to run nothing that a fence would end. Its boot has
+// completed an inventory before it took the role, but unless the daemon was seen to die, the node
+// may have booted again since.
 bool has_no_guests(const ClusterState& state, NodeId id) {
   const NodeState& node = state.nodes.at(id);
+  if (!node.daemon_died || !node.facts.problem.empty()) return false;
   return node.facts.undeclared.empty() && node.resources.empty() &&
-         std::ranges::none_of(state.vms.on(id), [&](const auto& vm) {
-           return vm.second.holders.contains({id, node.boot});
+         std::ranges::none_of(state.vms, [&](const auto& vm) {
+           return vm.second.holders.contains({id, node.boot}) || vm.second.awaiting.contains(id) ||
+                  may_have_migrated_externally(vm.second);
+         });
+}
+
+bool waits_for_activation(const PlanState& plan) {
+  return plan.is_owner() && std::ranges::any_of(plan.vms, [](const auto& member) {
+           return member.second.disks == DiskRole::activating;
          });
 }
 
@@ -44,7 +78,8 @@ std::optional<PendingFence> receiving_node_fence(const ClusterState& state, Node
   const ClusterSettings& settings = state.config.cluster;
   for (const auto& [name, plan] : state.sites.plans) {
     if (node.loss || plan.receiving_node != NodeBoot{id, node.boot}) continue;
-    const bool may_end_guests = settings.on_daemon_death == OnDaemonDeath::fence && plan.is_owner();
+    const bool may_end_guests =
+        settings.on_daemon_death == OnDaemonDeath::fence && waits_for_activation(plan);
     if (!may_end_guests && !has_no_guests(state, id)) continue;
     const Duration wait = node.daemon_died ? kReceivingDaemonWait
                                            : std::max(kReceivingDaemonWait, settings.startup_wait);

@@ -14,6 +14,7 @@
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/standby_rules.h"
+#include "clusterd/notices/vm.h"
 
 namespace clusterd {
 namespace {
@@ -31,7 +32,16 @@ std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& 
   }));
 }
 
-using PlanCounts = std::map<NodeId, std::size_t>;  // for each synced member
+// Returns whether this is a synced member whose boot has completed an inventory. R22 relies on that
+// to fence it as idle. A boot that has the role has done so, even if its daemon has restarted.
+bool may_receive(const ClusterState& state, const NodeBoot& host) {
+  if (synced_member(state, host.node) == nullptr) return false;
+  return is_reporting(state, host) || std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
+           return plan.second.receiving_node == host;
+         });
+}
+
+using PlanCounts = std::map<NodeId, std::size_t>;  // for each member that may receive
 
 // Lower is better, and {0, false} is the best.
 std::pair<std::size_t, bool> receiving_handicap(const ClusterState& state, const PlanState& plan,
@@ -88,7 +98,7 @@ bool is_fit_for_replication(const ClusterState& state, NodeId node) {
 std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) {
   PlanCounts counts;
   for (const auto& [node, member] : state.view.members) {
-    if (member.phase == MemberPhase::synced) counts[node] = 0;
+    if (may_receive(state, {node, member.boot})) counts[node] = 0;
   }
   std::map<std::string, NodeId> chosen;
   std::vector<std::string> unassigned;
@@ -100,21 +110,9 @@ std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) 
       unassigned.push_back(name);
     }
   }
+  // No plan moves merely to even out the counts: the other node may be unable to use the journal.
   for (const std::string& name : unassigned) {
     ++counts.at(chosen[name] = best_receiving_node(state, state.sites.plans.at(name), counts));
-  }
-  if (!unassigned.empty()) return chosen;
-  // One plan moves at a time. Each move makes the counts more even, so none is ever reversed.
-  const auto fewest = std::ranges::min_element(counts, {}, &PlanCounts::value_type::second);
-  for (auto& [name, node] : chosen) {
-    const PlanState& plan = state.sites.plans.at(name);
-    const auto tests = state.sites.tests.find(name);
-    const bool busy = plan.operation || (tests != state.sites.tests.end() && tests->second.open);
-    if (busy || counts.at(node) < fewest->second + 2) continue;
-    const NodeId best = best_receiving_node(state, plan, counts);
-    if (counts.at(node) < counts.at(best) + 2 || is_unsteady(state, best)) continue;
-    node = best;
-    break;
   }
   return chosen;
 }
@@ -162,6 +160,9 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeReceivingNode& body) {
     if (auto blocker = view_blocker(state)) return blocker;
     if (plan.receiving_node || !needs_receiving_node(plan)) {
       return notice::plan_step_not_due(body.plan);
+    }
+    if (!may_receive(state, *host)) {
+      return notice::inventory_incomplete(node_name(state, host->node));
     }
     plan.receiving_node = host;
     demand_durable(state);

@@ -57,6 +57,14 @@ struct Lab {
   Notice blocker() {
     return daemon_down_fence(state(), NodeId(1), state().time).value().blocked_by.value();
   }
+  // Makes n1 the receiving node of a plan with the VM web.
+  PlanState& receive_plan() {
+    cluster.node_state("n1").daemon_died = true;
+    PlanState& plan = state().sites.plans["shop"];
+    plan.receiving_node = cluster.host("n1");
+    plan.vms[cluster.vm_id("web")].disks = DiskRole::replica;
+    return plan;
+  }
 };
 
 }  // namespace
@@ -107,6 +115,11 @@ TEST_CASE("daemon down: a blocked fence is neither planned nor accepted") {
     lab.cluster.lose("n3");
     CHECK(lab.blocker() == notice::daemon_down_on_other_node("n3"));
   }
+  SECTION("another node needs the vote") {
+    lab.cluster.node_state("n2").facts.votes = {.votes = 1, .quorum = 3, .device_votes = 2};
+    lab.cluster.node_state("n3").facts.votes = {.votes = 1, .quorum = 3, .device_votes = 0};
+    CHECK(lab.blocker() == notice::daemon_down_needed_for_quorum("n3"));
+  }
   SECTION("disarmed") {
     lab.state().disarm = Disarm{};
     CHECK(lab.blocker() == notice::cluster_disarmed);
@@ -123,6 +136,46 @@ TEST_CASE("daemon down: a blocked fence is neither planned nor accepted") {
         notice::daemon_down_fence_blocked(notice::vms_run_unmonitored(), lab.blocker()));
   CHECK_FALSE(lab.plans());
   CHECK(lab.rejection() == lab.blocker());
+}
+
+TEST_CASE("daemon down: a receiving node that may run a guest is not fenced as idle") {
+  Lab lab;
+  lab.cluster.settings([](ClusterSettings& s) { s.on_daemon_death = OnDaemonDeath::alert; });
+  lab.cluster.vm_state("web").holders.clear();
+  lab.cluster.run("web", "n2");
+  lab.receive_plan();
+  lab.state().time = lab.state().time + kReceivingDaemonWait;
+  REQUIRE(lab.plans());
+  VmState& web = lab.cluster.vm_state("web");
+  SECTION("an external migration is in progress") {
+    web.holders.begin()->second.migrating_out = true;
+  }
+  SECTION("an external migration has ended") {
+    web.holders.clear();
+    web.hold = Hold{HoldCause::migrated, NodeId(2), lab.state().time};
+  }
+  SECTION("it has not reported on a VM") {
+    web.awaiting.insert(NodeId(1));
+  }
+  SECTION("its libvirt was unusable") {
+    lab.cluster.node_state("n1").facts.problem = "timeout";
+  }
+  SECTION("it may have booted again") {
+    lab.cluster.node_state("n1").daemon_died = false;
+  }
+  CHECK_FALSE(daemon_down_fence(lab.state(), NodeId(1), lab.state().time));
+}
+
+TEST_CASE("daemon down: the guests of a receiving node end early only for a waiting failover") {
+  Lab lab;
+  PlanState& plan = lab.receive_plan();
+  plan.home = true;
+  DiskRole& disks = plan.vms.begin()->second.disks;
+  disks = DiskRole::live;
+  lab.state().time = lab.state().time + kReceivingDaemonWait;
+  CHECK_FALSE(lab.plans());
+  disks = DiskRole::activating;
+  CHECK(lab.plans());
 }
 
 }  // namespace daemon_down_test

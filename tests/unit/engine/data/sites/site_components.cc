@@ -1,6 +1,8 @@
+#include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/replication_executor.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
 #include "clusterd/notices/site_status.h"
+#include "clusterd/notices/vm.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
 #include "tests/support/two_sites.h"
@@ -115,6 +117,15 @@ TEST_CASE_METHOD(TwoSites, "replication executor: the role is durable before and
   daemon.step();
   CHECK_FALSE(daemon.only<ChangeReceivingNode>().keeps);
   CHECK(daemon.none<ConfigureReplication>());
+}
+
+TEST_CASE_METHOD(TwoSites, "replication executor: a boot takes the role only after an inventory") {
+  south.state().view.members.at(n1).inventory_done = false;
+  CHECK(choose_receiving_nodes(south.state()).at("shop") == n1);  // only its daemon has restarted
+  south.must(ChangeReceivingNode{"shop", false}, n1);
+  CHECK(choose_receiving_nodes(south.state()).at("shop") == n2);
+  CHECK(south.deliver(ChangeReceivingNode{"shop", true}, n1).rejection ==
+        notice::inventory_incomplete);
 }
 
 TEST_CASE_METHOD(TwoSites, "replication executor: a point counts only after the configuration") {
