@@ -38,9 +38,8 @@ std::optional<Notice> destructive_change(const ClusterState& state, const Standb
   return std::nullopt;
 }
 
-}  // namespace
-
-bool guards_points(const ClusterState& state, const std::string& name) {
+// An owner also has such points, until a failover has recovered all of its VMs.
+bool has_guarded_points(const ClusterState& state, const std::string& name) {
   const PlanState& plan = state.sites.plans.at(name);
   const auto site = state.config.sites.find(plan.site);
   if (site == state.config.sites.end() || !forbids_point_loss(site->second, name)) return false;
@@ -48,16 +47,22 @@ bool guards_points(const ClusterState& state, const std::string& name) {
   if (declared == state.config.recovery_plans.end() || !declared->second.storage_adapter.empty()) {
     return false;
   }
-  if (plan.is_owner() || (plan.operation && plan.operation->kind == SiteOpKind::failback)) {
-    return false;
-  }
+  if (plan.operation && plan.operation->kind == SiteOpKind::failback) return false;
   return std::ranges::any_of(plan.vms, [](const auto& vm) { return vm.second.has_point; });
 }
 
+}  // namespace
+
+bool guards_points(const ClusterState& state, const std::string& name) {
+  return !state.sites.plans.at(name).is_owner() && has_guarded_points(state, name);
+}
+
 bool refuses_handover(const ClusterState& state, const std::string& name) {
+  const PlanState& plan = state.sites.plans.at(name);
   const PlanView* view = peer_view(state, name);
-  return view != nullptr && view->generation > state.sites.plans.at(name).generation &&
-         !view->is_owner() && guards_points(state, name);
+  // A cleared owner only adopts the generation, and activates no point.
+  return view != nullptr && view->generation > plan.generation && !view->is_owner() &&
+         !plan.cleared && has_guarded_points(state, name);
 }
 
 std::optional<Notice> refused_request(const ClusterState& state, const std::string& name) {

@@ -98,10 +98,15 @@ std::vector<std::string> members_to_activate(const ClusterState& state, const Pl
   });
 }
 
-PlanStep switchover_step(const ClusterState& state, const PlanState& plan, const PlanView* view) {
+PlanStep switchover_step(const ClusterState& state, const std::string& name, const PlanView* view) {
+  const PlanState& plan = state.sites.plans.at(name);
   const SiteOperation& operation = *plan.operation;
   if (operation.request && (view == nullptr || view->request != operation.request)) {
     return EndSiteOperation{notice::plan_cancelled(), true};
+  }
+  // V8: after a handover that the other site refuses, the VMs would run at neither site.
+  if (view != nullptr && view->guards_points) {
+    return EndSiteOperation{notice::plan_peer_guards_points(name, plan.site)};
   }
   if (may_hand_over(state, plan) && operation.phase == SitePhase::sending) {
     return SitePhase::handed_over;
@@ -140,7 +145,7 @@ PlanStep next_step(const ClusterState& state, const std::string& name, ClusterTi
   switch (operation.phase) {
     case SitePhase::stopping:
     case SitePhase::sending:
-      return switchover_step(state, plan, view);
+      return switchover_step(state, name, view);
     case SitePhase::handed_over:
       if (!agrees || !view->cleared || view->busy) return {};
       if (view->failed) return EndSiteOperation{notice::plan_failed_at_peer(plan.site)};
@@ -265,6 +270,10 @@ std::optional<Notice> operation_blocker(const ClusterState& state, const std::st
   const bool local =
       operation.phase == SitePhase::activating || operation.phase == SitePhase::starting;
   if (!local && !site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);
+  const PlanView* view = peer_view(state, name);
+  if (operation.phase == SitePhase::handed_over && view != nullptr && view->guards_points) {
+    return notice::plan_peer_guards_points(name, plan.site);
+  }
   if (auto blocker = access_blocker(state, plan)) return blocker;
   if (!operation.errors.empty()) {
     const auto& [vm, error] = *operation.errors.begin();

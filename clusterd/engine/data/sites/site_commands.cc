@@ -4,8 +4,10 @@
 #include <utility>
 
 #include "clusterd/engine/data/offers/after_start.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/operations.h"
+#include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -64,6 +66,11 @@ bool settles_dispute(const ClusterState& state, const SiteCommand& request) {
          request.confirm_down.empty() && is_disputed(state, request.plan);
 }
 
+// V8: a handover may arrive just after the cancellation of its failback. Another one accepts it.
+bool accepts_handover(const ClusterState& state, const SiteCommand& request) {
+  return request.kind == SiteOpKind::failback && refuses_handover(state, request.plan);
+}
+
 // P5
 std::optional<Notice> confirmation_blocker(const ClusterState& state, const std::string& site,
                                            const SiteCommandEntry& order) {
@@ -115,6 +122,7 @@ std::optional<Notice> reprotect_blocker(const ClusterState& state, const PlanSta
     return notice::plan_needs_home_site(name, plan.site);
   }
   if (!site_reachable(state, plan.site)) return notice::plan_peer_unreachable(plan.site);
+  if (accepts_handover(state, request)) return std::nullopt;
   const PlanView* view = peer_view(state, name);
   if (view == nullptr || view->generation != plan.generation || !view->cleared || view->busy) {
     return notice::plan_peer_not_ready(name, plan.site);
@@ -285,6 +293,9 @@ std::optional<Notice> on(ApplyContext& entry, const SiteCommandEntry& body) {
     claim_plan(state, plan, request);
   } else if (request.kind == SiteOpKind::switchover) {
     open_operation(state, request.plan, request.kind, SitePhase::stopping);
+  } else if (accepts_handover(state, request)) {
+    open_operation(state, request.plan, request.kind, SitePhase::requesting);
+    update_plans(state);
   } else {
     begin_reprotect(state, plan, request);
   }

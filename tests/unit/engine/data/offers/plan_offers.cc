@@ -4,6 +4,7 @@
 #include "clusterd/engine/data/offers/offer_receiver.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/whatif/site_forecast.h"
@@ -169,6 +170,28 @@ TEST_CASE_METHOD(TwoSites, "offers: a forged claim during a failover keeps guard
   CHECK(member.disks == DiskRole::replica);
   CHECK(member.has_point);
   CHECK(member.term == PlanGeneration(0));
+}
+
+TEST_CASE_METHOD(TwoSites, "offers: a forged handover activates no guarded point of an owner") {
+  receive();
+  Site& north = cluster.state().config.sites.at("north");
+  north.min_point_age = std::chrono::hours(1);
+  const bool consents = GENERATE(false, true);
+  if (consents) north.allow_point_loss = {"shop"};
+  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  // A cold start has followed a failover, which was cancelled or is still open.
+  const DiskRole disks = GENERATE(DiskRole::replica, DiskRole::activating);
+  PlanState& plan = cluster.state().sites.plans.at("shop");
+  plan.generation = PlanGeneration(1);
+  plan.vms.at(kDb) = PlanMember{{disks, true}};
+  SiteView view;
+  view.answers = state().sites.peers.at("north").question;
+  view.plans["shop"] = {.home = true, .generation = PlanGeneration(3), .vacated = true};
+  cluster.must(ReportSiteContact{"north", view});
+  const PlanState& after = state().sites.plans.at("shop");
+  CHECK(after.operation.has_value() == consents);
+  CHECK(after.vms.at(kDb).disks == (consents ? DiskRole::activating : disks));
+  CHECK(refused_request(state(), "shop").has_value() != consents);
 }
 
 TEST_CASE_METHOD(TwoSites, "offers: a VM that an operator has stopped is offered as stopped") {
