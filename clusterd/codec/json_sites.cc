@@ -65,6 +65,9 @@ void describe(JsonObject& out, const RecoveryPlanReport& plan) {
   out("cleared", plan.cleared);
   out("blocked_by", plan.blocked_by);
   out("rpo_ms", plan.rpo);
+  out("instant_every_ms", plan.instant_every);
+  out("instant_time", plan.instant, "The newest instant of which all VMs have a recovery point.");
+  out("instant_alarm", plan.instant_alarm);
   out("state", plan.state);
   out("reason", plan.reason);
   out("protected", plan.state == ReplicaCondition::ok);

@@ -114,7 +114,8 @@ class Controller::Impl final : public StepContext, public Components {
     resources.reconcile(*this);
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
     replication.reconcile(*this, cleanup.is_active());
-    site_tests.reconcile(*this);  // a test needs the replicas that were just configured
+    // A test needs the replicas that were just configured.
+    site_tests.reconcile(*this, replication.observed());
     vms.dispatch(*this, [this](const VmId& vm, VmOpKind op) {
       return backups.delays(*this, vm, op) || replication.delays(*this, vm, op);
     });

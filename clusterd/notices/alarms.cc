@@ -235,6 +235,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl site test {plan}"},
     {"alarm_replica_not_compared", warning, "ReplicaCheck", "Find the cause",
      "clusterctl site status {plan}"},
+    {"alarm_plan_instant_late", warning, "PlanInstantLate", "Find the cause",
+     "clusterctl site status {plan}"},
     {"alarm_replica_late", warning, "ReplicaLate", "Find the cause",
      "clusterctl site status {plan}"},
     // Tasks.

@@ -19,6 +19,12 @@ CLUSTERD_NOTICE(config_allowed_paths_overlap, (path, site),
                 "{path} overlaps a path that is allowed for the site {site}");
 CLUSTERD_NOTICE(config_unknown_site, (site), "the site {site} is not declared under `sites`");
 CLUSTERD_NOTICE(config_vm_in_two_plans, (vm, plan), "{vm} is already in the recovery plan {plan}");
+CLUSTERD_NOTICE(config_instant_with_adapter, (),
+                "a plan with a storage_adapter cannot have shared instants. Remove one of the two "
+                "keys");
+CLUSTERD_NOTICE(config_instant_needs_history, (needed),
+                "a shared instant would expire before the next one arrives. Set history to at "
+                "least {needed}, or shorten instant_every");
 CLUSTERD_NOTICE(config_plan_too_large, (vms, size),
                 "a plan may have at most {vms} VMs, with {size} of domain XML. Split it");
 CLUSTERD_NOTICE(config_vm_not_in_plan, (vm), "{vm} is not in this plan");

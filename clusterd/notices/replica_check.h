@@ -1,4 +1,4 @@
-// The alarms about the comparison of replicas with the disks of their VMs.
+// The alarms about replicas that are current, but may not have the expected content.
 #pragma once
 
 #include "clusterd/base/notice.h"
@@ -13,5 +13,8 @@ CLUSTERD_NOTICE(alarm_replica_difference, (plan, vm, size, found),
 CLUSTERD_NOTICE(alarm_replica_not_compared, (plan, vm, since, period),
                 "A part of the replica of {vm} in plan {plan} has not been compared with its disks "
                 "since {since}, although compare_every is {period}");
+CLUSTERD_NOTICE(alarm_plan_instant_late, (plan, period, last),
+                "The VMs of plan {plan} share no recent recovery point, although instant_every is "
+                "{period}{last:?. Their last shared instant is %}");
 
 }  // namespace clusterd::notice

@@ -43,6 +43,9 @@ CLUSTERD_NOTICE(plan_replica_late, (vm, age, rpo),
                 "The newest recovery point of {vm} is {age} old, which exceeds the RPO of {rpo}. "
                 "The VMs would be down until the rest is sent. Wait for replication to catch up, "
                 "or use --force");
+CLUSTERD_NOTICE(plan_replica_failing, (vm, cause),
+                "The replication of {vm} is failing, so the VMs could stay down. Remove the cause, "
+                "or use --force. Cause: {cause}");
 CLUSTERD_NOTICE(plan_peer_diverged, (plan, site),
                 "The disks at site {site} are not a replica. At {site}, run: clusterctl site "
                 "reprotect {plan}");
@@ -54,6 +57,10 @@ CLUSTERD_NOTICE(plan_vms_not_vacated, (plan),
                 "status");
 CLUSTERD_NOTICE(plan_has_no_points, (plan),
                 "This site has no recovery point of any VM of recovery plan {plan}");
+CLUSTERD_NOTICE(plan_has_no_instant, (plan),
+                "This site knows no recent instant that all VMs of recovery plan {plan} share. Add "
+                "--newest to start each VM from its own newest point, or choose a --point from: "
+                "clusterctl site points {plan}");
 CLUSTERD_NOTICE(plan_has_no_history, (plan),
                 "The storage replicates recovery plan {plan}, so no earlier point can be chosen");
 CLUSTERD_NOTICE(plan_has_only_old_disks, (plan, site),

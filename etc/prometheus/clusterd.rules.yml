@@ -459,6 +459,13 @@ groups:
           summary: "The replica of VM {{ $labels.vm }} has differed, or is not compared in time"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReplicaCheck.html
 
+      - alert: ClusterdPlanInstantLate
+        expr: clusterd:alarm{runbook="PlanInstantLate"}
+        for: 5m
+        annotations:
+          summary: "The VMs of plan {{ $labels.plan }} share no recent recovery point"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanInstantLate.html
+
       - alert: ClusterdPlanNotReady
         expr: clusterd:alarm{runbook="PlanNotReady"}
         for: 10m

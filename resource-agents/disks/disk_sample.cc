@@ -1,4 +1,5 @@
 #include "resource-agents/disks/disk_sample.h"
+#include "resource-agents/libvirt/brief_pause.h"
 
 #include <fmt/core.h>
 #include <libvirt/libvirt-qemu.h>
@@ -65,6 +66,7 @@ std::optional<bool> is_monitor_hung(libvirt::Session& session, virDomainPtr doma
   }
   const bool late = info.stateTime >= static_cast<std::uint64_t>(limit.count());
   if (info.state != VIR_DOMAIN_CONTROL_OCCUPIED || !late) return false;
+  if (libvirt::has_brief_pause(libvirt::id_of(domain))) return true;  // its flush hangs
   // An internal snapshot occupies the monitor for minutes, and libvirt pauses the guest for it.
   int state = 0;
   const int read = session.call("virDomainGetState",

@@ -11,6 +11,7 @@
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
+#include "resource-agents/libvirt/brief_pause.h"
 #include "resource-agents/libvirt/domain_xml.h"
 
 namespace clusterd::libvirt {
@@ -31,6 +32,14 @@ AgentFailure last_agent_failure(const std::string& doing) {
   // Only libvirt's own message is classified, because `doing` may mention the agent too.
   return {agent_failure_kind(last_error_code(), virGetLastErrorMessage()),
           last_error(doing).message};
+}
+
+// libvirt sends nothing to the agent of a paused guest, so such a call can be repeated.
+template <class Call>
+auto call_agent(Session& session, const char* name, VmId vm, const Call& call) {
+  return outside_brief_pause(
+      vm, [&] { return session.call(name, call); },
+      [](const auto&) { return last_error_code() == VIR_ERR_OPERATION_INVALID; });
 }
 
 // Agents before QEMU 6.0 report a command as "disabled" both if the guest is frozen and if its
@@ -108,7 +117,7 @@ AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
   // every command, so any cheap command serves as a ping.
   long long seconds = 0;
   unsigned int nanoseconds = 0;
-  const int returned = session.call("virDomainGetTime", [&] {
+  const int returned = call_agent(session, "virDomainGetTime", vm, [&] {
     return virDomainGetTime(domain.get(), &seconds, &nanoseconds, 0);
   });
   if (returned < 0) return last_agent_failure("guest agent ping failed");
@@ -121,7 +130,7 @@ AgentReply<std::string> run_agent_command(Session& session, VmId vm, const std::
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   if (!set_agent_timeout(session, domain.get(), timeout))
     return last_agent_failure(kCannotSetTimeout);
-  const Text reply(session.call("virDomainQemuAgentCommand", [&] {
+  const Text reply(call_agent(session, "virDomainQemuAgentCommand", vm, [&] {
     return virDomainQemuAgentCommand(domain.get(), json.c_str(), whole_seconds(timeout), 0);
   }));
   if (reply) return std::string(reply.get());
@@ -141,9 +150,10 @@ AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm, D
     return last_agent_failure(kCannotSetTimeout);
   const std::set<std::string> macs = macs_of(session, domain.get());
   FreeInterfaces interfaces;
-  session.count("virDomainInterfaceAddresses");
-  interfaces.count = virDomainInterfaceAddresses(domain.get(), &interfaces.list,
-                                                 VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT, 0);
+  interfaces.count = call_agent(session, "virDomainInterfaceAddresses", vm, [&] {
+    return virDomainInterfaceAddresses(domain.get(), &interfaces.list,
+                                       VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT, 0);
+  });
   if (interfaces.count < 0) return last_agent_failure("guest agent address query failed");
   std::vector<std::string> known;
   std::vector<std::string> others;

@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "clusterd/base/text.h"
+#include "resource-agents/libvirt/brief_pause.h"
 #include "resource-agents/libvirt/domain_xml.h"
 #include "resource-agents/libvirt/external_migration.h"
 #include "resource-agents/libvirt/guard_files.h"
@@ -37,7 +38,7 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   int state = 0;
   int reason = 0;
   const int returned = session.call("virDomainGetState",
-                                    [&] { return virDomainGetState(domain, &state, &reason, 0); });
+                                    [&] { return read_lasting_state(domain, &state, &reason); });
   if (returned < 0) {
     if (last_error_code() == VIR_ERR_NO_DOMAIN) return Reply(std::nullopt);
     return last_error("cannot read the state of domain " + vm.str());

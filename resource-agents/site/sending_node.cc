@@ -38,6 +38,7 @@ struct SendingWork {
   Duration period{0};
   SentVm sent;
   Duration compare_every{0};
+  Duration instant_every{0};
 
   friend bool operator==(const SendingWork&, const SendingWork&) = default;
 };
@@ -54,7 +55,8 @@ SendingWork work_of(const std::string& name, const SentPlan& plan, const PeerSit
           reached,
           plan.declaration.rpo / kCyclesPerRpo,
           sent,
-          plan.declaration.compare_every};
+          plan.declaration.compare_every,
+          plan.declaration.instant_every};
 }
 
 }  // namespace
@@ -124,7 +126,8 @@ class SendingThread {
     hooks.waiting = [this](const std::string& cause) { report(cause); };
     hooks.has_stayed_stopped = [this] { return await_acceptance(); };
     DeltaSender sender(source, hooks, std::min(kMaxRoundBytes, options.scratch_reserve),
-                       {work_.compare_every, std::min(work_.period / 4, kLongestSliceTime)});
+                       {work_.compare_every, std::min(work_.period / 4, kLongestSliceTime)},
+                       InstantSchedule(work_.instant_every, work_.period));
     for (Duration time = source.active() ? Duration(0) : kStoppedVmDelay;; time = cycle(sender)) {
       pause(time);
       const std::lock_guard lock(mutex_);
@@ -162,6 +165,7 @@ class SendingThread {
       report_.newest = point.value();
       report_.transfer = {};
       report_.check = sender.check();
+      report_.instants = sender.instants();
     } else if (interrupted()) {
       return Duration(0);
     }
@@ -185,9 +189,12 @@ class SendingThread {
       return std::chrono::floor<Duration>(libvirt::Clock::now() - begun);
     };
     const Duration due = sender.check_due_in().value_or(work_.period);
-    const Status prepared = sender.prepare_check(begun + 2 * work_.period - elapsed());
+    const auto idle_until = begun + 2 * work_.period - elapsed();
+    const auto instant = sender.instant_cycle_time().value_or(idle_until);
+    const Status prepared = sender.prepare_check(std::min(idle_until, instant));
     if (!prepared && !interrupted()) report(prepared.error().message);
-    return std::min(work_.period - elapsed(), std::max(due, kLongestSliceTime));
+    return std::min({work_.period - elapsed(), std::max(due, kLongestSliceTime),
+                     std::chrono::floor<Duration>(instant - libvirt::Clock::now())});
   }
 
   [[nodiscard]] bool interrupted() const { return retired_ || task_is_new_ || runner_->stopping(); }

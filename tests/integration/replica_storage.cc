@@ -133,6 +133,7 @@ TEST_CASE("A sender learns that the journal's file system is full, and continues
   Bench bench;
   const SmallFileSystem journal(bench.plan.site.journal_dir);
   bench.plan.site.journal_size = 1;
+  bench.plan.declaration.rpo = std::chrono::hours(1);
   const ClusterTime first = bench.replicate({{"vda", bench.noise(6U << 20)}}, 4);
   const std::string disk = bench.noise(6U << 20);
   CHECK(bench.send({{"vda", disk}}, 4).code == DataCode::journal_full);
@@ -143,6 +144,23 @@ TEST_CASE("A sender learns that the journal's file system is full, and continues
   CHECK_FALSE(bench.observed()->error.empty());
   Bench::run({"mount", "-o", "remount,size=20m", journal.path});
   CHECK(bench.ask(QueryReplica{}).status.next_part == refusal.status.next_part);
+  bench.replicate({{"vda", disk}}, 4);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK((bench.read_disk("vda") == disk));
+}
+
+TEST_CASE("A delta that has filled the journal's file system gives way to a smaller one") {
+  Bench bench;
+  const SmallFileSystem journal(bench.plan.site.journal_dir);
+  bench.plan.site.journal_size = 1;
+  bench.plan.declaration.rpo = Duration(1000);
+  std::string disk = bench.noise(6U << 20);
+  const ClusterTime first = bench.replicate({{"vda", disk}}, 4);
+  REQUIRE(bench.send({{"vda", bench.noise(6U << 20)}}, 4).code == DataCode::journal_full);
+  Bench::await([&] { return bench.ask(QueryReplica{}).code == DataCode::ok; });
+  CHECK(bench.ask(QueryReplica{}).status.upload.empty());
+  CHECK(bench.observed()->newest == first);
+  disk.replace(0, 1U << 20, bench.noise(1U << 20));
   bench.replicate({{"vda", disk}}, 4);
   REQUIRE_FALSE(bench.activate().error);
   CHECK((bench.read_disk("vda") == disk));

@@ -124,6 +124,7 @@ LAYERS = {
                                             "resource-agents/libvirt/guest_agent.h"],
                                     ["curl/", "nlohmann/"], system=True),
     "resource-agents/disks": Layer(EDGE + ["clusterd/os", "clusterd/domain",
+                                           "resource-agents/libvirt/brief_pause.h",
                                            "resource-agents/libvirt/session.h",
                                            "resource-agents/libvirt/secrets.h",
                                            "resource-agents/libvirt/worker_pool.h"],

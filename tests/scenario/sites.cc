@@ -27,8 +27,9 @@ void Player::declare_plan(Declarations& all, const Words& words) {
       plan.placement.rules = value_of<StandbyRules>(value);
       continue;
     }
-    if (key == "compare_every") {
-      plan.compare_every = std::chrono::duration_cast<Duration>(span(value));
+    if (key == "compare_every" || key == "instant_every") {
+      Duration& period = key == "compare_every" ? plan.compare_every : plan.instant_every;
+      period = std::chrono::duration_cast<Duration>(span(value));
       continue;
     }
     auto& mapping =
@@ -66,6 +67,11 @@ void Player::add_sites() {
   commands_["release-replies"] = [this](const Words&) { site().release_replies(); };
   commands_["replication"] = [this](const Words& w) {
     site().faults().task_fails = either(word(w, 1), "fails", "works") ? 1000 : 0;
+  };
+  // instants vm1 missed
+  commands_["instants"] = [this](const Words& w) {
+    site().faults().instant_missed[sim::vm_id(vm_number(word(w, 1)))] =
+        either(word(w, 2), "missed", "taken") ? 1000 : 0;
   };
   commands_["lose-journal"] = [this](const Words& w) {
     site().disk(sim::vm_id(vm_number(word(w, 1)))).journal.clear();
@@ -110,6 +116,7 @@ void Player::site_command(const Words& words) {
   request.overwrite = has("--yes");
   request.use_old_disks = has("--use-old-disks");
   request.force = has("--force");
+  request.newest = has("--newest");
   request.dry_run = has("--dry-run");
   site_client_ = site().command(running_node(word(words, 1)).id(), request);
   await_site_reply(has("--no-wait") ? sim::SimTime(0) : std::chrono::minutes(3));
@@ -135,6 +142,11 @@ std::string Player::check_site(const Words& condition) const {
   } else if (what == "received-by") {
     holds =
         plan->receiving_node && plan->receiving_node->node.value == node_number(word(condition, 3));
+  } else if (what == "recovered") {
+    std::set<sim::SimTime> moments;
+    for (const auto& [vm, member] : plan->vms) moments.insert(site().disk(vm).recovered_from);
+    holds = !moments.contains(sim::SimTime(0)) &&
+            (moments.size() == 1) == either(word(condition, 3), "together", "apart");
   } else if (what == "cleared") {
     holds = plan->cleared;
   } else if (what == "testing") {

@@ -503,6 +503,7 @@ RunResult run_two_sites(const RunOptions& options) {
   make_home_site(home_options);
   SimCluster home(std::move(home_options));
   SimSitePair sites(home, std::move(recovery_options));
+  if (prng.chance(250)) sites.renew_certificates_after(seconds(prng.between(60, 500)));
   RunResult result;
   run_site_phases(sites, options, result);
   collect_result(home, result);

@@ -78,8 +78,14 @@ void SimSite::release_replies() {
 
 ClientId SimSite::command(NodeId via, const SiteCommand& request) {
   env_.trace.log([&] {
-    return fmt::format("{}      site {} {}", name_of(via), yaml_value(request.kind), request.plan);
+    return fmt::format("{}      site {} {}{}", name_of(via), yaml_value(request.kind), request.plan,
+                       request.newest ? " --newest" : "");
   });
+  // A resume with old disks also activates the replicas that the plan has beside them.
+  const bool resumes_old = request.kind == SiteOpKind::resume && request.use_old_disks;
+  if (request.point || request.newest || resumes_old) {
+    chosen_points_[request.plan].insert(request.point);
+  }
   const SimNode& node = cluster_.node(via);
   if (node.running() && node.state().sites.plans.contains(request.plan) && !request.dry_run) {
     for (const auto& [vm, member] : node.state().sites.plans.at(request.plan).vms) {
@@ -205,6 +211,14 @@ void SimSite::give_up_points(NodeId node, VmId vm) {
   if (!forbids_point_loss(state.config.sites.at(peer_->name()), plan)) return;
   fail("V8", name_of(node) + " gives up the recovery points of " + name_of(vm) +
                  ", although no operator at its site has agreed");
+}
+
+void SimSite::check_same_moment(const std::string& plan, VmId vm, std::optional<ClusterTime> wanted,
+                                const SimRecoveryPoint& point) {
+  // A switchover needs no instant, even if a failover has to complete it.
+  if (chosen_points_[plan].contains(wanted) || (!wanted && point.is_final)) return;
+  if (moments_.try_emplace(plan, point.taken).first->second == point.taken) return;
+  fail("V9", name_of(vm) + " is recovered from another moment than the other VMs of " + plan);
 }
 
 void SimSite::check_replica_delta(NodeId from, VmId vm, SimVersion content) {

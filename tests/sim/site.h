@@ -34,6 +34,9 @@ struct SimRecoveryPoint {
   SimVersion content = 0;
   ReplicaCheck check{};
   ClusterTime received{};  // by the clock of the receiving node
+  SimTime taken{0};        // the true time at which the guest had this content
+  bool is_shared = false;  // `time` names an instant of the plan
+  bool is_final = false;   // it has the content of a final delta, or of a handover
 };
 
 // The size of a VM's disks for the check of its replica.
@@ -55,8 +58,9 @@ struct SimSiteDisk {
   // The blocks in which a replica differs from its VM although no bitmap marks them, each with the
   // number of sweeps that have ended since.
   std::map<std::uint64_t, std::uint32_t> differences;
-  std::string guarded_in{};  // the plan, if the journal has received a point under a guard
-  bool released = false;     // an operator at this site has ordered a use of the points
+  std::string guarded_in{};   // the plan, if the journal has received a point under a guard
+  bool released = false;      // an operator at this site has ordered a use of the points
+  SimTime recovered_from{0};  // the `taken` of the point that was last activated
 };
 
 // Probabilities in thousandths.
@@ -67,6 +71,7 @@ struct SimSiteFaults {
   std::uint32_t late = 0;
   std::uint32_t task_fails = 0;
   std::uint32_t adapter_slow = 0;  // a task or a new configuration takes up to a minute
+  std::map<VmId, std::uint32_t> instant_missed;
 };
 
 // What both sites share.
@@ -144,6 +149,12 @@ class SimSite final : public WorldObserver {
   // Records that the node discards or activates the journal. V8: the other site alone cannot cause
   // that while this site has a minimum age for its points.
   void give_up_points(NodeId node, VmId vm);
+  // V9: all VMs of a plan with shared instants are activated with the data of one moment, unless an
+  // operator has chosen their points. `wanted` is the time that the daemon has asked for.
+  void check_same_moment(const std::string& plan, VmId vm, std::optional<ClusterTime> wanted,
+                         const SimRecoveryPoint& point);
+  // Records that the site is the standby of the plan, so that its next failover has a new moment.
+  void forget_moment(const std::string& plan) { moments_.erase(plan); }
   // D2: replica disks give no new recovery point. A daemon that has hung through a handover may
   // still read them, so this is checked when this site accepts such a delta from node `from`.
   void check_replica_delta(NodeId from, VmId vm, SimVersion content);
@@ -165,6 +176,10 @@ class SimSite final : public WorldObserver {
   SimSiteFaults faults_;
   bool superseded_ = false;
   std::map<VmId, SimSiteDisk> disks_;
+  std::map<std::string, SimTime> moments_;  // of the current failover of each plan
+  // The points that an operator has chosen for each plan; nullopt: the newest ones. They are kept
+  // for the whole run, because a command may take effect much later.
+  std::map<std::string, std::set<std::optional<ClusterTime>>> chosen_points_;
   std::map<NodeId, std::unique_ptr<SimSiteLink>> links_;
   std::map<NodeId, std::unique_ptr<SimReplication>> adapters_;
   std::size_t replies_to_hold_ = 0;

@@ -26,6 +26,13 @@ StandbyPlan simulated_standby(const SimSite& site, const PlanOffer& offer) {
 
 }  // namespace
 
+bool trust_each_other(const SiteCredentials& one, const SiteCredentials& other) {
+  const auto trusts = [](const SiteCredentials& own, const SiteCertificate& peer) {
+    return peer.authority == own.peer_authority || peer.authority == own.next_peer_authority;
+  };
+  return trusts(one, other.own) && trusts(other, one.own);
+}
+
 SiteLink* SimSiteLink::connect(Post post) {
   post_ = std::move(post);
   published_ = std::make_shared<PublishSiteView>();
@@ -83,7 +90,7 @@ void SimSiteLink::try_next_address() {
 }
 
 void SimSiteLink::receive_request(NodeId from, std::uint64_t request, const Sent& message) {
-  if (!paired_) return;
+  if (!paired_ || !trust_each_other(credentials_, site_.peer().link(from).credentials_)) return;
   report(*message);
   site_.transmit_reply(from, [&other = site_.peer().link(from), request, reply = published_] {
     other.receive_reply(request, reply);

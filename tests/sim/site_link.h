@@ -10,6 +10,9 @@
 
 namespace clusterd::sim {
 
+// Returns whether a TLS handshake between sites with these credentials succeeds.
+[[nodiscard]] bool trust_each_other(const SiteCredentials& one, const SiteCredentials& other);
+
 class SimSiteLink final : public SiteLink {
  public:
   using Post = std::function<void(Event)>;

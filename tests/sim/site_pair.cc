@@ -5,8 +5,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/data/sites/certificate_renewal.h"
 #include "clusterd/notices/render.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/site_link.h"
 
 namespace clusterd::sim {
 namespace {
@@ -35,6 +37,30 @@ SimOptions recovery_options(SimCluster& home, SimOptions options) {
   };
   name_site(options, kRecoverySite, kHomeSite);
   return options;
+}
+
+PairSite pairing_of(const SimSite& site, const char* authority, ClusterTime expires) {
+  return {site.peer().name(),
+          SiteCredentials{{authority, "certificate", Ciphertext("key"), kSimFirmwareKey, expires}}};
+}
+
+// Precondition: the site has an active node.
+const SiteCredentials& credentials_at(const SimSite& site) {
+  return site.cluster().authority()->state().sites.credentials.at(site.peer().name());
+}
+
+bool is_renewing(const SimSite& site) {
+  const ClusterState& state = site.cluster().authority()->state();
+  const SiteCredentials& own = credentials_at(site);
+  return own.next || own.peer_authority != credentials_at(site.peer()).own.authority ||
+         needs_next_certificate(state, site.peer().name(), state.time);
+}
+
+bool are_paired(const SimSite& one, const SimSite& other) {
+  return std::ranges::all_of(std::array{&one, &other}, [](const SimSite* site) {
+    const SimNode* best = site->cluster().authority();
+    return best != nullptr && best->state().sites.credentials.contains(site->peer().name());
+  });
 }
 
 std::string describe_plan(const SimSite& site, const std::string& name, const PlanState& plan) {
@@ -92,20 +118,36 @@ std::string SimSitePair::bootstrap() {
     if (std::string problem = cluster.bootstrap(); !problem.empty()) {
       return site->name() + ": " + problem;
     }
-    const SiteCredentials credentials{
-        {"authority", "certificate", Ciphertext("key"), kSimFirmwareKey, kCertificatesExpire}};
-    const ControlReply paired =
-        cluster.request(NodeId(1), PairSite{site->peer().name(), credentials});
+    ClusterTime expires = kCertificatesExpire;
+    if (renewal_after_) {
+      expires = cluster.node(1).wall_clock() + kSiteCertificateLifetime * 2 / 3 + *renewal_after_;
+    }
+    const ControlReply paired = cluster.request(NodeId(1), pairing_of(*site, "authority", expires));
     if (paired.code != ReplyCode::done) return "pair: " + describe_reply(paired);
   }
   recovery_cluster_.run_until([this] { return unsettled().empty(); }, std::chrono::minutes(5));
   return unsettled();
 }
 
+void SimSitePair::repair_pairing() {
+  if (!are_paired(home_, recovery_)) return;
+  const bool went_back = std::ranges::any_of(both(), [](const SimSite* site) {
+    return site->cluster().authority()->state().untrusted_since != ClusterTime{};
+  });
+  if (!went_back || trust_each_other(credentials_at(home_), credentials_at(recovery_))) return;
+  for (SimSite* site : both()) {
+    site->cluster().send(site->cluster().authority()->id(),
+                         pairing_of(*site, "second authority", kCertificatesExpire));
+  }
+}
+
 std::string SimSitePair::unsettled() const {
   for (const SimSite* site : {&home_, &recovery_}) {
     const std::string problem = site->cluster().unsettled();
     if (!problem.empty()) return site->name() + ": " + problem;
+  }
+  if (are_paired(home_, recovery_) && (is_renewing(home_) || is_renewing(recovery_))) {
+    return "the renewal of a certificate has not ended";
   }
   const auto& declared = home_.cluster().authority()->state().config.recovery_plans;
   for (const SimSite* site : {&home_, &recovery_}) {

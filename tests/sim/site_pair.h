@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <optional>
 #include <string>
 
 #include "tests/sim/cluster.h"
@@ -25,8 +26,14 @@ class SimSitePair {
   // Starts and pairs both sites, and waits until every VM of a plan has a recovery point. Returns a
   // description of the failure, or an empty string.
   [[nodiscard]] std::string bootstrap();
+  // Makes the renewal of the certificates due this long after bootstrap() has paired the sites.
+  void renew_certificates_after(Duration delay) { renewal_after_ = delay; }
+  // Acts as an operator who pairs the sites again, because one of them has gone back to an earlier
+  // state (R10) with credentials that the other one has replaced.
+  void repair_pairing();
   // Describes why the sites have not converged (L1). Returns an empty string if both clusters have,
-  // and every plan has one cleared owner, no open operation, and a replica of each VM.
+  // and every plan has one cleared owner, no open operation, and a replica of each VM, and no
+  // renewal of a certificate is due or in progress.
   [[nodiscard]] std::string unsettled() const;
   // Describes the recovery cluster and the plans, for the output of a failing test.
   [[nodiscard]] std::string describe() const;
@@ -40,6 +47,7 @@ class SimSitePair {
   SimCluster recovery_cluster_;
   SimSite home_;
   SimSite recovery_;
+  std::optional<Duration> renewal_after_;
 };
 
 // Returns the plan as the site's newest committed state has it, or nullptr.

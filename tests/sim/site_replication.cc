@@ -12,9 +12,38 @@ namespace {
 
 constexpr std::size_t kJournalPoints = 16;
 constexpr SimTime kDeltaTimeout = std::chrono::seconds(2);
+constexpr Duration kInstantLead{2000};  // from the announcement of an instant
 
 std::uint64_t newest_point_id(const SimSiteDisk& disk) {
   return disk.journal.empty() ? 0 : disk.journal.back().id;
+}
+
+std::set<ClusterTime> instants_in(const SimSiteDisk& disk) {
+  std::set<ClusterTime> instants;
+  for (const SimRecoveryPoint& point : disk.journal) {
+    if (point.is_shared) instants.insert(point.time);
+  }
+  return instants;
+}
+
+// As in VmReplica::commit(), the times of the points ascend unless the receiving clock steps back.
+void date_point(SimRecoveryPoint& point, std::optional<ClusterTime> instant,
+                const SimSiteDisk& disk) {
+  const ClusterTime newest = disk.journal.empty() ? ClusterTime{} : disk.journal.back().time;
+  point.is_shared = instant && *instant > newest && *instant <= point.received;
+  point.time = point.is_shared
+                   ? *instant
+                   : std::min(std::max(point.time, newest + Duration(1)), point.received);
+}
+
+// As JournalContent::select(). Returns nullptr if there is no such point.
+const SimRecoveryPoint* select_point(const SimSiteDisk& disk, std::optional<ClusterTime> time) {
+  const SimRecoveryPoint* found = nullptr;
+  for (const SimRecoveryPoint& point : disk.journal) {
+    if (point.is_shared && point.time == time) return &point;
+    if (!time || point.time <= *time) found = &point;
+  }
+  return found;
 }
 
 bool is_journal_of(const SimSiteDisk& disk, const KeptVm& kept) {
@@ -49,6 +78,7 @@ void SimReplication::disconnect() {
   applying_ = false;
   senders_.clear();
   receivers_.clear();
+  announcing_.clear();
   tests_.clear();
   waiting_tasks_.clear();
 }
@@ -180,13 +210,37 @@ SimReplication::Sender* SimReplication::sender_in(VmId vm, std::uint64_t cycle) 
 void SimReplication::begin_cycle(VmId vm, SimTime delay) {
   const std::uint64_t cycle = site_.new_number();
   senders_.at(vm).cycle = cycle;
+  senders_.at(vm).busy = false;
   in_daemon(delay, [this, vm, cycle] {
     if (Sender* sender = sender_in(vm, cycle)) send_delta(vm, *sender);
   });
 }
 
+// The announcement may arrive late, and the host may be frozen at the instant.
+void SimReplication::await_instant(const std::string& plan, ClusterTime name, SimTime at) {
+  if (env_.queue.now() >= at) return;
+  in_daemon(at - env_.queue.now(), [this, plan, name, at] {
+    if (env_.queue.now() != at || !wanted_.sent.contains(plan)) return;
+    std::vector<VmId> vms;  // the daemon may replace `wanted_` in reply to a sender's event
+    for (const auto& [vm, sent] : wanted_.sent.at(plan).vms) vms.push_back(vm);
+    for (const VmId& vm : vms) take_instant(vm, name);
+  });
+}
+
+// The cycle for an instant replaces the one that is scheduled.
+void SimReplication::take_instant(VmId vm, ClusterTime name) {
+  const auto found = senders_.find(vm);
+  if (found == senders_.end()) return;
+  Sender& sender = found->second;
+  if (!sender.cycle || sender.busy || sender.final_task || host_.outgoing.contains(vm)) return;
+  if (host_.active(vm) && host_.domains.at(vm).state != DomainState::running) return;
+  if (env_.prng.chance(site_.faults().instant_missed[vm])) return;
+  sender.cycle = site_.new_number();
+  send_delta(vm, sender, name);
+}
+
 // The delta goes to every address, and only the receiving node accepts it.
-void SimReplication::send_delta(VmId vm, Sender& sender) {
+void SimReplication::send_delta(VmId vm, Sender& sender, std::optional<ClusterTime> instant) {
   if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails)) {
     return end_cycle(vm, sender, "the capture has failed");
   }
@@ -200,6 +254,10 @@ void SimReplication::send_delta(VmId vm, Sender& sender) {
                                is_mixed ? kStaleVersion : site_.read(host_.id, vm, source)};
   Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
               point, host_.id,          site_.disk(vm).replica};
+  delta.instant = instant;
+  delta.point.taken = env_.queue.now();
+  delta.point.is_final = sender.final_task.has_value();
+  sender.busy = true;
   check_slice(delta, sender.compare_every);
   if (sender.active) return transmit(delta);
   sender.unaccepted = delta;
@@ -239,11 +297,12 @@ void SimReplication::transmit(const Delta& delta) {
   });
 }
 
-void SimReplication::confirm(const Delta& delta) {
+void SimReplication::confirm(const Delta& delta, const std::set<ClusterTime>& instants) {
   Sender* sender = sender_in(delta.vm, delta.point.id);
   if (sender == nullptr) return;
   sender->seen.newest = delta.point.time;
   sender->seen.check = delta.point.check;
+  sender->seen.instants = instants;
   ++sender->seen.bytes;
   end_cycle(delta.vm, *sender, std::nullopt);
 }
@@ -260,8 +319,12 @@ void SimReplication::end_cycle(VmId vm, Sender& sender, std::optional<std::strin
 void SimReplication::configure_receivers() {
   const std::map<VmId, Receiver> before = std::exchange(receivers_, {});
   for (const auto& [name, plan] : wanted_.kept) {
-    for (const auto& [vm, kept] : plan.vms)
-      receivers_[vm] = {plan.generation, kept, name, plan.site};
+    const bool has_instants = plan.declaration.instant_every > Duration(0);
+    for (const auto& [vm, kept] : plan.vms) {
+      receivers_[vm] = {plan.generation, kept, name, plan.site, has_instants};
+      if (kept.receives) site_.forget_moment(name);
+    }
+    if (has_instants && announcing_.insert(name).second) announce_instant(name);
   }
   for (std::uint32_t number = 1; number <= site_.cluster().options().vms; ++number) {
     const VmId vm = vm_id(number);
@@ -280,6 +343,24 @@ void SimReplication::configure_receivers() {
   }
 }
 
+// A real announcement is part of each reply to a sender. This one is a message to every address.
+void SimReplication::announce_instant(const std::string& plan) {
+  const auto kept = wanted_.kept.find(plan);
+  if (kept == wanted_.kept.end() || kept->second.declaration.instant_every == Duration(0)) {
+    announcing_.erase(plan);
+    return;
+  }
+  const ClusterTime name = site_.cluster().node(host_.id).wall_clock() + kInstantLead;
+  const SimTime at = env_.queue.now() + kInstantLead;
+  SimSite& peer = site_.peer();
+  for (std::uint32_t number = 1; number <= peer.cluster().options().nodes; ++number) {
+    site_.transmit(NodeId(number), [&other = peer.replication(NodeId(number)), plan, name, at] {
+      other.await_instant(plan, name, at);
+    });
+  }
+  in_daemon(kept->second.declaration.instant_every, [this, plan] { announce_instant(plan); });
+}
+
 void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   SimSiteDisk& disk = site_.disk(vm);
   if (is_read_only(disk, receiver.vm)) return;
@@ -293,6 +374,7 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   disk.journal.clear();
   if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
   disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
+  disk.journal.back().is_final = true;
 }
 
 void SimReplication::remove_foreign_disks() {
@@ -322,7 +404,12 @@ void SimReplication::receive(const Delta& delta) {
   }
   if (kept.vm.has_point && forbids_point_loss(kept.site, kept.plan)) disk.guarded_in = kept.plan;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
-  if (disk.journal.empty()) disk.storage = host_.id;
+  if (disk.journal.empty()) {
+    disk.storage = host_.id;
+  } else if (disk.journal.back().is_final && disk.journal.back().content == point.content) {
+    point.is_final = true;
+  }
+  if (kept.has_instants) date_point(point, delta.instant, disk);
   site_.repair_replica(delta.vm, delta.point.check, delta.repairs);
   site_.add_point(delta.vm, point);
   if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
@@ -330,8 +417,8 @@ void SimReplication::receive(const Delta& delta) {
   SimSiteDisk& source = peer.disk(delta.vm);
   if (source.content == delta.point.content) source.expendable = true;
   report_journal(delta.vm);
-  site_.transmit(delta.from,
-                 [&sender = peer.replication(delta.from), delta] { sender.confirm(delta); });
+  site_.transmit(delta.from, [&sender = peer.replication(delta.from), delta,
+                              instants = instants_in(disk)] { sender.confirm(delta, instants); });
 }
 
 void SimReplication::report_journal(VmId vm) {
@@ -341,6 +428,7 @@ void SimReplication::report_journal(VmId vm) {
     seen.newest = journal.back().time;
     seen.oldest = journal.front().time;
     seen.check = journal.back().check;
+    if (receivers_.at(vm).has_instants) seen.instants = instants_in(site_.disk(vm));
   }
   post_(ReplicationObserved{vm, seen});
 }
@@ -354,14 +442,16 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
   }
   if (env_.prng.chance(site_.faults().task_fails)) return end_task(request.task, "an I/O error");
   SimSiteDisk& disk = site_.disk(request.vm);
-  const auto point = std::find_if(disk.journal.rbegin(), disk.journal.rend(), [&](const auto& one) {
-    return !request.point || one.time <= *request.point;
-  });
-  if (point == disk.journal.rend()) return end_task(request.task, "there is no such point");
+  const SimRecoveryPoint* point = select_point(disk, request.point);
+  if (point == nullptr) return end_task(request.task, "there is no such point");
   if (!is_journal_of(disk, receiver->second.vm)) return end_task(request.task, "a later journal");
   if (!disk.activated) {
     env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
     disk.content = site_.has_disks(host_.id, request.vm) ? point->content : kStaleVersion;
+    disk.recovered_from = point->taken;
+    if (receiver->second.has_instants && !request.planned) {
+      site_.check_same_moment(request.plan, request.vm, request.point, *point);
+    }
     site_.give_up_points(host_.id, request.vm);
     disk.replica = false;
     disk.expendable = true;

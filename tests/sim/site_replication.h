@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -44,8 +45,9 @@ class SimReplication final : public Replication {
     std::uint64_t base = 0;  // the id of the newest point
     SimRecoveryPoint point;
     NodeId from;
-    bool from_replica = false;  // the disks were a replica when they were read
+    bool from_replica = false;             // the disks were a replica when they were read
     std::vector<std::uint64_t> repairs{};  // the blocks that its slice of the check has found
+    std::optional<ClusterTime> instant{};  // the name of the one at which it was read
   };
   struct Sender {
     PlanGeneration generation;
@@ -58,12 +60,14 @@ class SimReplication final : public Replication {
     VmReplication seen{};
     std::optional<Delta> unaccepted{};  // of a stopped VM
     Duration compare_every{0};
+    bool busy = false;  // it has read the VM, and the cycle has not ended
   };
   struct Receiver {
     PlanGeneration generation;
     KeptVm vm;
     std::string plan;
     Site site;
+    bool has_instants = false;
   };
 
   // Runs the action after the delay, unless the daemon has ended by then.
@@ -78,14 +82,17 @@ class SimReplication final : public Replication {
   [[nodiscard]] Sender* sender_in(VmId vm, std::uint64_t cycle);
   void begin_cycle(VmId vm, SimTime delay);
   void send_final_delta(const RunReplicationTask& request);
-  void send_delta(VmId vm, Sender& sender);
+  void await_instant(const std::string& plan, ClusterTime name, SimTime at);
+  void take_instant(VmId vm, ClusterTime name);
+  void send_delta(VmId vm, Sender& sender, std::optional<ClusterTime> instant = std::nullopt);
   void check_slice(Delta& delta, Duration period);
   void transmit(const Delta& delta);
   void end_cycle(VmId vm, Sender& sender, std::optional<std::string> error);
-  void confirm(const Delta& delta);
+  void confirm(const Delta& delta, const std::set<ClusterTime>& instants);
 
   // ---- the standby ----
   void configure_receivers();
+  void announce_instant(const std::string& plan);
   void begin_receiving(VmId vm, const Receiver& receiver);
   void receive(const Delta& delta);
   void report_journal(VmId vm);
@@ -102,7 +109,8 @@ class SimReplication final : public Replication {
   SimTime asked_at_{0};    // since when that is so
   std::map<VmId, Sender> senders_;
   std::map<VmId, Receiver> receivers_;
-  std::map<OpId, std::string> tests_;              // the plans whose copies exist
+  std::set<std::string> announcing_;                  // the plans whose next instant is scheduled
+  std::map<OpId, std::string> tests_;                 // the plans whose copies exist
   std::vector<std::function<void()>> waiting_tasks_;  // until `wanted_` is in effect
 };
 

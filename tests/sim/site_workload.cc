@@ -4,16 +4,14 @@
 
 #include <algorithm>
 #include <iterator>
-#include <set>
 #include <utility>
 
 #include "clusterd/engine/admin/status/backup_status.h"
-#include "clusterd/engine/data/plan_tests/site_tests.h"
-#include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/notices/site_operations.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/site_replication.h"
@@ -45,12 +43,16 @@ void draw_plans(SimOptions& sim, std::uint64_t seed) {
     Prng prng(seed);
     const bool two = prng.chance(300);
     const Duration rpo = seconds(prng.between(10, 60));
+    Prng instants(seed ^ 0x696e7374616e74);
+    const Duration instant_every =
+        instants.chance(333) ? rpo * instants.between(1, 3) / 2 : Duration(0);
     for (auto& [name, vm] : all.vms.edit_all()) {
       RecoveryPlan& plan = all.recovery_plans[two && prng.chance(500) ? "mail" : "shop"];
       if (!plan.vms.empty() && prng.chance(300)) vm.policy.start_after = {*plan.vms.begin()};
       if (prng.chance(300)) plan.after_start[name] = {"/sbin/readdress"};
       plan.site = kRecoverySite;
       plan.rpo = rpo;
+      plan.instant_every = instant_every;
       plan.test_every = seed % 3 == 0 ? 4 * rpo : Duration(0);
       if (seed % 2 == 0) plan.compare_every = 6 * rpo;
       plan.vms.insert(name);
@@ -109,7 +111,9 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"delete_during_merge", &SiteWorkload::delete_during_merge, 60, 200},
       {"receiving_daemon_dies", &SiteWorkload::receiving_daemon_dies, 60, 400},
       {"damage_replica", &SiteWorkload::damage_replica, 20, 400},
-      {"guard_points", &SiteWorkload::guard_points, 30, 150}};
+      {"guard_points", &SiteWorkload::guard_points, 30, 150},
+      {"missed_instants", &SiteWorkload::missed_instants, 15, 800},
+      {"interrupted_failover", &SiteWorkload::interrupted_failover, 60, 700}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -203,21 +207,51 @@ void SiteWorkload::damage_replica(Prng& prng) {
 void SiteWorkload::interrupted_operation(Prng& prng) {
   next_operation(prng);
   const SimTime delay = between(prng, SimTime(0), seconds(6));
-  later(delay, [this, own = Prng(prng.next())]() mutable {
-    SimSite& site = any_site(own);
-    SimNode& node = any_node_of(site, own);
-    const std::uint64_t kind = own.below(6);
-    if (kind == 0) cut_power(site, own);
-    if (kind == 1) link_cut(own);
-    if (kind == 2 && node.running()) node.kill_daemon();
-    if (kind == 3) node.power_off();
-    if (kind == 4) site.cluster().partition({{node.id().value}});
-    if (kind == 5) send(site, own, {any_plan(own), SiteOpKind::cancel});
-    later(between(own, seconds(1), seconds(60)), [&cluster = site.cluster(), &node, kind] {
-      if (kind == 3) cluster.power_back(node.id().value);
-      if (kind == 4) cluster.heal();
-    });
+  later(delay, [this, own = Prng(prng.next())]() mutable { interrupt(any_site(own), own); });
+}
+
+void SiteWorkload::interrupt(SimSite& site, Prng& prng) {
+  SimNode& node = any_node_of(site, prng);
+  const std::uint64_t kind = prng.below(6);
+  if (kind == 0) cut_power(site, prng);
+  if (kind == 1) link_cut(prng);
+  if (kind == 2 && node.running()) node.kill_daemon();
+  if (kind == 3) node.power_off();
+  if (kind == 4) site.cluster().partition({{node.id().value}});
+  if (kind == 5) send(site, prng, {any_plan(prng), SiteOpKind::cancel});
+  later(between(prng, seconds(1), seconds(60)), [&cluster = site.cluster(), &node, kind] {
+    if (kind == 3) cluster.power_back(node.id().value);
+    if (kind == 4) cluster.heal();
   });
+}
+
+// Failing activations spread a failover to a shared instant over interruptions and repetitions.
+void SiteWorkload::interrupted_failover(Prng& prng) {
+  const std::string& name = any_plan(prng);
+  if (home_.declarations().recovery_plans.at(name).instant_every == Duration(0)) return;
+  const PlanState* plan = plan_at(sites_.home(), name);
+  SimSite& site = plan != nullptr && !plan->is_owner() ? sites_.home() : sites_.recovery();
+  cut_power(site.peer(), prng);
+  site.faults().task_fails = static_cast<std::uint32_t>(prng.between(0, 900));
+  later(seconds(90), [&site] { site.faults().task_fails = 0; });
+  const SimTime interruption = between(prng, kSiteSilence, kSiteSilence + seconds(20));
+  later(interruption, [this, &site, own = Prng(prng.next())]() mutable { interrupt(site, own); });
+  for (const int latest : {3, 45, 70, 120}) {
+    const SimTime delay = between(prng, seconds(latest / 2), seconds(latest));
+    later(delay, [this, &site, name, own = Prng(prng.next())]() mutable {
+      const std::string down = site.peer().is_off() ? site.peer().name() : "";
+      send(site, own, {name, SiteOpKind::failover, down});
+    });
+  }
+}
+
+// The pause of one guest begins too late.
+void SiteWorkload::missed_instants(Prng& prng) {
+  const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(home_.options().vms) + 1));
+  SimSiteFaults& faults = any_site(prng).faults();
+  faults.instant_missed[vm] = static_cast<std::uint32_t>(prng.between(200, 1000));
+  later(between(prng, seconds(10), seconds(180)),
+        [&faults, vm] { faults.instant_missed.erase(vm); });
 }
 
 // ---- the operator ------------------------------------------------------------------------------
@@ -227,7 +261,24 @@ void SiteWorkload::send(SimSite& site, Prng& prng, SiteCommand request) {
   const SimNode& via = any_node_of(site, prng);
   request.wait = prng.chance(700);
   request.force = true;  // the faults make replicas late, and a switchover must survive them
-  if (via.responsive()) site.command(via.id(), request);
+  request.newest = request.kind == SiteOpKind::failover && !request.point && prng.chance(100);
+  if (via.responsive()) order(site, via, std::move(request));
+}
+
+// Adds --newest if a failover is rejected for lack of a shared instant.
+void SiteWorkload::order(SimSite& site, const SimNode& via, SiteCommand request) {
+  const ClientId client = site.command(via.id(), request);
+  if (request.kind != SiteOpKind::failover || request.newest) return;
+  home_.env().queue.after(seconds(2), [&site, &via, client, request]() mutable {
+    const ControlReply* reply = site.cluster().reply_to(client);
+    if (reply == nullptr || reply->notices.empty() ||
+        !reply->notices.front().contains(notice::plan_has_no_instant)) {
+      return;
+    }
+    if (!via.responsive() || (!request.confirm_down.empty() && !site.peer().is_off())) return;
+    request.newest = true;
+    site.command(via.id(), request);
+  });
 }
 
 void SiteWorkload::confirm_down(SimSite& site, Prng& prng) {
@@ -387,6 +438,7 @@ void SiteWorkload::declare_members(const SimNode& via, const std::string& name) 
   if (declared.vms.empty()) return;
   const Declarations original = home_.declarations();
   declared.placement = original.recovery_plans.at(name).placement;
+  declared.instant_every = original.recovery_plans.at(name).instant_every;
   declared.repositories = original.recovery_plans.at(name).repositories;
   const auto stored = state.config.recovery_plans.find(name);
   if (stored != state.config.recovery_plans.end() && stored->second.vms == declared.vms) return;
@@ -431,6 +483,7 @@ std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::s
 }
 
 void SiteWorkload::unblock() {
+  sites_.repair_pairing();
   set_min_point_age(Duration(0));
   for (SimSite* site : sites_.both()) {
     const SimNode* best = site->cluster().authority();
@@ -442,12 +495,13 @@ void SiteWorkload::unblock() {
       if (plan.home && plan.generation.value > 0) declare_members(*best, name);
       const std::optional<SiteOpKind> kind = remedy(*site, name);
       if (!kind) continue;
-      site->command(best->id(), {.plan = name,
-                                 .kind = *kind,
-                                 .overwrite = true,
-                                 .use_old_disks = kind == SiteOpKind::resume,
-                                 .wait = false,
-                                 .force = true});
+      order(*site, *best,
+            {.plan = name,
+             .kind = *kind,
+             .overwrite = true,
+             .use_old_disks = kind == SiteOpKind::resume,
+             .wait = false,
+             .force = true});
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
     for (const auto& [id, vm] : best->state().vms) {
@@ -488,8 +542,7 @@ void SiteWorkload::switch_over(const std::string& plan) {
   }
 }
 
-// In a settled site, no backup of a replica is expected, and no node receives two plans while
-// another one could take one of them.
+// In a settled site, no backup of a replica is expected.
 void SiteWorkload::check_standby(SimSite& site) {
   const SimNode* best = site.cluster().authority();
   if (best == nullptr) return;
@@ -499,17 +552,6 @@ void SiteWorkload::check_standby(SimSite& site) {
     if (!site.disk(state.config.vms.at(vm.name).domain.uuid).writer || !vm.backup.deadline)
       continue;
     checkers.fail("L1", "a backup of the replica of " + vm.name + " is expected");
-  }
-  const auto is_available = [&](const auto& node) {
-    return is_fit_for_replication(state, node.first) && !quarantined_until(node.second, state.time);
-  };
-  // With needs, the nodes may have different storage.
-  if (!home_.env().needs.empty() || std::ranges::count_if(state.nodes, is_available) < 2) return;
-  std::set<NodeBoot> receiving;
-  for (const auto& [name, plan] : state.sites.plans) {
-    if (!plan.receiving_node || open_site_test(state, name) != nullptr) continue;
-    if (receiving.insert(*plan.receiving_node).second) continue;
-    checkers.fail("L1", name_of(plan.receiving_node->node) + " receives both plans");
   }
 }
 

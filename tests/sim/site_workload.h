@@ -13,7 +13,7 @@
 
 namespace clusterd::sim {
 
-// Divides all VMs among one or two plans.
+// Divides all VMs among one or two plans. In a third of the runs, they have shared instants.
 void draw_plans(SimOptions& sim, std::uint64_t seed);
 
 // Maps the repositories of the plans. In some runs, VMs also select a label, which the plans map
@@ -40,6 +40,8 @@ class SiteWorkload {
   void later(SimTime delay, std::function<void()> action);
   void cut_power(SimSite& site, Prng& prng);
   void send(SimSite& site, Prng& prng, SiteCommand request);
+  void order(SimSite& site, const SimNode& via, SiteCommand request);
+  void interrupt(SimSite& site, Prng& prng);
   void confirm_down(SimSite& site, Prng& prng);
   void declare_members(const SimNode& via, const std::string& name);
   [[nodiscard]] std::optional<SiteOpKind> remedy(const SimSite& site,
@@ -54,6 +56,8 @@ class SiteWorkload {
   void adapter_faults(Prng& prng);
   void receiving_daemon_dies(Prng& prng);
   void damage_replica(Prng& prng);
+  void missed_instants(Prng& prng);
+  void interrupted_failover(Prng& prng);
   void next_operation(Prng& prng);
   void any_operation(Prng& prng);
   void interrupted_operation(Prng& prng);

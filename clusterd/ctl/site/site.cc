@@ -32,8 +32,9 @@ std::string diverged_vms(const RecoveryPlanReport& plan) {
 std::string describe_claim(const SiteCommand& request, const RecoveryPlanReport& plan) {
   const std::string& peer = plan.peer;
   const bool from_replicas = request.kind == SiteOpKind::failover && !plan.owner;
+  const auto point = request.point || request.newest ? request.point : plan.instant;
   const std::string text =
-      from_replicas ? format_data_loss(plan, request.point)
+      from_replicas ? format_data_loss(plan, point)
                     : fmt::format(
                           "The VMs start from this site's disks. If {} has taken the plan "
                           "over, they lack all that was written there.\n",
@@ -124,7 +125,7 @@ Commands operation_commands() {
   const Argument down{"--confirm-down", &request.confirm_down,
                       "Name the other site to confirm that all of its hosts are off"};
   const Argument yes{"--yes", &request.overwrite, "Overwrite diverged disks without a prompt"};
-  const Argument force{"--force", &request.force, "Proceed although a replica misses its RPO"};
+  const Argument force{"--force", &request.force, "Proceed although a replica is late or failing"};
   return {
       operation_command("switchover", Kind::switchover,
                         "Move a plan's VMs to the other site without losing data", {force}),
@@ -132,6 +133,8 @@ Commands operation_commands() {
                         "Start a plan's VMs here after the loss of the other site",
                         {{"--point", &request.point,
                           "Use the newest recovery points that are not later than this"},
+                         {"--newest", &request.newest,
+                          "Use the newest point of each VM instead of their shared instant"},
                          down}),
       operation_command("resume", Kind::resume,
                         "Start a plan's VMs although the other site cannot confirm the owner",

@@ -30,8 +30,13 @@ std::optional<Notice> add_recovery_points(const std::string& vm, const std::stri
     // The other site can choose an earlier time, but not when its delta arrives.
     const std::string time = format_time(*point.time);
     const std::string received = format_time(std::max(*point.time, point.received));
-    points.push_back({{"vm", vm}, {"time", time}, {"received", received}, {"bytes", bytes}});
-    table.add({vm, time, received, format_size(bytes)});
+    points.push_back({{"vm", vm},
+                      {"time", time},
+                      {"received", received},
+                      {"bytes", bytes},
+                      {"shared", point.is_shared}});
+    table.add(
+        {vm, time + (point.is_shared ? " (shared instant)" : ""), received, format_size(bytes)});
   }
   return stored.value().cut ? std::optional(notice::ctl_journal_damaged(vm)) : std::nullopt;
 }

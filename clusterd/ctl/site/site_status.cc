@@ -57,6 +57,7 @@ std::string format_site_problems(const DisasterRecoveryReport& recovery, bool co
   for (const RecoveryPlanReport& plan : recovery.plans) {
     const std::string prefix = plan.name + ": ";
     add(plan.reason);
+    add(plan.instant_alarm);
     for (const ReplicaReport& vm : plan.vms) add(vm.check_alarm);
     if (plan.operation) {
       for (const Notice& error : plan.operation->errors) add(error);
@@ -111,7 +112,12 @@ std::string format_disaster_recovery(const DisasterRecoveryReport& recovery, boo
   }
   Table plans({"PLAN", "ROLE", "OTHER SITE", "GENERATION", "STATE", "RPO", "OPERATION", "TEST"});
   Table vms({"VM", "PLAN", "REPLICA", "AGE", "TRAFFIC", "DETAIL"});
+  std::string instants;
   for (const RecoveryPlanReport& plan : recovery.plans) {
+    if (plan.instant) {
+      instants += fmt::format("The VMs of {} share the instant {}\n", plan.name,
+                              format_time(*plan.instant));
+    }
     const std::string role = plan.owner ? "owner" : "standby";
     plans.add({plan.name, role + (plan.blocked_by ? ", blocked" : ""), plan.peer,
                std::to_string(plan.generation), text_of(plan.state), format_duration(plan.rpo),
@@ -124,7 +130,7 @@ std::string format_disaster_recovery(const DisasterRecoveryReport& recovery, boo
   if (sites.empty() && plans.empty()) return "No other site is declared, so no VM is replicated\n";
   return format_site_problems(recovery, colour) + sites.str() + "\n" +
          (plans.empty() ? "This site has no recovery plan\n" : plans.str()) +
-         (vms.empty() ? "" : "\n" + vms.str());
+         (vms.empty() ? "" : "\n" + vms.str()) + (instants.empty() ? "" : "\n" + instants);
 }
 
 std::string format_plan_summaries(const StatusReport& status, bool colour) {
@@ -154,6 +160,9 @@ std::string format_data_loss(const RecoveryPlanReport& plan, std::optional<Clust
       table.add({vm.vm, format_time(*vm.newest), format_duration(age), ""});
     } else if (vm.oldest && *vm.oldest > *point) {
       table.add({vm.vm, "none", "-", "its oldest point is " + format_time(*vm.oldest)});
+    } else if (point == plan.instant) {
+      table.add({vm.vm, format_time(*point), format_duration(age + (*vm.newest - *point)),
+                 "the shared instant; --newest would use " + format_time(*vm.newest)});
     } else {
       table.add({vm.vm, "up to " + format_time(*point),
                  "at least " + format_duration(age + (*vm.newest - *point)),

@@ -82,10 +82,13 @@ struct RecoveryPlanReport {
   std::optional<ClusterTime> test_since{};   // set while the copies of a test may exist
   std::optional<FinishedSiteTest> last_test{};
   std::vector<ReplicaReport> vms{};  // by name
+  Duration instant_every{0};
+  std::optional<ClusterTime> instant{};   // the newest one of which all VMs have a point
+  std::optional<Notice> instant_alarm{};  // `instant_every` is not kept
   CLUSTERD_FIELDS(s.name, s.peer, s.home, s.owner, s.generation, s.cleared, s.peer_reachable,
                   s.blocked_by, s.rpo, s.state, s.reason, s.receiving_node, s.operation,
                   s.last_operation, s.problems, s.after_start_errors, s.test_state, s.test_reason,
-                  s.test_since, s.last_test, s.vms);
+                  s.test_since, s.last_test, s.vms, s.instant_every, s.instant, s.instant_alarm);
 };
 
 // Returns the age of a VM's data at the start of a test. A later point has the age 0.

@@ -33,6 +33,7 @@ class SiteChecker {
       const std::string path = "recovery_plans." + name;
       check_members(path, name, plan);
       check_mappings(path, plan);
+      check_instants(path + ".instant_every", plan);
       const auto site = config_.sites.find(plan.site);
       if (site == config_.sites.end()) {
         error(path + ".site", notice::config_unknown_site(plan.site));
@@ -139,6 +140,14 @@ class SiteChecker {
     if (rules != nullptr && !rules->allow.empty() && plan.placement.rules == StandbyRules::keep &&
         std::ranges::none_of(rules->allow, is_mapped)) {
       error(item, notice::config_allowed_nodes_unmapped(name, rules->allow));
+    }
+  }
+
+  void check_instants(const std::string& path, const RecoveryPlan& plan) {
+    if (!plan.storage_adapter.empty() && plan.instant_every > Duration(0)) {
+      error(path, notice::config_instant_with_adapter());
+    } else if (plan.history < 2 * plan.instant_every) {
+      error(path, notice::config_instant_needs_history(2 * plan.instant_every));
     }
   }
 

@@ -104,6 +104,8 @@ struct RecoveryPlan {
   std::string description{};
   // All data of the replicas is compared with the VMs' disks within this time. 0: never.
   Duration compare_every = std::chrono::hours(720);
+  // The guests are paused this often, so that all VMs get a point of the same instant. 0: never.
+  Duration instant_every{0};
 
   CLUSTERD_KEYS(Key("site", s.site, as::kName.required()), Key("vms", s.vms, as::kName.required()),
                 Key("rpo", s.rpo, as::duration(Duration(1000))),
@@ -118,7 +120,8 @@ struct RecoveryPlan {
                 NoKey(s.files), Key("placement", s.placement),
                 Key("repositories", s.repositories, as::kName),
                 Key("description", s.description, as::kDescription),
-                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()));
+                Key("compare_every", s.compare_every, as::duration(Duration(1000)).or_zero()),
+                Key("instant_every", s.instant_every, as::duration(Duration(5000)).or_zero()));
   friend bool operator==(const RecoveryPlan&, const RecoveryPlan&) = default;
 };
 

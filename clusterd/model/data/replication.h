@@ -2,9 +2,11 @@
 // (ports/replication.h).
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "clusterd/base/display_text.h"
@@ -193,6 +195,8 @@ struct ReplicationTaskEnded {
   }
 };
 
+inline constexpr std::size_t kMaxReportedInstants = 32;
+
 // The replication of one VM, as its sender or its receiving node sees it.
 struct VmReplication {
   PlanGeneration generation;
@@ -203,10 +207,14 @@ struct VmReplication {
   DisplayText error{};                // why the last cycle has failed; empty if it has not
   Duration clock_difference{0};       // between the sites, at least; known to the sender only
   ReplicaCheck check{};               // at the newest point
+  // The times of the newest points that were taken at an instant of the plan (V9), at most
+  // kMaxReportedInstants. Another VM's point with the same time has the same instant.
+  std::set<ClusterTime> instants{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference, s.check);
+    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference, s.check,
+      s.instants);
   }
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };

@@ -246,11 +246,12 @@ struct SiteCommand {
   bool dry_run = false;                // only checks, except for the confirmations
   bool wait = true;
   bool force = false;  // switchover, failback: a replica may be older than the plan's RPO
+  bool newest = false;  // failover: each VM's newest point, even if the plan has shared instants
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run, s.wait,
-      s.force);
+      s.force, s.newest);
   }
 };
 

@@ -26,6 +26,7 @@ constexpr Duration kHandshakeEnded{15'000};  // QEMU drops a handshake after 10 
 constexpr Duration kJobEndTimeout{5000};
 constexpr Duration kExportEndTimeout{1000};
 constexpr Duration kJobPollInterval{5};
+constexpr Duration kCancelPollInterval{50};
 // The largest reply to a reader, with room for the kernel's overhead.
 constexpr std::uint64_t kNeededSocketBuffer = 192 * 1024;
 
@@ -398,11 +399,39 @@ Status Capture::track_disk(Disk& disk) {
                              helper_name(disk.scratch_node));
 }
 
-// Both halves need one turn. If another capture began between them, its filter would come between
-// the scratch node and the disk, and QEMU could not insert this capture's filter below it.
 Status Capture::begin() {
   const CaptureGroup::Turn turn(CaptureGroup::of(request_.domain));
-  if (!turn.status()) return turn.status();
+  return turn.status() ? start_jobs() : turn.status();
+}
+
+// The turn also pauses the readers of a backup, because pausing the guest drains its disks.
+Result<PauseOutcome> Capture::begin_at(const PauseWindow& window,
+                                       const std::function<bool()>& cancelled) {
+  using libvirt::Clock;
+  const auto called = Clock::now();
+  const auto due = std::max(called, window.earliest - window.lead);
+  while (Clock::now() < due) {
+    if (cancelled()) return Error{"the capture was cancelled"};
+    std::this_thread::sleep_until(std::min(due, Clock::now() + kCancelPollInterval));
+  }
+  const CaptureGroup::Turn turn(CaptureGroup::of(request_.domain));
+  if (!turn.status()) return turn.status().error();
+  // During a migration or a snapshot, libvirt would pause the guest and not let it be resumed.
+  if (Clock::now() < window.earliest) {
+    if (const Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle.error();
+  }
+  PauseOutcome outcome{false, called, std::chrono::floor<Duration>(due - called),
+                       std::chrono::ceil<Duration>(Clock::now() - due)};
+  const Status begun = begin_in_pause(
+      session_, domain_.get(), request_.directory, window, [this] { return start_jobs(); },
+      outcome);
+  if (!begun) return begun.error();
+  return outcome;
+}
+
+// Both halves need one turn. If another capture began between them, its filter would come between
+// the scratch node and the disk, and QEMU could not insert this capture's filter below it.
+Status Capture::start_jobs() {
   std::size_t set = first_descriptor_set(request_.prefix);
   for (const Disk& disk : disks_) {
     if (Status attached = attach_scratch(disk, set++); !attached) return attached;
@@ -565,6 +594,7 @@ Status end_capture(libvirt::Session& session, const std::string& directory) {
   if (!domain && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
     return libvirt::last_error("cannot find the domain");
   }
+  if (Status runs = end_guest_pause(session, record.domain, directory); !runs) return runs;
   CaptureGroup& group = CaptureGroup::of(record.domain);
   // This continues even if a reader cannot be paused, because the guest must not wait for it.
   const CaptureGroup::Turn turn(group);

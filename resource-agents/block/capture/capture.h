@@ -30,6 +30,7 @@
 #include "resource-agents/block/capture/capture_group.h"
 #include "resource-agents/block/capture/capture_record.h"
 #include "resource-agents/block/capture/captured_disk.h"
+#include "resource-agents/block/capture/guest_pause.h"
 #include "resource-agents/block/capture/scratch_file.h"
 #include "resource-agents/block/guest/qmp.h"
 #include "resource-agents/libvirt/session.h"
@@ -65,6 +66,10 @@ class Capture {
   [[nodiscard]] Status track();
   // Fixes the instant. This is the only step for which a guest needs to be frozen.
   [[nodiscard]] Status begin();
+  // Takes the place of begin(). Waits for the window and pauses the guest across it, if there is
+  // still time for that. Also fails if `cancelled` returns true during the wait.
+  [[nodiscard]] Result<PauseOutcome> begin_at(const PauseWindow& window,
+                                              const std::function<bool()>& cancelled);
   // Fails if a disk was switched or resized since inspect().
   [[nodiscard]] Result<std::vector<CapturedDisk>> connect();
   // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
@@ -89,6 +94,7 @@ class Capture {
   [[nodiscard]] Monitor monitor() const { return {session_, domain_.get()}; }
   [[nodiscard]] Status track_disk(Disk& disk);
   [[nodiscard]] Status attach_scratch(const Disk& disk, std::size_t descriptor_set);
+  [[nodiscard]] Status start_jobs();
   [[nodiscard]] Status check_disks_unchanged();
   [[nodiscard]] Status join_server(CaptureGroup::Server& server);
   [[nodiscard]] Status watch_libvirt_jobs();

@@ -1,4 +1,5 @@
 #include "resource-agents/block/guest/active_domain.h"
+#include "resource-agents/libvirt/brief_pause.h"
 
 #include <utility>
 
@@ -32,7 +33,7 @@ Result<std::string> running_xml(libvirt::Session& session, VmId vm) {
 
 bool is_guest_running(virDomainPtr domain) {
   int state = VIR_DOMAIN_NOSTATE;
-  return virDomainGetState(domain, &state, nullptr, 0) == 0 && state == VIR_DOMAIN_RUNNING;
+  return libvirt::read_lasting_state(domain, &state, nullptr) == 0 && state == VIR_DOMAIN_RUNNING;
 }
 
 }  // namespace clusterd::block

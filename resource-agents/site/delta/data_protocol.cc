@@ -1,8 +1,10 @@
 #include "resource-agents/site/delta/data_protocol.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/model/data/replication.h"
 #include "clusterd/model/limits.h"
 
 namespace clusterd::site {
@@ -14,6 +16,7 @@ Status check_put(const PutPart& put) {
   if (Status valid = check_manifest(put.manifest); !valid) return valid;
   if (const auto size = check_extents(put.part, put.manifest.disks); !size) return size.error();
   if (put.age < Duration(0) || put.age > kMaxCaptureAge) return Error{"the age is invalid"};
+  if (put.instant && put.instant->ms <= 0) return Error{"the instant is invalid"};
   if (put.resume.size() > kMaxResumeNote) return Error{"the sender's note is too long"};
   for (const auto& file : put.firmware) {
     if (file.second.size() > kMaxPackedFirmware) return Error{"a firmware file is too large"};
@@ -69,7 +72,13 @@ Result<DataReply> decode_data_reply(std::string_view bytes) {
   for (const std::string& name : {reply->status.base, reply->status.upload}) {
     if (!name.empty() && !is_point_name(name)) return Error{"the reply names an invalid point"};
   }
-  if (reply->clock && (reply->clock->ms <= 0 || *reply->clock > limits::kLatest)) {
+  const auto is_date = [](ClusterTime time) { return time.ms > 0 && time <= limits::kLatest; };
+  const auto& instants = reply->status.instants;
+  const auto& next = reply->next_instant;
+  if ((reply->clock && !is_date(*reply->clock)) || instants.size() > kMaxReportedInstants ||
+      !std::ranges::all_of(instants, is_date) ||
+      (next &&
+       (!is_date(next->name) || next->due_in < Duration(0) || next->due_in > limits::kDuration))) {
     return Error{"the reply has an invalid time"};
   }
   return std::move(*reply);

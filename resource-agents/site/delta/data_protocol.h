@@ -7,6 +7,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <variant>
@@ -53,10 +54,11 @@ struct PutPart {
   Duration age{0};          // of the capture, by a monotonic clock, when this request is sent
   PackedFirmware firmware;  // a file that is absent has not changed since the base
   std::string resume;       // the sender's own note, which ReplicaStatus returns
+  std::optional<ClusterTime> instant{};  // with `last`: the point has the disks of this NextInstant
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume);
+    f(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume, s.instant);
   }
 };
 
@@ -94,12 +96,24 @@ struct ReplicaStatus {
   DiskSizes disks;     // at `base`; other disks, and blocks beyond these sizes, are zeros
   std::string upload;  // the point of the unfinished delta; empty if there is none
   std::uint32_t next_part = 0;
-  std::string resume;  // of the last part of `upload` that has arrived
-  ReplicaCheck check{};  // of the newest point
+  std::string resume;                // of the last part of `upload` that has arrived
+  ReplicaCheck check{};              // of the newest point
+  std::set<ClusterTime> instants{};  // as in VmReplication
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.base, s.disks, s.upload, s.next_part, s.resume, s.check);
+    f(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants);
+  }
+};
+
+// The next moment at which all VMs of the plan should get a recovery point (V9).
+struct NextInstant {
+  ClusterTime name;    // the time that those points get
+  Duration due_in{0};  // when the reply is made, rounded down
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.name, s.due_in);
   }
 };
 
@@ -109,10 +123,11 @@ struct DataReply {
   ReplicaStatus status{};
   HashPage page{};                     // for QueryHashes
   std::optional<ClusterTime> clock{};  // the receiving node's wall clock when it replies
+  std::optional<NextInstant> next_instant{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.code, s.message, s.status, s.page, s.clock);
+    f(s.code, s.message, s.status, s.page, s.clock, s.next_instant);
   }
 };
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/os/wall_clock.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/journal_notes.h"
 #include "resource-agents/site/journal/vm_replica.h"
@@ -37,10 +38,10 @@ void ReceivingNode::configure(const ConfigureReplication& request,
                               const std::shared_ptr<void>& hold) {
   const std::lock_guard lock(mutex_);
   auto previous = std::exchange(replicas_, {});
-  peers_.clear();
+  auto served = std::exchange(plans_, {});
   for (const auto& [name, plan] : request.kept) {
     if (!plan.declaration.storage_adapter.empty()) continue;
-    peers_[name] = plan.declaration.site;
+    plans_[name] = {plan.declaration.site, plan.declaration.instant_every, served[name].instants};
     const auto shared = std::make_shared<ReceivedPlan>(ReceivedPlan{name, plan, {}});
     for (const auto& [vm, kept] : plan.vms) {
       std::shared_ptr<VmReplica>& replica = replicas_[vm];
@@ -99,14 +100,25 @@ std::string ReceivingNode::serve(const std::string& peer, std::string_view body)
   if (!request) return encode_data_reply({DataCode::corrupt, request.error().message});
   {
     const std::lock_guard lock(mutex_);
-    const auto plan = peers_.find(request.value().plan);
-    if (plan == peers_.end() || plan->second != peer) {
+    const auto plan = plans_.find(request.value().plan);
+    if (plan == plans_.end() || plan->second.peer != peer) {
       return encode_data_reply({DataCode::not_receiving, "this node does not receive the plan"});
     }
   }
   const auto replica = find(request.value().vm);
-  return encode_data_reply(replica ? replica->serve(request.value(), body.size())
-                                   : unknown_replica());
+  DataReply reply = replica ? replica->serve(request.value(), body.size()) : unknown_replica();
+  reply.next_instant = next_instant(request.value().plan);
+  return encode_data_reply(reply);
+}
+
+std::optional<NextInstant> ReceivingNode::next_instant(const std::string& name) {
+  const std::lock_guard lock(mutex_);
+  const auto found = plans_.find(name);
+  if (found == plans_.end() || found->second.instant_every == Duration(0)) return std::nullopt;
+  ServedPlan& plan = found->second;
+  // The date is read first, so that no instant is dated later than it occurs.
+  const ClusterTime date = wall_now();
+  return plan.instants.next(plan.instant_every, libvirt::Clock::now(), date);
 }
 
 Result<PinnedPoint> ReceivingNode::pin(const VmId& vm, std::optional<ClusterTime> time,

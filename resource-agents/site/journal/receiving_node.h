@@ -14,6 +14,7 @@
 #include "clusterd/ports/replication.h"
 #include "resource-agents/block/image/seed.h"
 #include "resource-agents/block/job/job_runner.h"
+#include "resource-agents/site/journal/instant_clock.h"
 #include "resource-agents/site/journal/pinned_point.h"
 
 namespace clusterd::site {
@@ -55,6 +56,13 @@ class ReceivingNode {
     std::string journal;  // empty: it is being removed
   };
 
+  struct ServedPlan {
+    std::string peer;
+    Duration instant_every{0};
+    InstantClock instants{};
+  };
+
+  [[nodiscard]] std::optional<NextInstant> next_instant(const std::string& name);
   [[nodiscard]] std::shared_ptr<VmReplica> find(const VmId& vm);
   void remove_journals(const std::map<VmId, std::string>& members,
                        const std::shared_ptr<void>& hold);
@@ -62,8 +70,8 @@ class ReceivingNode {
   const std::shared_ptr<block::JobRunner> runner_;
   const std::function<void(ReplicationEvent)> post_;
   const block::SeedDisks seed_;
-  std::mutex mutex_;                          // never held during I/O
-  std::map<std::string, std::string> peers_;  // by plan
+  std::mutex mutex_;  // never held during I/O
+  std::map<std::string, ServedPlan> plans_;
   std::map<VmId, std::shared_ptr<VmReplica>> replicas_;
   std::map<VmId, Writer> writers_;
 };

@@ -1,7 +1,10 @@
 // Which points a journal keeps, and when its deltas are applied. These functions do no I/O.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
+#include <optional>
+#include <string>
 
 #include "resource-agents/site/journal/replica_disks.h"
 
@@ -23,5 +26,22 @@ namespace clusterd::site {
 // `record.applied` if none is due.
 [[nodiscard]] std::uint64_t end_of_batch(const JournalContent& content,
                                          const ReplicaDisks& declared);
+
+// Decides when a delta for which the file system has no room is discarded. A new one can be
+// smaller, because it has each block once, and lacks what the guest has discarded meanwhile. Only
+// sending it shows that, so the pauses at least double until a point arrives.
+class DiscardBackoff {
+ public:
+  using Time = std::chrono::steady_clock::time_point;
+
+  // Call this whenever a delta on the point `base`, of which `bytes` have arrived, lacks room.
+  // Returns true once for each delta that is to be discarded.
+  [[nodiscard]] bool is_due(const std::string& base, std::uint64_t bytes, Duration rpo, Time now);
+
+ private:
+  std::optional<std::string> base_;
+  Time since_;  // when a delta on `base_` first lacked room
+  std::optional<Time> due_;
+};
 
 }  // namespace clusterd::site

@@ -28,6 +28,21 @@ std::uint64_t journal_limit(const KeptPlan& plan) {
   return (std::uint64_t{plan.site.journal_size} << 20) / std::max(plan.sharing, 1U);
 }
 
+std::set<ClusterTime> reported_instants(const JournalContent& content, const KeptPlan& plan) {
+  return content.instants(plan.declaration.instant_every > Duration(0) ? kMaxReportedInstants : 0);
+}
+
+// The other site must not be able to fill the journal with instants.
+bool is_new_instant(const JournalContent& content, const KeptPlan& plan,
+                    std::optional<ClusterTime> instant, ClusterTime now) {
+  const Duration every = plan.declaration.instant_every;
+  if (every == Duration(0) || !instant || instant <= content.newest().time || *instant > now) {
+    return false;
+  }
+  const std::set<ClusterTime> last = content.instants(1);
+  return last.empty() || *instant - *last.begin() >= every / 2;
+}
+
 bool is_idle(const PutPart& part, const PointRecord& newest) {
   return part.part.extents.empty() && part.firmware.empty() && part.manifest.disks == newest.disks;
 }
@@ -141,6 +156,7 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
   if (prepared_ != 0) {
     reply.status = {log_->content().newest().name, log_->content().newest().disks, "", 0, ""};
     reply.status.check = log_->content().newest().check;
+    reply.status.instants = reported_instants(log_->content(), orders().plan->kept);
     if (upload_) {
       reply.status.base = upload_->manifest.base;
       reply.status.disks = upload_->base_disks;
@@ -217,7 +233,8 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
              upload_->next_part != part.index) {
     return {DataCode::wrong_part, "the part does not continue the unfinished delta"};
   }
-  if (!is_idle(part, log_->content().newest())) {
+  // The point of an instant is not replaced by the next one, so it needs room.
+  if (part.instant || !is_idle(part, log_->content().newest())) {
     Demand demand{part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent)};
     // The passes after the first one send again what the guest has written meanwhile.
     for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
@@ -306,6 +323,13 @@ bool VmReplica::shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, 
   return shrinks;
 }
 
+DataReply VmReplica::discard_delta(std::string cause) {
+  upload_.reset();
+  const Status discarded = stored(log_->discard_upload());
+  if (!discarded) return reject(DataCode::failed, discarded.error().message);
+  return reject(DataCode::journal_full, std::move(cause));
+}
+
 // The history gives way to new points, but the newest point and those within the minimum age never
 // do. One delta may then exceed the share, if the file system has room.
 std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const Demand& demand) {
@@ -326,12 +350,9 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
     return committed ? await_jobs() : reject(DataCode::failed, committed.error().message);
   }
   if (delta > share + demand.largest_delta) {
-    upload_.reset();
-    const Status discarded = stored(log_->discard_upload());
-    if (!discarded) return reject(DataCode::failed, discarded.error().message);
-    return reject(DataCode::journal_full,
-                  "the delta has grown to twice the size of the VM's disks, and was discarded. The "
-                  "guest writes faster than the link transfers");
+    return discard_delta(
+        "the delta has grown to twice the size of the VM's disks, and was discarded. The guest "
+        "writes faster than the link transfers");
   }
   // The other plans and the other users of the file system need room too.
   const std::uint64_t reserve =
@@ -341,6 +362,15 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
       content.newest().disks, [&](const auto& disk) { return !disks_.contains(disk.first); });
   const bool is_within_share = has_removed_disk || (!is_too_long && log_->delta_space() <= share);
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
+  // A smaller delta helps only if the file system is the limit. A first copy is kept.
+  if (is_within_share && content.newest().time &&
+      discard_backoff_.is_due(content.newest().name, log_->upload_space(),
+                              plan.kept.declaration.rpo, Clock::now())) {
+    return discard_delta(fmt::format(
+        "the file system of {} has no room for the delta, which was discarded because a new one "
+        "may be smaller",
+        plan.kept.site.journal_dir));
+  }
   refused_ = demand;
   std::string cause = fmt::format("the file system of {} has only {} free",
                                   plan.kept.site.journal_dir, format_size(available));
@@ -362,13 +392,16 @@ Status VmReplica::commit(const PutPart& part) {
   // A change with the time of the previous point would make that one impossible to choose (V8).
   const Duration step(log_->upload_space() == 0 && is_idle(part, newest) ? 0 : 1);
   const ClusterTime before = std::min(now, newest.time.value_or(ClusterTime{}) + step);
-  const ClusterTime time = std::max(before, std::min(part.manifest.time, now + -part.age));
+  const bool is_shared = is_new_instant(log_->content(), orders().plan->kept, part.instant, now);
+  const ClusterTime time =
+      is_shared ? *part.instant : std::max(before, std::min(part.manifest.time, now + -part.age));
   upload_.reset();
   rejection_.clear();
   forget_content();
   PointRecord point{part.manifest.point, time, part.manifest.disks, part.manifest.is_final};
   point.check = part.manifest.check.not_after(time);
   point.received = now;
+  point.is_shared = is_shared;
   return log_->commit(std::move(point), part.firmware);
 }
 
@@ -436,6 +469,7 @@ void VmReplica::publish() {
       report.newest = content.newest().time;
       report.oldest = content.oldest_time();
       report.check = content.newest().check;
+      report.instants = reported_instants(content, plan->kept);
     }
     report.transfer.done = log_->upload_space();
   }

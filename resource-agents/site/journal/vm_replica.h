@@ -21,6 +21,7 @@
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/pinned_point.h"
 #include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/retention.h"
 
 namespace clusterd::site {
 
@@ -95,8 +96,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
     std::optional<DiskSizes> disks;
     DiskSizes admitted;  // the last `disks` that were provided
     std::optional<QueryHashes> hashes;
-    std::optional<HashPage> hashed;   // the reply to `hashes`, at the newest point
-    std::string hashed_base;          // the ReplicaStatus::base for which `hashed` is valid
+    std::optional<HashPage> hashed;  // the reply to `hashes`, at the newest point
+    std::string hashed_base;         // the ReplicaStatus::base for which `hashed` is valid
   };
 
   [[nodiscard]] Orders orders();
@@ -112,6 +113,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   [[nodiscard]] DataReply put(const ReceivedPlan& plan, const PutPart& part);
   [[nodiscard]] std::optional<DataReply> begin_upload(const DeltaManifest& manifest);
   [[nodiscard]] std::optional<DataReply> make_room(const ReceivedPlan& plan, const Demand& demand);
+  // Discards the unfinished delta, so that the sender begins a new one.
+  [[nodiscard]] DataReply discard_delta(std::string cause);
   [[nodiscard]] bool shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, bool is_full);
   // Returns the bytes that the journal may have: an equal part of the plan's share, or more if the
   // other VMs leave it.
@@ -153,6 +156,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   ReplicaDisks disks_;
   std::optional<Upload> upload_;
   std::optional<Demand> refused_;  // the sender learns that there is no room before it repeats it
+  DiscardBackoff discard_backoff_;
   // The last batch whose undo deltas were too large, with their limit in bytes.
   struct {
     std::uint64_t last = 0;

@@ -24,6 +24,7 @@ constexpr Duration kFirstBusyPause{25};
 constexpr Duration kLongestBusyPause{1000};
 // A transfer that begins again this often is reported as failed, so that its cause is shown.
 constexpr std::size_t kMaxRestarts = 3;
+constexpr int kMaxInstantQueries = 2;  // the first one may have to open the connection
 
 std::string random_name() {
   std::random_device random;
@@ -88,6 +89,8 @@ Error rejection(const DataReply& reply) {
 
 Result<ClusterTime> DeltaSender::send() {
   has_read_ = false;
+  waited_ = Duration(0);
+  const auto begun = SteadyClock::now();
   std::set<std::string> unfinished;  // the points that this call has begun or continued
   while (unfinished.size() <= kMaxRestarts) {
     Round round;
@@ -96,7 +99,10 @@ Result<ClusterTime> DeltaSender::send() {
       replica_.reset();
       return ended.error();
     }
-    if (ended.value()) return round.put.manifest.time;
+    if (ended.value()) {
+      instants_.note_cycle(std::chrono::ceil<Duration>(SteadyClock::now() - begun) - waited_);
+      return round.put.manifest.time;
+    }
     unfinished.insert(round.put.manifest.point);
   }
   return Error{
@@ -129,6 +135,14 @@ Result<bool> DeltaSender::run_round(Round& round) {
     if (!reply) return reply.error();
     replica_ = reply.value().status;
   }
+  // A switchover must not wait for an instant.
+  const bool takes_instant = instants_.is_near(SteadyClock::now()) && (!final_ || confirmed_);
+  const auto due = takes_instant ? instant_cycle_time() : std::nullopt;
+  if (const Status waited = due ? wait_until(*due) : ok_status(); !waited) return waited.error();
+  const auto preparing = SteadyClock::now();
+  const auto instant = takes_instant ? take_instant() : std::optional<DueInstant>();
+  if (!instant) return instant.error();
+  round.instant = instant.value();
   const auto set_time = [&round] {
     round.begun = SteadyClock::now();
     round.put.manifest.time = wall_now();
@@ -145,8 +159,9 @@ Result<bool> DeltaSender::run_round(Round& round) {
   manifest.check = continued_check(*replica_, state.sizes, manifest.time);
   round.slice = checker_.take(*replica_);
   if (state.sizes != replica_->disks) round.slice.reset();
-  // An active VM is compared in a capture, which gives a new point.
-  if (is_current(state) && !(round.slice && source_.active())) return renew_point(round);
+  // An active VM needs a capture for a comparison and for an instant, which gives a new point.
+  const bool captures = source_.active() && (round.slice || round.instant);
+  if (is_current(state) && !captures) return renew_point(round);
   place_round(round, state);
   const auto order = plan_read(round, state);
   if (!order) return order.error();
@@ -154,7 +169,40 @@ Result<bool> DeltaSender::run_round(Round& round) {
   auto spool = source_.read(order.value());
   if (!spool) return spool.error();
   has_read_ = true;
+  if (order.value().window) {
+    const block::PauseOutcome& pause = spool.value().pause;
+    instants_.note_pause(std::chrono::ceil<Duration>(pause.ready - preparing), pause.delay);
+    waited_ += pause.waited;
+    round.begun += pause.waited;
+    manifest.time = manifest.time + pause.waited;
+  }
+  if (source_.active() && !(order.value().window && spool.value().pause.covered)) {
+    round.instant.reset();
+  }
   return upload(round, std::move(spool).value());
+}
+
+// A stopped VM needs no pause. It was stopped before the instant, and check_still_stopped() shows
+// that it has stayed so until after it.
+Result<std::optional<DueInstant>> DeltaSender::take_instant() {
+  const auto now = SteadyClock::now;
+  // The time that a small request takes bounds the pause.
+  for (int query = 0; query < kMaxInstantQueries && instants_.is_near(now()); ++query) {
+    const auto reply = request([] { return QueryReplica{}; });
+    if (!reply) return reply.error();
+    replica_ = reply.value().status;
+    if (instants_.is_precise(now())) break;
+  }
+  const auto instant = instants_.take(now());
+  if (!instant || source_.active()) return instant;
+  if (const Status waited = wait_until(instant->window.latest); !waited) return waited.error();
+  return instant;
+}
+
+Status DeltaSender::wait_until(SteadyClock::time_point time) {
+  const auto wait = std::max(std::chrono::ceil<Duration>(time - SteadyClock::now()), Duration(0));
+  waited_ += wait;
+  return hooks_.pause(wait) ? ok_status() : Error{"the cycle was cancelled"};
 }
 
 // Reports that the newest point is still current, unless the slice of a stopped VM disproves that.
@@ -269,6 +317,8 @@ Result<ReadOrder> DeltaSender::plan_read(Round& round, const SourceState& state)
   ReadOrder order;
   order.pack = {{}, bookmark.next, end_of(state.sizes), round_limit_};
   if (round.begins_pass && source_.active()) order.new_bitmap = bookmark.pass;
+  // Only a round that begins a pass can become a point.
+  if (round.begins_pass && source_.active() && round.instant) order.window = round.instant->window;
   // The bitmap that is named after a point is the one that a new sender finds.
   order.kept_bitmaps = {base, bitmap_of_point(replica_->base), round.put.manifest.point,
                         bookmark.previous, bookmark.pass};
@@ -371,6 +421,7 @@ Status DeltaSender::check_still_stopped(const Round& round) {
 
 Status DeltaSender::put(Round& round) {
   PutPart& part = round.put;
+  if (part.last && round.instant) part.instant = round.instant->name;
   const auto reply = request([&] {
     part.age = std::chrono::ceil<Duration>(SteadyClock::now() - round.begun);
     // `age` lacks the time that this request takes, which a clock that runs ahead would hide.
@@ -395,6 +446,9 @@ Result<DataReply> DeltaSender::request(const std::function<DataAction()>& make,
   for (Duration pause = kFirstBusyPause;; pause = std::min(pause * 3 / 2, kLongestBusyPause)) {
     const auto asked = SteadyClock::now();
     auto reply = hooks_.exchange(make());
+    if (reply && reply.value().next_instant) {
+      instants_.observe(*reply.value().next_instant, asked, SteadyClock::now());
+    }
     if (reply && reply.value().clock) {
       peer_clock_.observe(*reply.value().clock, asked, SteadyClock::now());
       const auto now = std::chrono::system_clock::now().time_since_epoch();

@@ -14,6 +14,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <variant>
@@ -21,6 +22,7 @@
 
 #include "clusterd/base/result.h"
 #include "resource-agents/site/delta/data_protocol.h"
+#include "resource-agents/site/sender/instant_schedule.h"
 #include "resource-agents/site/sender/peer_clock.h"
 #include "resource-agents/site/sender/replica_checker.h"
 #include "resource-agents/site/sender/vm_source.h"
@@ -44,13 +46,23 @@ class DeltaSender {
  public:
   // A round packs about `round_limit` bytes. `source` must outlive the sender.
   DeltaSender(VmSource& source, SenderHooks hooks, std::uint64_t round_limit,
-              CheckOptions check = {})
-      : source_(source), hooks_(std::move(hooks)), round_limit_(round_limit), checker_(check) {}
+              CheckOptions check = {}, InstantSchedule instants = InstantSchedule())
+      : source_(source),
+        hooks_(std::move(hooks)),
+        round_limit_(round_limit),
+        checker_(check),
+        instants_(instants) {}
 
   // Sends one delta, and returns the time of the point that the other site has confirmed. After a
-  // failure, the next call continues where that site stands.
+  // failure, the next call continues where that site stands. If an instant of the plan is near,
+  // the call waits for it.
   [[nodiscard]] Result<ClusterTime> send();
-  // These three may be called after send() has succeeded.
+  // Returns when send() should be called for the next instant of the plan, if one is known.
+  [[nodiscard]] std::optional<InstantSchedule::Time> instant_cycle_time() const {
+    return instants_.cycle_time(std::chrono::steady_clock::now());
+  }
+  // These four may be called after send() has succeeded.
+  [[nodiscard]] const std::set<ClusterTime>& instants() const { return replica_->instants; }
   [[nodiscard]] const ReplicaCheck& check() const { return replica_->check; }
   // Returns the time until a slice of the check is due, which may be negative; nullopt: never.
   [[nodiscard]] std::optional<Duration> check_due_in() const;
@@ -89,6 +101,7 @@ class DeltaSender {
     std::string stamp;
     std::chrono::steady_clock::time_point begun;
     std::optional<CheckedSlice> slice;
+    std::optional<DueInstant> instant;  // of which the round reads the disks
   };
   struct Confirmed {
     std::string point;
@@ -101,6 +114,8 @@ class DeltaSender {
   [[nodiscard]] Result<bool> upload(Round& round, Spool spool);
   [[nodiscard]] Result<bool> renew_point(Round& round);
 
+  [[nodiscard]] Result<std::optional<DueInstant>> take_instant();
+  [[nodiscard]] Status wait_until(std::chrono::steady_clock::time_point time);
   [[nodiscard]] bool must_compare() const;
   [[nodiscard]] bool is_current(const SourceState& state) const;
   [[nodiscard]] std::string base_bitmap() const;
@@ -122,6 +137,8 @@ class DeltaSender {
   const SenderHooks hooks_;
   const std::uint64_t round_limit_;
   ReplicaChecker checker_;
+  InstantSchedule instants_;
+  Duration waited_{0};                    // for an instant, during this call of send()
   std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
   std::optional<Confirmed> confirmed_;
   PeerClock peer_clock_;

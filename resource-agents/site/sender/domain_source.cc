@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <thread>
 #include <vector>
 
 #include "clusterd/base/serialize.h"
@@ -168,10 +169,12 @@ class DomainSource : public VmSource {
   std::string xml_;  // of the last inspection
 };
 
-Result<Spool> with_firmware(Result<Spool> packed, PackedFirmware firmware) {
+Result<Spool> with_firmware(Result<Spool> packed, PackedFirmware firmware,
+                            block::PauseOutcome pause = {}) {
   if (!packed) return packed;
   Spool spool = std::move(packed).value();
   spool.firmware = std::move(firmware);
+  spool.pause = pause;
   return Result<Spool>(std::move(spool));
 }
 
@@ -221,23 +224,30 @@ class ActiveSource final : public DomainSource {
     const auto targets = replicated_targets(capture.xml());
     if (!targets || targets.value() != request.targets) return Error{"the VM's disks have changed"};
     using block::Capture;
-    for (const auto step : {&Capture::reserve, &Capture::track, &Capture::begin}) {
+    for (const auto step : {&Capture::reserve, &Capture::track}) {
       if (job.cancelled()) return Error{"the capture was cancelled"};
       if (const Status done = (capture.*step)(); !done) return done.error();
     }
+    // A window in the past makes the capture begin at once, without a pause.
+    const auto pause = capture.begin_at(order.window.value_or(block::PauseWindow()), job.cancelled);
+    if (!pause) return pause.error();
     auto firmware = read_firmware(order);
     if (!firmware) return firmware.error();
     auto disks = capture.connect();
     if (!disks) return disks.error();
     return with_firmware(
         pack(job, order.pack, std::move(disks).value(), [&] { return capture.renew_reserve(); }),
-        std::move(firmware).value());
+        std::move(firmware).value(), pause.value());
   }
 
   Result<Spool> read_without_disks(const JobContext& job, const ReadOrder& order) {
     auto firmware = read_firmware(order);
     if (!firmware) return firmware.error();
-    return with_firmware(pack(job, order.pack, {}, ok_status), std::move(firmware).value());
+    // A VM without disks needs no pause, but the other site accepts no instant in advance.
+    const auto ready = libvirt::Clock::now();
+    if (order.window) std::this_thread::sleep_until(order.window->latest);
+    return with_firmware(pack(job, order.pack, {}, ok_status), std::move(firmware).value(),
+                         {.covered = true, .ready = ready});
   }
 };
 

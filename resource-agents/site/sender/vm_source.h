@@ -12,6 +12,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/data/replication.h"
 #include "clusterd/os/descriptor.h"
+#include "resource-agents/block/capture/guest_pause.h"
 #include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {
@@ -31,6 +32,7 @@ struct ReadOrder {
   std::string new_bitmap;  // if set, an active VM gets this bitmap before the instant
   std::set<std::string> kept_bitmaps;  // the others are removed when there is a new one
   bool with_firmware = false;
+  std::optional<block::PauseWindow> window{};  // an active guest is paused across it, if possible
 };
 
 // The parts that one capture has given. Their file has no name, so it cannot outlive the daemon.
@@ -42,6 +44,7 @@ class Spool {
   [[nodiscard]] Result<std::optional<SpooledPart>> next();
 
   PackedFirmware firmware;
+  block::PauseOutcome pause;  // for ReadOrder::window
 
  private:
   Descriptor file_;

@@ -79,6 +79,18 @@ TEST_CASE("sites: a received plan uses only the nodes and repositories that its 
   }
 }
 
+TEST_CASE("sites: shared instants need a journal whose history is long enough") {
+  Configuration config = two_sites();
+  RecoveryPlan& plan = config.recovery_plans.at("shop");
+  plan.storage_adapter.clear();
+  plan.instant_every = plan.history / 2;
+  CHECK(check_sites(config).empty());
+  plan.instant_every = plan.history;
+  CHECK(only_finding(config) == notice::config_instant_needs_history);
+  plan.storage_adapter = "rbd-mirror";
+  CHECK(only_finding(config) == notice::config_instant_with_adapter);
+}
+
 TEST_CASE("sites: a label maps to a label, and a value to any text") {
   Configuration config = two_sites();
   auto& labels = config.recovery_plans.at("shop").placement.labels;

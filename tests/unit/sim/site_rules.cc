@@ -67,6 +67,18 @@ TEST_CASE("site checkers: D9 catches a copy that lacks the writes of the shutdow
   CHECK(bench.rule() == (final_delta ? "" : "D9"));
 }
 
+TEST_CASE("site checkers: V9 catches a failover that mixes moments without an operator's choice") {
+  Bench bench;
+  const bool newest = GENERATE(false, true);
+  bench.recovery.command(NodeId(1),
+                         {.plan = "shop", .kind = SiteOpKind::failover, .newest = newest});
+  for (const std::uint32_t number : {1U, 2U}) {
+    bench.recovery.check_same_moment("shop", vm_id(number), std::nullopt,
+                                     {.taken = SimTime(number)});
+  }
+  CHECK(bench.rule() == (newest ? "" : "V9"));
+}
+
 TEST_CASE("site checkers: D6 catches a second user of replica disks") {
   Bench bench;
   bench.stop(bench.home);

@@ -12,7 +12,9 @@
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/data/backup/job_commands.h"
+#include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/data/sites/site_commands.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -23,6 +25,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/site_status.h"
 
 namespace clusterd {
 namespace {
@@ -130,13 +133,20 @@ std::optional<Notice> late_replica(const ClusterState& state, const SiteCommand&
   if (site_command_blocker(state, request)) return std::nullopt;
   const PlanState& plan = state.sites.plans.at(request.plan);
   if (plan.operation || plan.is_owner() != leaves) return std::nullopt;  // a repeated command
+  if (refuses_handover(state, request.plan)) return std::nullopt;        // the VMs are down already
   LocalView local;
   local.active = true;
   local.replication = replication;
   for (const ReplicaReport& replica : report_replicas(state, local, now)) {
-    if (replica.plan != request.plan || replica.state != ReplicaCondition::late) continue;
-    return notice::plan_replica_late(replica.vm, *replica.age,
-                                     state.config.recovery_plans.at(request.plan).rpo);
+    if (replica.plan != request.plan) continue;
+    if (replica.state == ReplicaCondition::late) {
+      return notice::plan_replica_late(replica.vm, *replica.age,
+                                       state.config.recovery_plans.at(request.plan).rpo);
+    }
+    // The final delta would fail too, for example if the standby cannot read its journal.
+    if (replica.reason == notice::replica_cycle_failed) {
+      return notice::plan_replica_failing(replica.vm, *replica.reason);
+    }
   }
   return std::nullopt;
 }
@@ -314,9 +324,14 @@ void RequestTracker::request_job(StepContext& context, const ClientRequest& even
 }
 
 void RequestTracker::request_plan(StepContext& context, const ClientRequest& event,
-                                  const SiteCommand& request,
+                                  const SiteCommand& given,
                                   const std::map<VmId, VmReplication>& replication) {
   const ClusterState& state = context.state();
+  auto completed = with_default_point(state, given, replication);
+  if (auto* reason = std::get_if<Notice>(&completed)) {
+    return reject_request(context, event.client, std::move(*reason));
+  }
+  const SiteCommand& request = std::get<SiteCommand>(completed);
   if (context.may_act()) {
     if (auto late = late_replica(state, request, replication, context.cluster_now())) {
       return reject_request(context, event.client, std::move(*late));

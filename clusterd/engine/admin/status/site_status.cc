@@ -8,13 +8,16 @@
 #include "clusterd/engine/data/offers/plan_problems.h"
 #include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
+#include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
+#include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/replica_check.h"
 #include "clusterd/notices/site_operations.h"
@@ -151,6 +154,10 @@ SiteOperationReport report_site_operation(const ClusterState& state, const std::
   for (const auto& [id, member] : record.vms) {
     if (auto blocker = replica_blocker(state, record, id)) report.errors.push_back(*blocker);
   }
+  if (open.phase == SitePhase::handed_over) {
+    const auto blocker = operation_blocker(state, plan);
+    if (blocker == notice::plan_peer_guards_points) report.errors.push_back(*blocker);
+  }
   return report;
 }
 
@@ -189,6 +196,19 @@ void report_plan_test(const ClusterState& state, bool synced, ClusterTime now,
   }
 }
 
+// A replica that is not current has an alarm of its own, which also explains the missing instants.
+void report_shared_instant(const ClusterState& state, const LocalView& local, ClusterTime now,
+                           RecoveryPlanReport& report) {
+  const RecoveryPlan& declaration = state.config.recovery_plans.at(report.name);
+  const Duration every = declaration.instant_every;
+  report.instant_every = every;
+  report.instant = shared_instant(state, report.name, local.replication);
+  if (every == Duration(0) || report.state != ReplicaCondition::ok) return;
+  if (report.instant && date_of(state, now) - *report.instant <= oldest_instant_age(declaration))
+    return;
+  report.instant_alarm = notice::alarm_plan_instant_late(report.name, every, report.instant);
+}
+
 RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalView& local,
                                         const std::string& name, const PlanState& plan,
                                         ClusterTime now) {
@@ -209,6 +229,7 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
     report.state = std::ranges::min_element(report.vms, {}, &ReplicaReport::state)->state;
     report.reason = replica_alarm(state, report);
   }
+  report_shared_instant(state, local, now, report);
   report.problems = plan_problems(state, name);
   if (report.state == ReplicaCondition::ok) {
     const auto& failback = state.sites.records.failback_problems;
@@ -327,6 +348,7 @@ void report_site_alarms(const ClusterState& state, const LocalView& local, Statu
   }
   for (const RecoveryPlanReport& plan : recovery.plans) {
     if (plan.reason) alarms.push_back(*plan.reason);
+    if (plan.instant_alarm) alarms.push_back(*plan.instant_alarm);
     for (const ReplicaReport& replica : plan.vms) {
       if (replica.check_alarm) alarms.push_back(*replica.check_alarm);
     }

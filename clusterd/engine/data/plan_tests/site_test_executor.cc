@@ -1,6 +1,7 @@
 #include "clusterd/engine/data/plan_tests/site_test_executor.h"
 
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
 
@@ -30,26 +31,31 @@ void SiteTestExecutor::on(StepContext&, const SiteTestProgressed& event) {
   }
 }
 
-void SiteTestExecutor::reconcile(StepContext& context) {
+void SiteTestExecutor::reconcile(StepContext& context,
+                                 const std::map<VmId, VmReplication>& observed) {
   std::erase_if(tests_, [&](const auto& entry) {
     const OpenSiteTest* open = own_site_test(context, entry.first);
     return entry.second.progress.ended && (open == nullptr || open->id != entry.second.id);
   });
   for (const auto& [plan, tests] : context.state().sites.tests) {
     const OpenSiteTest* open = own_site_test(context, plan);
-    if (open != nullptr && !tests_.contains(plan)) begin(context, plan, *open);
+    if (open == nullptr || tests_.contains(plan)) continue;
+    begin(context, plan, *open, shared_instant(context.state(), plan, observed));
   }
   for (auto& [plan, local] : tests_) supervise(context, plan, local);
   if (tests_.empty() && context.may_execute() && !context.stopping()) schedule(context);
 }
 
 void SiteTestExecutor::begin(StepContext& context, const std::string& plan,
-                             const OpenSiteTest& open) {
+                             const OpenSiteTest& open, std::optional<ClusterTime> instant) {
   const bool declines = must_end_site_test(context, plan, open.id);
   if (!declines && !(context.may_execute() && context.may_begin(open.id))) return;
   LocalTest& local = tests_[plan] = {open.id};
   local.progress.ended = declines || !context.begin_once(open.id);
-  if (!local.progress.ended) context.emit(site_test_request(context.state(), plan));
+  if (local.progress.ended) return;
+  RunSiteTest request = site_test_request(context.state(), plan);
+  if (!request.point) request.point = instant;  // as in a failover
+  context.emit(std::move(request));
 }
 
 void SiteTestExecutor::supervise(StepContext& context, const std::string& plan, LocalTest& local) {

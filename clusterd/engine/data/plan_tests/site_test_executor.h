@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 
 #include "clusterd/engine/kernel/step_context.h"
@@ -12,7 +13,8 @@ namespace clusterd {
 class SiteTestExecutor {
  public:
   void on(StepContext& context, const SiteTestProgressed& event);
-  void reconcile(StepContext& context);
+  // `observed` has the replicas of all plans.
+  void reconcile(StepContext& context, const std::map<VmId, VmReplication>& observed);
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
@@ -31,7 +33,8 @@ class SiteTestExecutor {
     }
   };
 
-  void begin(StepContext& context, const std::string& plan, const OpenSiteTest& open);
+  void begin(StepContext& context, const std::string& plan, const OpenSiteTest& open,
+             std::optional<ClusterTime> instant);
   static void supervise(StepContext& context, const std::string& plan, LocalTest& local);
   static void schedule(StepContext& context);
 

@@ -35,6 +35,7 @@ void ReplicationBoard::on(StepContext& context, const ShareReplication& message)
     if (!inherits) continue;
     all_[vm].newest = before.newest;
     all_[vm].check = before.check;
+    all_[vm].instants = before.instants;
   }
 }
 

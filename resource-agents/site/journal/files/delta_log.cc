@@ -139,6 +139,10 @@ Status check_journal_trusted(const std::string& path) {
 }  // namespace
 
 std::optional<std::uint64_t> JournalContent::select(std::optional<ClusterTime> time) const {
+  // After a step of the clock, a later point can have an earlier time.
+  for (std::uint64_t number = first(); time && number <= last(); ++number) {
+    if (at(number).is_shared && at(number).time == time) return number;
+  }
   for (std::uint64_t end = last() + 1; end > first(); --end) {
     const auto& found = at(end - 1).time;
     if (found && (!time || *found <= *time)) return end - 1;
@@ -151,6 +155,15 @@ std::optional<ClusterTime> JournalContent::oldest_time() const {
     if (at(number).time) return at(number).time;
   }
   return std::nullopt;
+}
+
+std::set<ClusterTime> JournalContent::instants(std::size_t limit) const {
+  std::set<ClusterTime> times;
+  for (std::uint64_t end = last() + 1; end > first() && times.size() < limit; --end) {
+    const PointRecord& point = at(end - 1);
+    if (point.is_shared && point.time) times.insert(*point.time);
+  }
+  return times;
 }
 
 std::string undo_name(std::uint64_t number) {
@@ -460,7 +473,8 @@ Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
   point.has_firmware = firmware != firmware_;
   point.unchanged = point.length == 0 && !point.has_firmware && point.disks == previous.disks;
   point.is_final = point.is_final || (point.unchanged && previous.is_final);
-  const bool replaces = point.unchanged && previous.unchanged && !content_.deltas.empty();
+  const bool replaces =
+      point.unchanged && previous.unchanged && !previous.is_shared && !content_.deltas.empty();
   const std::uint64_t number = content_.last() + (replaces ? 0 : 1);
   const std::string trailer =
       encode_trailer({point, point.has_firmware ? firmware : PackedFirmware()}, number);

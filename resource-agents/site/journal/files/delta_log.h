@@ -33,18 +33,19 @@ struct PointRecord {
   std::string name;
   std::optional<ClusterTime> time{};  // nullopt: this content is not a recovery point
   DiskSizes disks{};
-  bool is_final = false;      // the VM was stopped for a switchover
-  bool unchanged = false;     // the content equals that before the delta
-  bool has_firmware = false;  // the delta has firmware files
-  std::uint64_t length = 0;   // of the delta's parts, in bytes
-  ReplicaCheck check{};       // from the sender; content that is no point keeps the previous one
-  ClusterTime received{};     // by this site's clock; it has superseded the point before it
+  bool is_final = false;       // the VM was stopped for a switchover
+  bool unchanged = false;      // the content equals that before the delta
+  bool has_firmware = false;   // the delta has firmware files
+  std::uint64_t length = 0;    // of the delta's parts, in bytes
+  ReplicaCheck check{};        // from the sender; content that is no point keeps the previous one
+  ClusterTime received{};      // by this site's clock; it has superseded the point before it
   std::uint64_t unpacked = 0;  // the bytes of memory that the changes of the delta need
+  bool is_shared = false;      // `time` names an instant of the plan, whose content this is (V9)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length, s.check,
-      s.received, s.unpacked);
+      s.received, s.unpacked, s.is_shared);
   }
 };
 
@@ -120,8 +121,11 @@ struct JournalContent {
   }
   [[nodiscard]] const PointRecord& newest() const { return at(last()); }
   // Returns the number of the newest recovery point that is not later than `time`, if there is one.
+  // The point of a shared instant takes precedence for its exact time.
   [[nodiscard]] std::optional<std::uint64_t> select(std::optional<ClusterTime> time) const;
   [[nodiscard]] std::optional<ClusterTime> oldest_time() const;
+  // Returns the times of the newest `limit` points of shared instants.
+  [[nodiscard]] std::set<ClusterTime> instants(std::size_t limit) const;
 };
 
 struct StoredJournal {

@@ -46,6 +46,7 @@ struct Peer {
   std::uint64_t page_blocks = kHashesPerPage;
   bool is_hashing = false;
   std::optional<ClusterTime> clock;
+  std::optional<NextInstant> next_instant;
   std::function<bool(const PutPart&)> loses_reply = [](const PutPart&) { return false; };
 
   Result<DataReply> exchange(const DataAction& action) {
@@ -68,6 +69,7 @@ struct Peer {
     }
     reply.status = status;
     reply.clock = clock;
+    reply.next_instant = next_instant;
     return reply;
   }
 
@@ -115,6 +117,7 @@ struct Bench final : VmSource {
   bool written = false;  // since the newest bitmap
   int reads = 0;
   Duration compare_every{0};
+  bool pauses_in_time = true;
   std::function<void()> after_read = [] {};
   std::unique_ptr<VmSource> images;
   Peer peer;
@@ -139,7 +142,8 @@ struct Bench final : VmSource {
                    SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
                                [](Duration) { return true; }, [](BackupProgress) {},
                                [](const std::string&) {}, [this] { return stays_stopped; }},
-                   kMebi, CheckOptions{compare_every, Duration(60'000)});
+                   kMebi, CheckOptions{compare_every, Duration(60'000)},
+                   InstantSchedule(Duration(60'000), Duration(60'000)));
   }
 
   void add_disk(const std::string& target, std::uint64_t size) {
@@ -226,7 +230,10 @@ struct Bench final : VmSource {
     captured = disks;
     ++reads;
     after_read();
-    return spool;
+    if (!spool) return spool;
+    Spool parts = std::move(spool).value();
+    parts.pause.covered = order.window && pauses_in_time;
+    return Result<Spool>(std::move(parts));
   }
 
   // Sends one delta, checks the replica, and returns the bytes of data that were sent.
@@ -256,6 +263,20 @@ TEST_CASE("a point is dated by the earlier of the two clocks, and the owner keep
     CHECK(bench.peer.last.manifest.time <= own + skew + Duration(1));
     CHECK(bench.peer.last.manifest.time >= begun + skew);
   }
+}
+
+TEST_CASE("a point has the announced instant only if the guest could not write around it") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  bench.running = GENERATE(false, true);
+  bench.pauses_in_time = GENERATE(false, true);
+  bench.replicate();
+  CHECK_FALSE(bench.peer.last.instant);
+  bench.peer.next_instant = NextInstant{{7}, Duration(1000)};
+  bench.restart();
+  bench.replicate();
+  const bool is_shared = !bench.running || bench.pauses_in_time;
+  CHECK(bench.peer.last.instant == (is_shared ? std::optional(ClusterTime{7}) : std::nullopt));
 }
 
 TEST_CASE("the estimate of the other clock ignores a slow reply, and follows a step") {

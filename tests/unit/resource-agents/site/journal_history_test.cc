@@ -2,6 +2,7 @@
 #include <fcntl.h>
 
 #include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/retention.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
@@ -299,6 +300,38 @@ TEST_CASE("Replication continues when the points have reached their minimum age"
   bench.configure();
   bench.add({{"vda", bench.noise(20 * kBlock)}});
   CHECK(bench.recovers(2));
+}
+
+TEST_CASE("A full journal accepts the delta that lets the points of a removed disk expire") {
+  Recorded bench;
+  bench.plan.site.journal_size = 1;
+  bench.plan.site.min_point_age = std::chrono::hours(1);
+  bench.declare({"vda", "vdb"}, "raw");
+  for (int round = 0; round < 2; ++round) {
+    bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
+  }
+  bench.declare({"vda"}, "raw");
+  bench.configure();
+  bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
+  CHECK(bench.send({{"vda", bench.noise(20 * kBlock)}}).code == DataCode::journal_full);
+  bench.plan.site.min_point_age = Duration(1);
+  bench.configure();
+  bench.add({{"vda", bench.noise(20 * kBlock)}});
+  CHECK(bench.recovers(3));
+}
+
+TEST_CASE("Deltas without room are discarded ever more rarely, until a point arrives") {
+  using namespace std::chrono_literals;
+  DiscardBackoff backoff;
+  DiscardBackoff::Time now;
+  const auto pause = [&](const std::string& base, std::uint64_t bytes) {
+    const auto refused = now;
+    while (now - refused < 24h && !backoff.is_due(base, bytes, 15s, now)) now += 1s;
+    return (now - refused) / 1s;
+  };
+  for (const int seconds : {15, 30, 60, 120}) CHECK(pause("first", 0) == seconds);
+  CHECK(pause("second", 0) == 15);
+  CHECK(pause("third", 1000U << 20) == 115);
 }
 
 }  // namespace

@@ -10,8 +10,10 @@
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/requests.h"
+#include "clusterd/notices/site_operations.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
+#include "tests/support/two_sites.h"
 
 namespace request_tracker_test {
 
@@ -28,7 +30,7 @@ class ProposingNode final : public FakeContext {
         shared_(shared) {}
 
   void request(ControlRequest what) {
-    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice"}, {}, {});
+    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice"}, {}, replication);
     step();
   }
   // Reconciles until the tracker requests no immediate step.
@@ -63,6 +65,7 @@ class ProposingNode final : public FakeContext {
   }
 
   Duration step_duration{0};
+  std::map<VmId, VmReplication> replication;
   std::deque<Message> outbox;
   std::optional<ControlReply> reply;
 
@@ -317,6 +320,34 @@ TEST_CASE_METHOD(LoggedCluster, "requests: a new check of resources waits only f
   CHECK_FALSE(is_done());
   lose("n3");
   CHECK(is_done());
+}
+
+TEST_CASE_METHOD(TwoSites, "requests: a plan does not move while its replication is failing") {
+  const bool fails_back = GENERATE(false, true);
+  if (fails_back) {
+    north.must(north.order(SiteOpKind::switchover));
+    hand_over(north);
+    exchange();
+    south.activate();
+    south.run("web", "n1");
+    exchange();
+    north.report_point();
+  }
+  ProposingNode node(north.state(), 1);
+  VmReplication& observed = node.replication[north.web];
+  observed.generation = north.plan().generation;
+  if (GENERATE(false, true)) observed.newest = north.now();
+  SiteCommand command = north.request(fails_back ? SiteOpKind::failback : SiteOpKind::switchover);
+  command.dry_run = true;
+  const auto outcome = [&] {
+    node.request(command);
+    return node.reply.value().notices.at(0);
+  };
+  CHECK(outcome() == notice::plan_operation_possible);
+  observed.error = "the journal is missing";
+  CHECK(outcome() == notice::plan_replica_failing);
+  command.force = true;
+  CHECK(outcome() == notice::plan_operation_possible);
 }
 
 }  // namespace request_tracker_test

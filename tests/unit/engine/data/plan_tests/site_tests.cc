@@ -15,6 +15,7 @@ using enum SiteTestOutcome;
 // n1 receives the plan shop, whose VMs app and db have recovery points.
 struct TestBench : ComponentBench {
   SiteTestExecutor executor;
+  std::map<VmId, VmReplication> observed;
 
   TestBench() {
     cluster.vm("app", {}).vm("db", {});
@@ -35,7 +36,7 @@ struct TestBench : ComponentBench {
   void step(Duration elapsed = 0s) {
     next_step(elapsed);
     forget_proposals();
-    executor.reconcile(*this);
+    executor.reconcile(*this, observed);
   }
   OpId begin(bool keep = false) {
     REQUIRE(command({.plan = "shop", .keep = keep}) == std::nullopt);
