@@ -12,6 +12,7 @@ import os
 import pkgutil
 import re
 import sys
+import time
 import traceback
 
 sys.dont_write_bytecode = True
@@ -41,6 +42,7 @@ def main():
     install_peers()
     ratios, failed = [], []
     for part in parts:
+        print(f"{time.strftime('%T')} {part}", flush=True)
         try:
             ratios += importlib.import_module(f"production.{part}").measure(options)
         except Exception:  # The other parts still give their figures.

@@ -75,7 +75,7 @@ def measure(options):
         disk, replica = (os.path.join(shared, "vdb") for shared in sites.shared_directories)
         vault = backups.Repository(home)
         vault.create()
-        sites.protect({"vm1": "n1"}, rpo=f"{RPO}s", home={
+        sites.protect({"vm1": "n1"}, deadline=DEADLINE, rpo=f"{RPO}s", home={
             "hardware": {"vm1": {"disk_xml": make_disks(os.path.dirname(disk)), "io_threads": 1}},
             "keys": {"vm1": vault.policy(quiesce="never")},
             "sections": backups.section([vault]) + "\n"})

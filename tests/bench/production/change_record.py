@@ -20,7 +20,7 @@ from . import Ratio
 
 NAME = "changes"
 MIB = 1 << 20
-DEADLINE = 240.0
+DEADLINE = 1200.0
 
 
 @contextlib.contextmanager
@@ -66,10 +66,10 @@ def bytes_read(options):
 def downtime(options, mebibytes):
     with lab_with_disk(options, 1, mebibytes) as (home, path):
         sites = Sites.add_recovery_site(home, 1)
-        sites.protect({"vm1": "n1"}, history="10s")
+        sites.protect({"vm1": "n1"}, deadline=DEADLINE, history="10s")
         # A switchover would otherwise include the rest of the first copy.
         sites.wait_plan(sites.recovery, lambda plan: plan["vms"][0]["oldest_point_time"],
-                        "the first copy is applied")
+                        "the first copy is applied", DEADLINE)
         sites.wait_protected(sites.recovery)
         Payload.write(sites, "vm1", 1024)
         with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -159,10 +159,11 @@ class Sites:
         return {"workers": workers, "vms_per_node": len(homes) // len(workers), "hardware": {
             vm: {"portable": True, **(hardware or {}).get(vm, {})} for vm in homes}, **declaration}
 
-    def protect(self, homes, home=None, recovery=None, **plan):
+    def protect(self, homes, home=None, recovery=None, deadline=TIMEOUT, **plan):
         """Starts the VMs in {vm: node}, pairs the sites and declares the plan. Returns when the
-        recovery site has a point of every VM. `home` and `recovery` are further arguments of
-        declarations.write for each site, and `plan` are further keys of the plan."""
+        recovery site has a point of every VM, for which it gets `deadline` seconds. `home` and
+        `recovery` are further arguments of declarations.write for each site, and `plan` are
+        further keys of the plan."""
         self.vms = list(homes)
         declaration = self.home_declaration(homes, **(home or {}))
         section = declaration.pop("sections", "") + self.site_section(self.home)
@@ -174,7 +175,7 @@ class Sites:
         view.wait_online(self.recovery)
         self.pair()
         self.home.declare(sections=section + self.plan_section(**plan), **declaration)
-        self.wait_protected(self.recovery)
+        self.wait_protected(self.recovery, deadline)
 
     def pair(self):
         path = os.path.join(self.topology.directory, "pairing")
@@ -224,7 +225,7 @@ class Sites:
             raise WaitTimeout(f"{error}: {json.dumps(seen[0])}") from None
         return seen[0]
 
-    def wait_protected(self, standby):
+    def wait_protected(self, standby, deadline=TIMEOUT):
         """Waits until `standby` has a point of each VM that is younger than this call and within
         the RPO. Returns the time of the newest of these points as RFC 3339, for --point."""
         self._protected = time.monotonic()
@@ -232,7 +233,7 @@ class Sites:
         plan = self.wait_plan(standby, lambda plan: plan["role"] == "standby" and all(
             vm["point_time"] and datetime.datetime.fromisoformat(vm["point_time"]) > now
             and vm["state"] == "ok" for vm in plan["vms"]) and len(plan["vms"]) == len(self.vms),
-            "every VM has a new recovery point")
+            "every VM has a new recovery point", deadline)
         return max((vm["point_time"] for vm in plan["vms"]), key=datetime.datetime.fromisoformat)
 
     def accept_recent_loss(self, records, vm, disaster):
