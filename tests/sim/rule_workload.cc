@@ -8,6 +8,7 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/violations.h"
+#include "clusterd/notices/reserve.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
@@ -15,6 +16,7 @@ namespace {
 
 // Allows for the longest delay after a failed migration.
 constexpr SimTime kRepairBound = std::chrono::minutes(45);
+constexpr std::uint8_t kDenialsUntilAdvice = 5;
 
 std::string rack_name(std::uint64_t number) {
   return "r" + std::to_string(number);
@@ -211,6 +213,17 @@ bool RuleWorkload::withdraw() {
     if (node.capacity) (change.upsert.nodes[name] = node).capacity.reset();
   }
   if (change.upsert.vms.empty() && change.upsert.nodes.empty()) return true;
+  // A VM that fits nowhere needs no reserve, so admission control can reject even this change. The
+  // operator then follows the advice of the rejection.
+  const auto& history = authority->state().history;
+  const auto is_denial = [](const auto& event) {
+    return event.second.notice.contains(notice::admission_denied) ||
+           event.second.notice.contains(notice::admission_domain_denied);
+  };
+  if (history.size() >= kDenialsUntilAdvice &&
+      std::all_of(history.rbegin(), history.rbegin() + kDenialsUntilAdvice, is_denial)) {
+    (change.upsert.cluster = config.cluster)->admission = Admission::warn;
+  }
   cluster_.send(authority->id(), std::move(change));
   cluster_.run_for(std::chrono::seconds(5));
   return false;
