@@ -7,6 +7,8 @@ its replica need 16 GiB in /var/tmp.
 
 import concurrent.futures
 import contextlib
+import glob
+import os
 import time
 
 from clusterlab import backups, declarations
@@ -68,8 +70,9 @@ def downtime(options, mebibytes):
         sites = Sites.add_recovery_site(home, 1)
         sites.protect({"vm1": "n1"}, deadline=DEADLINE, history="10s")
         # A switchover would otherwise include the rest of the first copy.
-        sites.wait_plan(sites.recovery, lambda plan: plan["vms"][0]["oldest_point_time"],
-                        "the first copy is applied", DEADLINE)
+        redo = glob.glob(f"{sites.recovery.topology.directory}/journal/*/deltas/*[0-9]")
+        wait_until(lambda: not any(map(os.path.exists, redo)), DEADLINE,
+                   "the first copy is applied", 0.5)
         sites.wait_protected(sites.recovery)
         Payload.write(sites, "vm1", 1024)
         with concurrent.futures.ThreadPoolExecutor() as pool:
