@@ -79,7 +79,8 @@ def body(scenario):
     node = home.node("n1")
     wait_instant(sites, recovery)
     node.run(["virsh", "suspend", APPLICATION])
-    sites.wait_plan(recovery, lambda plan: plan["instant_alarm"], "the instants are late")
+    plan = sites.wait_plan(recovery, lambda plan: plan["instant_alarm"], "the instants are late")
+    expect(not plan["protected"], f"the plan counts as protected: {plan}")
     expect(is_paused(node), "clusterd has resumed the guest")
     node.run(["virsh", "resume", APPLICATION])
 

@@ -234,6 +234,7 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
   if (report.state == ReplicaCondition::ok) {
     const auto& failback = state.sites.records.failback_problems;
     if (plan.home && !report.owner && failback.contains(name)) report.problems = failback.at(name);
+    if (report.instant_alarm) report.state = ReplicaCondition::late;
     if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
     if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;
   }
