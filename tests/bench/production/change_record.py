@@ -1,14 +1,16 @@
 """The cost of a live migration and of a switchover for a raw disk.
 
-A switchover's downtime runs from the end of the old QEMU process to the start of the new one. The
-disks have a pattern that compresses well, which shortens only their first copy. The larger disk and
-its replica need 16 GiB in /var/tmp.
+A switchover's downtime runs from the end of the old QEMU process to the start of the new one. It is
+so short that one sample is mostly noise, so the figure is the median of three. The disks have a
+pattern that compresses well, which shortens only their first copy. The larger disk and its replica
+need 16 GiB in /var/tmp.
 """
 
 import concurrent.futures
 import contextlib
 import glob
 import os
+import statistics
 import time
 
 from clusterlab import backups, declarations
@@ -65,6 +67,22 @@ def bytes_read(options):
         return read
 
 
+def switch_over(sites, owner):
+    """Moves the plan from the site `owner` to the other one. Returns the downtime in seconds."""
+    standby = sites.other(owner)
+    sites.wait_owner(owner)
+    sites.wait_protected(standby, DEADLINE)
+    Payload.write(sites, "vm1", 1024)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        switchover = pool.submit(sites.require, owner, "switchover", PLAN)
+        wait_until(lambda: not sites.running(owner), DEADLINE, "vm1 has stopped", 0.02)
+        begin = time.monotonic()
+        wait_until(lambda: sites.running(standby), DEADLINE, "vm1 has started", 0.02)
+        seconds = time.monotonic() - begin
+        switchover.result()
+    return seconds
+
+
 def downtime(options, mebibytes):
     with lab_with_disk(options, 1, mebibytes) as (home, path):
         sites = Sites.add_recovery_site(home, 1)
@@ -73,18 +91,11 @@ def downtime(options, mebibytes):
         redo = glob.glob(f"{sites.recovery.topology.directory}/journal/*/deltas/*[0-9]")
         wait_until(lambda: not any(map(os.path.exists, redo)), DEADLINE,
                    "the first copy is applied", 0.5)
-        sites.wait_protected(sites.recovery)
-        Payload.write(sites, "vm1", 1024)
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            switchover = pool.submit(sites.require, home, "switchover", PLAN)
-            wait_until(lambda: not sites.running(home), DEADLINE, "vm1 has stopped", 0.02)
-            begin = time.monotonic()
-            wait_until(lambda: sites.running(sites.recovery), DEADLINE, "vm1 has started", 0.02)
-            seconds = time.monotonic() - begin
-            switchover.result()
+        samples = [switch_over(sites, owner) for owner in (home, sites.recovery, home)]
+        print(f"  {mebibytes} MiB:", ", ".join(f"{sample:.2f} s" for sample in samples), flush=True)
         run(["cmp", f"--ignore-initial={MIB}", path, path.replace(*sites.shared_directories)],
             timeout=DEADLINE)
-        return seconds
+        return statistics.median(samples)
 
 
 def measure(options):
