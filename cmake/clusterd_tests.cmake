@@ -133,7 +133,7 @@ function(clusterd_seeds_tests)
 endfunction()
 
 function(clusterd_lint_tests)
-  foreach(name layers terms coverage)
+  foreach(name layers terms coverage docs)
     set(script ${CMAKE_SOURCE_DIR}/tests/lint/${name}.py)
     add_test(NAME lint.${name} COMMAND /usr/bin/python3 ${script}
       WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})

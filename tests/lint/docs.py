@@ -1,0 +1,75 @@
+#!/usr/bin/python3
+"""Builds the documentation site, which checks every link, every anchor and the navigation. Also
+checks that the pages and the decisions that any file names exist.
+
+  docs.py             prints each problem; exits with 1 if there is any
+  docs.py --selftest  checks that each kind of problem is detected
+"""
+
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+sys.dont_write_bytecode = True
+from layers import REPOSITORY, files_of  # noqa: E402
+
+PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference)/[a-z./\d-]+\.md")
+DECISIONS = re.compile(r"ecisions?[\s/#]+(0\d{3}(?:(?:,|\sand)\s0\d{3})*)")
+NUMBER = re.compile(r"\d{4}")
+
+
+def problems(root, paths):
+    """Yields the problems of the site in `root`, and of the references in the files `paths`."""
+    with tempfile.TemporaryDirectory() as site:
+        build = subprocess.run([sys.executable, "-B", "-m", "mkdocs", "build", "--site-dir", site],
+                               cwd=root, capture_output=True, text=True, check=False)
+    if build.returncode != 0:
+        yield build.stderr + build.stdout
+    recorded = {number for page in root.glob("docs/decisions/*.md")
+                for heading in re.findall(r"^#+ [\d, ]+", page.read_text("utf-8"), re.M)
+                for number in NUMBER.findall(heading)}
+    for path in paths:
+        text = (root / path).read_text("utf-8", "replace")
+        for page in PAGE.findall(text) if ".md" in text else ():
+            if not (root / "docs" / page).is_file():
+                yield f"{path} names {page}, which does not exist"
+        for number in NUMBER.findall(" ".join(DECISIONS.findall(text))):
+            if number not in recorded:
+                yield f"{path} cites decision {number}, which has no heading in docs/decisions"
+
+
+def selftest():
+    valid = {name: pathlib.Path(REPOSITORY, name).read_text("utf-8")
+             for name in ("mkdocs.yml", "packaging/docs_site.py")}
+    valid["docs/README.md"] = "# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
+    valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n"
+    # The references are split, so that this file passes the check.
+    broken = {"README.md": "# A `b_c`\n[a](gone.md) [b](#lost) ![c](gone.png) <img src=x>\n",
+              "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md"}
+    for files, expected in ((valid, ()), (valid | broken, ("gone.md", "#lost", "gone.png", "<img",
+                                                           "orphan.md", "0999", "old.md"))):
+        with tempfile.TemporaryDirectory() as folder:
+            root = pathlib.Path(folder)
+            for name, text in files.items():
+                (root / name).parent.mkdir(exist_ok=True)
+                (root / name).write_text(text, "utf-8")
+            found = "\n".join(problems(root, files))
+        if bool(found) != bool(expected) or not all(word in found for word in expected):
+            print(f"expected problems with {expected}, but found: {found}")
+            return 1
+    return 0
+
+
+def main():
+    if sys.argv[1:] == ["--selftest"]:
+        return selftest()
+    found = list(problems(pathlib.Path(REPOSITORY), files_of(REPOSITORY)))
+    for problem in found:
+        print(problem)
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
