@@ -2,19 +2,23 @@
 
 #include <utility>
 
+#include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/base/serialize.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
 
-BridgeWatch::BridgeWatch(Loop& loop, const Controller& controller, Result<std::string> key,
-                         Hooks hooks)
-    : loop_(loop), controller_(controller), key_(std::move(key)), hooks_(std::move(hooks)) {
+BridgeWatch::BridgeWatch(Loop& loop, const Controller& controller, Hooks hooks)
+    : loop_(loop),
+      controller_(controller),
+      key_(corosync::read_corosync_key()),
+      hooks_(std::move(hooks)) {
   poll();
 }
 
 // The sockets are read only here, so that a guest cannot keep the loop busy.
 void BridgeWatch::poll() {
+  follow_key();
   follow_bridges();
   FaultsObserved found{ConditionKind::guest_network, {}};
   const LocalView local = bridges_.empty() ? LocalView{} : hooks_.local();
@@ -26,6 +30,25 @@ void BridgeWatch::poll() {
   loop_.add_timer(BridgeProbe::kInterval, [this] { poll(); });
 }
 
+void BridgeWatch::follow_key() {
+  // The nodes must agree on the key again well before their silence counts as a fault.
+  static constexpr Duration kPause{2000};
+  if (controller_.state().config.cluster.conditions.probe_bridges.empty() ||
+      watchdog::boottime() < next_key_read_) {
+    return;
+  }
+  next_key_read_ = Instant::max();
+  key_reader_.submit([this] {
+    return [this, key = corosync::read_corosync_key()] {
+      next_key_read_ = watchdog::boottime() + kPause;
+      // The known key stays in use while Corosync restarts.
+      if (key_ && (!key || key.value() == key_.value())) return;
+      key_ = key;
+      for (auto& [name, bridge] : bridges_) bridge.has_old_key = true;
+    };
+  });
+}
+
 void BridgeWatch::follow_bridges() {
   const auto& listed = controller_.state().config.cluster.conditions.probe_bridges;
   std::erase_if(bridges_, [&](const auto& entry) {
@@ -33,7 +56,7 @@ void BridgeWatch::follow_bridges() {
            host::interface_index(entry.first) != entry.second.index;
   });
   for (const std::string& name : listed) {
-    if (bridges_.contains(name)) continue;
+    if (bridges_.contains(name) && !bridges_.at(name).has_old_key) continue;
     const unsigned index = host::interface_index(name);
     if (index == 0) continue;
     if (const Status opened = open(name, index); !opened) warn(name, opened.error().message);
@@ -46,8 +69,9 @@ Status BridgeWatch::open(const std::string& name, unsigned index) {
   auto socket =
       host::BridgeSocket::open(index, to_bytes(key_.value(), controller_.state().cluster, name));
   if (!socket) return socket.error();
-  bridges_.emplace(
-      name, Bridge{index, std::move(socket).value(), BridgeProbe(controller_.self().incarnation)});
+  const BridgeProbe probe = bridges_.contains(name) ? bridges_.at(name).probe
+                                                    : BridgeProbe(controller_.self().incarnation);
+  bridges_.insert_or_assign(name, Bridge{index, std::move(socket).value(), probe});
   return ok_status();
 }
 

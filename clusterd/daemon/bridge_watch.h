@@ -8,6 +8,7 @@
 
 #include "clusterd/adapters/host/bridge_socket.h"
 #include "clusterd/engine/controller.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
 #include "clusterd/runtime/bridge_probe.h"
 
@@ -22,17 +23,20 @@ class BridgeWatch {
     std::function<void(const std::string&)> warn;
   };
   // The references stay valid for as long as the loop runs, and the loop must not run after this
-  // object is destroyed. `key` is Corosync's secret; without it, each listed bridge gets a warning.
-  BridgeWatch(Loop& loop, const Controller& controller, Result<std::string> key, Hooks hooks);
+  // object is destroyed. Without Corosync's key, each listed bridge gets a warning.
+  BridgeWatch(Loop& loop, const Controller& controller, Hooks hooks);
 
  private:
   struct Bridge {
     unsigned index;
     host::BridgeSocket socket;
     BridgeProbe probe;
+    bool has_old_key = false;
   };
 
   void poll();
+  // Reads Corosync's key again, which may have been replaced.
+  void follow_key();
   // Opens and closes sockets to match the setting and the interfaces of the host.
   void follow_bridges();
   [[nodiscard]] Status open(const std::string& name, unsigned index);
@@ -41,11 +45,13 @@ class BridgeWatch {
 
   Loop& loop_;
   const Controller& controller_;
-  const Result<std::string> key_;
+  Result<std::string> key_;
   Hooks hooks_;
   std::map<std::string, Bridge> bridges_;
   FaultsObserved posted_{ConditionKind::guest_network, {}};
   Instant next_warning_;
+  Instant next_key_read_;
+  Worker key_reader_{loop_};
 };
 
 }  // namespace clusterd::node_daemon

@@ -483,7 +483,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   LibvirtWatch libvirt_watch(loop_, driver_->controller(), adapters_->hypervisor(),
                              [this](const std::string& line) { log(qb::LogLevel::warning, line); });
   watch_pacemaker();
-  BridgeWatch bridges(loop_, driver_->controller(), corosync::read_corosync_key(),
+  BridgeWatch bridges(loop_, driver_->controller(),
                       {[this] { return with_daemon_facts(driver_->controller().local_view()); },
                        [this](Event event) { consume(std::move(event)); }, warn_from_any_thread()});
   CalendarWatch calendar(loop_, driver_->controller(), settings_.web_access.tls,

@@ -72,7 +72,7 @@ CLUSTERD_NOTICE(setup_qdevice_unreachable_node, (node),
 CLUSTERD_NOTICE(setup_not_synced, (),
                 "This node has no quorum or no current cluster state. Check `clusterctl status`");
 CLUSTERD_NOTICE(setup_node_not_online, (node, state),
-                "{node} is {state}. All other nodes must be online to add or remove a node");
+                "{node} is {state}. All other nodes must be online for this command");
 CLUSTERD_NOTICE(setup_node_listed, (node, addresses),
                 "{node} is already a node, with the addresses {addresses}. To change them, remove "
                 "the node first");
@@ -135,7 +135,7 @@ CLUSTERD_NOTICE(setup_node_removed, (node),
                 "{node} was removed from the cluster. Remove it from your files, and delete its "
                 "fence device with `clusterctl delete fence-device`");
 CLUSTERD_NOTICE(setup_removed_host_unchanged, (node),
-                "{node} is unreachable and still has the cluster's keys. Erase it before you use "
+                "{node} is unreachable and still has the cluster's state. Erase it before you use "
                 "it again");
 CLUSTERD_NOTICE(setup_secret_stored, (name, nodes),
                 "/etc/clusterd/secrets/{name} is stored on {nodes}");

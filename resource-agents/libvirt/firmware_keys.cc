@@ -95,14 +95,16 @@ Result<KeyRing> KeyRing::load(const std::string& key_file, const std::string& di
     if (!id) return id.error();
     ring.keys_[id.value()] = stored.value()->bytes;
   }
-  const auto secret = read_stable(key_file);
-  if (!secret) return secret.error();
-  if (!secret.value() || secret.value()->bytes.size() < kMinKeyFile) return ring;
-  const auto key = derive(secret.value()->bytes, "clusterd firmware state");
-  const auto id = key ? id_of_key(key.value()) : Result<FirmwareKeyId>(key.error());
-  if (!id) return id.error();
-  ring.current_ = id.value();
-  if (ring.keys_.emplace(id.value(), key.value()).second) {
+  // During a replacement, another node may encrypt with the next key before this one has switched.
+  for (const std::string& path : {key_file + ".next", key_file}) {
+    const auto secret = read_stable(path);
+    if (!secret) return secret.error();
+    if (!secret.value() || secret.value()->bytes.size() < kMinKeyFile) continue;
+    const auto key = derive(secret.value()->bytes, "clusterd firmware state");
+    const auto id = key ? id_of_key(key.value()) : Result<FirmwareKeyId>(key.error());
+    if (!id) return id.error();
+    if (path == key_file) ring.current_ = id.value();
+    if (!ring.keys_.emplace(id.value(), key.value()).second) continue;
     const Status saved = replace_file(key_path(directory, id.value()), key.value());
     if (!saved) return saved.error();
   }

@@ -16,8 +16,8 @@ namespace clusterd::libvirt::firmware {
 
 class KeyRing {
  public:
-  // Reads the keys in `directory`, and adds the one that `key_file` gives. A missing `key_file` is
-  // not an error. Fails on an I/O error. Any thread may call it.
+  // Reads the keys in `directory`, and adds those that `key_file` and `key_file`.next give. A
+  // missing file is not an error. Fails on an I/O error. Any thread may call it.
   [[nodiscard]] static Result<KeyRing> load(const std::string& key_file,
                                             const std::string& directory);
 

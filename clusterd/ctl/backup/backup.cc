@@ -7,6 +7,7 @@
 #include "clusterd/ctl/backup/backup_status.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
+#include "clusterd/ctl/setup/setup.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_status.h"
 
@@ -40,19 +41,18 @@ Command job_command(const char* name, BackupJobKind kind, const char* help,
           }};
 }
 
-// The operator must repeat the name of the VM, either with --confirm or at the prompt (D8).
+// Without --yes, the operator must repeat the name of the VM, with --confirm or at the prompt (D8).
 Command with_confirmation(Command command) {
   static std::string repeated;
   command.arguments.push_back(
       {"--confirm", &repeated, "Repeat the name of the VM here instead of at the prompt"});
   command.run = [run = command.run](const Options& options) {
     const BackupCommand& request = backup_request;
-    if (repeated.empty()) {
-      repeated = prompt(options, fmt::format("The restore point {} of {} will be lost for good.\n"
-                                             "Type the name of the VM to confirm: ",
-                                             request.point, request.vm));
+    const std::string warning =
+        fmt::format("The restore point {} of {} will be lost for good.", request.point, request.vm);
+    if (repeated.empty() ? ask_to_confirm(options, warning, request.vm) : repeated == request.vm) {
+      return run(options);
     }
-    if (!repeated.empty() && repeated == request.vm) return run(options);
     return reject(options, notice::ctl_delete_point_not_confirmed(request.vm, request.point));
   };
   return command;
@@ -130,6 +130,7 @@ Commands backup_commands() {
                   {vm}),
       cancel_job_command(),
       backup_init_command(),
+      replace_password_command(),
       job_command("scan", Kind::scan, "Count the restore points in a repository, and detect losses",
                   {repository}),
       job_command("check", Kind::check, "Verify a repository and a part of its data", {repository}),

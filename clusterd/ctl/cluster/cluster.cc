@@ -56,6 +56,8 @@ Commands cluster_commands() {
   const Commands cluster{
       cluster_setup_command(),
       set_secret_command(),
+      replace_key_command(),
+      replace_certificates_command(),
       {"shutdown",
        "Stop all VMs in reverse dependency order, until `cluster start`",
        {reason_option, {"--no-wait", &no_wait, "Do not wait until all VMs have stopped"}},

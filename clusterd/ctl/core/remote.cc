@@ -25,7 +25,7 @@
 namespace clusterd::ctl {
 namespace {
 
-constexpr const char* kRelayCall = "--ssh-request";      // followed by RUN_DIR and MILLISECONDS
+constexpr const char* kRelayCall = "--ssh-request";  // followed by RUN_DIR and MILLISECONDS
 constexpr const char* kFollowCall = "--ssh-follow";  // the same, but progress restarts the timeout
 constexpr const char* kMetadataCall = "--ssh-metadata";  // followed by AGENT
 constexpr const char* kProbeCall = "--ssh-probe";
@@ -43,9 +43,11 @@ bool is_path_given(const Command& command, const std::string& name) {
 // Returns whether the command runs on this host. `health` does, to report a failure of ssh in the
 // form of a plugin. None of these commands may inspect the host on which it runs.
 bool runs_on_this_host(const Command& command, const std::string& path) {
-  static const std::set<std::string> kLocal{"config export", "discover",  "edit",
-                                            "health",        "help",      "import pacemaker",
-                                            "site join",     "site pair", "vm diagnostics"};
+  static const std::set<std::string> kLocal{
+      "config export", "discover",  "edit",
+      "health",        "help",      "import pacemaker",
+      "site join",     "site pair", "site replace-certificates",
+      "vm diagnostics"};
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }
@@ -90,7 +92,9 @@ Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
 
 int serve_relayed_request(const std::string& run_dir, const std::string& milliseconds,
                           bool follow) {
-  const Options options{run_dir, Duration(std::strtoll(milliseconds.c_str(), nullptr, 10))};
+  const Options options{.run_dir = run_dir,
+                        .timeout = Duration(std::strtoll(milliseconds.c_str(), nullptr, 10)),
+                        .quiet = true};
   const auto body = read_relayed_message(std::cin);
   const auto request = body ? control::decode_request(*body) : std::nullopt;
   if (!request) {
@@ -139,8 +143,10 @@ int run_against_host(const Options& options, const Command& command, const std::
   if (path == "support-bundle" && is_path_given(command, "-o,--output")) {
     print_error(render(notice::remote_path_on_host("-o,--output", options.host)));
   }
+  if (path == "vm create") print_error(render(notice::remote_path_on_host("--to", options.host)));
   // Without a remote terminal, a secret that is typed here would be echoed.
-  const bool pipes_secret = path == "cluster set-secret" && ::isatty(STDIN_FILENO) != 1;
+  const bool pipes_secret = (path == "cluster set-secret" || path == "backup replace-password") &&
+                            ::isatty(STDIN_FILENO) != 1;
   const Result<int> status = run_attached_ssh(line.value(), interactive || pipes_secret);
   if (status) return status.value();
   return finish(options,

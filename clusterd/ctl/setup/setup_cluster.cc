@@ -1,8 +1,5 @@
 // `clusterctl cluster setup` and `cluster set-secret`.
-#include <unistd.h>
-
 #include <algorithm>
-#include <iostream>
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/setup/setup.h"
@@ -12,8 +9,6 @@
 
 namespace clusterd::ctl::setup {
 namespace {
-
-constexpr std::size_t kMaxSecretSize = 64 * 1024;
 
 struct ClusterRequest {
   std::string name;
@@ -117,25 +112,12 @@ Plan plan_cluster(const ClusterRequest& request) {
   return plan;
 }
 
-// Returns an empty string if the input is blank or too long.
-std::string read_secret() {
-  std::string secret(kMaxSecretSize + 1, '\0');
-  if (::isatty(STDIN_FILENO) == 1) {
-    const char* typed = ::getpass("Secret: ");
-    secret = std::string(typed == nullptr ? "" : typed) + "\n";
-  } else {
-    std::cin.read(secret.data(), static_cast<std::streamsize>(secret.size()));
-    secret.resize(static_cast<std::size_t>(std::cin.gcount()));
-  }
-  return secret.size() > kMaxSecretSize || trimmed(secret).empty() ? "" : secret;
-}
-
 Plan plan_secret(const std::string& name, bool replace) {
   Plan plan;
   if (!is_name(name)) plan.reject(notice::setup_invalid_name(name));
   const Targets members = inspect_members(plan);
   if (plan.rejected()) return plan;
-  const std::string secret = read_secret();
+  const std::string secret = read_secret("Secret: ");
   if (secret.empty()) {
     plan.reject(notice::setup_secret_invalid());
     return plan;

@@ -8,63 +8,25 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
 #include "clusterd/ctl/setup/setup.h"
+#include "clusterd/ctl/setup/setup_keys.h"
 #include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/setup/setup_qdevice.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/keys.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
 namespace {
 
-// Returns the entry of the node in the status, or nullptr.
-const NodeReport* status_of_node(const StatusReport& status, const std::string& name) {
-  const auto node = std::ranges::find(status.nodes, name, &NodeReport::name);
-  return node == status.nodes.end() ? nullptr : &*node;
-}
-
-NodeStatus state_of_node(const StatusReport& status, const std::string& name) {
-  const NodeReport* node = status_of_node(status, name);
-  return node == nullptr ? NodeStatus::unknown : node->state;
-}
-
-bool is_member_state(NodeStatus state) {
-  return state == NodeStatus::online || state == NodeStatus::maintenance;
-}
-
-// Returns the status. Adds a rejection unless it is current and all `members` are up.
+// Like check_online(), but also rejects settings that a change of the nodes cannot maintain.
 StatusReport check_members(Plan& plan, const Options& options, const Targets& members) {
-  const auto fetched = fetch_status(options);
-  if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
-    plan.reject(notice::setup_host_unusable("this node", reply_status(*failed).error().message));
-    return {};
-  }
-  const auto& status = std::get<StatusReport>(fetched);
-  if (!status.synced) plan.reject(notice::setup_not_synced());
-  for (const Target& member : members) {
-    const NodeStatus state = state_of_node(status, member.node.name);
-    if (!is_member_state(state)) {
-      plan.reject(notice::setup_node_not_online(member.node.name, name_of(state)));
-    }
-  }
+  StatusReport status = check_online(plan, options, members);
   for (const char* key : {"quorum.expected_votes", "totem.keyfile"}) {
     if (!members.front().conf.value(key).empty()) plan.reject(notice::setup_custom_quorum(key));
   }
   check_qdevice(plan, members);
   return status;
-}
-
-// Returns the file that `edit` makes of each member's corosync.conf, and adds a rejection if the
-// results differ. After an interruption, only some of the members have the new file.
-CorosyncConf edit_conf(Plan& plan, const Targets& members,
-                       const std::function<CorosyncConf(const CorosyncConf&)>& edit) {
-  const Target& first = members.front();
-  CorosyncConf conf = edit(first.conf);
-  for (const Target& member : members) {
-    if (edit(member.conf).text() == conf.text() && member.key_digest == first.key_digest) continue;
-    plan.reject(notice::setup_nodes_differ(first.node.name, member.node.name));
-  }
-  return conf;
 }
 
 // The last member makes Corosync reload the file on all nodes.
@@ -85,6 +47,8 @@ Plan plan_addition(const Options& options, const std::string& argument) {
   if (members.empty() && !plan.rejected()) plan.reject(notice::setup_same_host(name, "this node"));
   if (plan.rejected()) return plan;
   check_members(plan, options, members);
+  if (has_next_key(members)) plan.reject(notice::keys_unfinished("replace-key"));
+  if (has_next_authority(members)) plan.reject(notice::keys_unfinished("replace-certificates"));
   const Target& source = members.front();
   if (host->addresses.contains(source.conf.value("quorum.device.net.host"))) {
     plan.reject(notice::setup_qdevice_as_node(name));
@@ -112,6 +76,8 @@ Plan plan_addition(const Options& options, const std::string& argument) {
     if (!certificates) plan.note(notice::setup_certificates_skipped());
     std::vector<std::string> keys{"etc/corosync/authkey", "etc/clusterd/secrets"};
     if (source.features.contains("qdevice-keys")) keys.emplace_back(kQdeviceKeys);
+    // Stopped VMs and pairings may still be encrypted with a key from before a replacement.
+    if (source.firmware_keys != 0) keys.emplace_back("var/lib/clusterd/firmware/keys");
     add_configuration(plan, *host, source, keys, certificates, conf);
   } else if (!plan.rejected() && host->key_digest != source.key_digest) {
     plan.reject(notice::setup_nodes_differ(source.node.name, name));
@@ -179,7 +145,7 @@ bool is_deletable(const Options& options, const std::string& name) {
          !contains_error(Json::parse(reply.payload).at("findings"));
 }
 
-// The deletion is the last step, so anything else that prevents it must be found before the first.
+// The deletion comes late, so anything else that prevents it must be found before the first step.
 void check_deletion(Plan& plan, const Options& options, const std::string& name) {
   const ControlReply reply = review_deletion(options, name);
   if (reply.code != ReplyCode::done) {
@@ -217,7 +183,8 @@ void add_departure(Plan& plan, const Options& options, const StatusReport& statu
   }
   const Target& host = std::get<Target>(inspected);
   // The host of a dead node may have been reinstalled for another purpose.
-  const bool has_other_key = !host.key_digest.empty() && host.key_digest != key_digest;
+  const bool has_other_key = !host.key_digest.empty() && host.key_digest != key_digest &&
+                             !host.features.contains("next-key");
   const bool is_ours = host.conf.value("totem.cluster_name") == conf.value("totem.cluster_name");
   if (is_gone && (!is_ours || has_other_key)) return;
   if (has_other_key) return plan.reject(notice::setup_nodes_differ("This host", name));
@@ -236,6 +203,33 @@ void add_departure(Plan& plan, const Options& options, const StatusReport& statu
   plan.add(notice::setup_step_confirm(name), [=] { return confirm_departure(options, name); });
 }
 
+// Replaces the keys that the removed node may have copied, or notes why that is impossible. If
+// `has_new_key`, earlier steps install a key that was created after the node had left.
+void add_revocation(Plan& plan, const Targets& members, bool has_new_key) {
+  const auto key = key_obstacle(members);
+  if (!key && !has_new_key) add_key_replacement(plan, members, false);
+  plan.note(key.value_or(notice::keys_key_replaced()));
+  const auto certificates = certificate_obstacle(members);
+  if (!certificates) add_certificate_replacement(plan, members);
+  plan.note(certificates.value_or(notice::keys_certificates_replaced()));
+}
+
+void note_known_secrets(Plan& plan, const Options& options, const StatusReport& status,
+                        const std::string& name) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) {
+    return plan.reject(
+        notice::setup_host_unusable("this node", reply_status(*failed).error().message));
+  }
+  for (const auto& [file, users] : secret_users(std::get<Configuration>(stored))) {
+    plan.note(notice::keys_known_secret(name, file, users));
+  }
+  for (const PeerSiteReport& peer : status.disaster_recovery.sites) {
+    if (peer.certificate_expires) plan.note(notice::keys_known_site(name, peer.name));
+  }
+  plan.note(notice::keys_known_other(name));
+}
+
 Plan plan_removal(const Options& options, const std::string& name) {
   Plan plan;
   const Targets members = inspect_members(plan, name);
@@ -247,18 +241,27 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   if (plan.rejected()) return plan;
   const StatusReport status = check_members(plan, options, members);
+  if (plan.rejected() && has_next_key(members)) plan.reject(notice::keys_unfinished("replace-key"));
   if (plan.rejected()) return plan;
+  for (const auto& obstacle : {key_obstacle(members), certificate_obstacle(members)}) {
+    if (obstacle && !options.yes) plan.reject(notice::keys_stay_valid(name, *obstacle));
+  }
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.without_node(name); });
   const NodeReport* entry = status_of_node(status, name);
   if (conf.has_qdevice() && members.size() < 2) plan.reject(notice::setup_qdevice_last_node(name));
   // The last member is the last to receive the new file.
-  if (const auto listed = members.back().conf.node(name)) {
+  const auto listed = members.back().conf.node(name);
+  if (listed) {
     add_departure(plan, options, status, *listed, conf, members.back().key_digest);
   } else if (const auto unknown = check_known_names(options, "", name)) {
     // The status omits a node whose removal is complete, but the history still has it.
     for (const Notice& cause : unknown->notices) plan.reject(cause);
   }
+  // The reload needs equal keys. A node that is still listed knows those of an unfinished
+  // replacement, so another replacement follows.
+  if (has_next_key(members)) add_key_replacement(plan, members);
+  if (listed && has_next_authority(members)) add_certificate_replacement(plan, members);
   add_libvirt_filter(plan, members, false);
   add_reload(plan, members, conf);
   if (entry != nullptr && entry->declared) {
@@ -268,6 +271,9 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
+  add_revocation(plan, members, !listed && has_next_key(members));
+  if (conf.has_qdevice()) plan.note(notice::keys_known_qdevice(name));
+  note_known_secrets(plan, options, status, name);
   return plan;
 }
 
@@ -295,7 +301,7 @@ Command node_remove_command() {
   static std::string name;
   static bool dry_run = false;
   return {"remove",
-          "Drain a node and take it out of this cluster, over SSH",
+          "Drain a node, take it out of this cluster and replace the keys, over SSH",
           {{.name = "name", .target = &name, .help = "Name of the node", .required = true},
            {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
           [](const Options& options) {

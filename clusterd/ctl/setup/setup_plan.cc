@@ -2,9 +2,12 @@
 
 #include <arpa/inet.h>
 #include <fmt/core.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
+#include <iostream>
 #include <map>
 #include <sstream>
 #include <thread>
@@ -40,10 +43,10 @@ Result<SshResult> call_script(const Target& host, std::vector<std::string> actio
 }
 
 // Keeps other commands from changing the host while the session exists. Fails if one is already
-// running, or has changed corosync.conf since the inspection.
+// running, or has changed corosync.conf or the key since the inspection.
 Result<SshSession> lock_host(const Target& host) {
   std::vector<std::string> action = host.script;
-  action.insert(action.end(), {"lock", host.conf_digest});
+  action.insert(action.end(), {"lock", host.conf_digest, host.key_digest});
   return open_ssh_session("root@" + host.destination, action, kActionTimeout, "0\n",
                           std::string(kOutputMarker) + "locked\n");
 }
@@ -115,6 +118,25 @@ Result<std::string> run_action(const Target& host, std::vector<std::string> acti
   return Error{last_lines(result.errors, 500)};
 }
 
+Status run_step(const Target& host, const std::vector<std::string>& action,
+                const std::string& input) {
+  const auto output = run_action(host, action, input);
+  return output ? ok_status() : output.error();
+}
+
+std::string read_secret(const char* question) {
+  constexpr std::size_t kMaxSecretSize = 64 * 1024;
+  std::string secret(kMaxSecretSize + 1, '\0');
+  if (::isatty(STDIN_FILENO) == 1) {
+    const char* typed = ::getpass(question);
+    secret = std::string(typed == nullptr ? "" : typed) + "\n";
+  } else {
+    std::cin.read(secret.data(), static_cast<std::streamsize>(secret.size()));
+    secret.resize(static_cast<std::size_t>(std::cin.gcount()));
+  }
+  return secret.size() > kMaxSecretSize || trimmed(secret).empty() ? "" : secret;
+}
+
 Status retry(const std::function<Status()>& attempt) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::minutes(1);
   while (true) {
@@ -137,15 +159,12 @@ void Plan::add(Notice description, std::function<Status()> step) {
 
 void Plan::add(Notice description, const Target& host, const std::vector<std::string>& action,
                const std::string& input) {
-  add(std::move(description), [=]() -> Status {
-    const auto output = run_action(host, action, input);
-    return output ? ok_status() : output.error();
-  });
+  add(std::move(description), [=] { return run_step(host, action, input); });
 }
 
 void Plan::set_outcome(const CorosyncConf& conf, const Targets& hosts) {
   conf_ = conf.text();
-  examined_ = hosts;
+  examined_ = locked_ = hosts;
 }
 
 int Plan::run(const Options& options, bool dry_run) const {
@@ -162,7 +181,7 @@ int Plan::run(const Options& options, bool dry_run) const {
     return finish(options, reply, {{"corosync_conf", conf_.empty() ? Json() : Json(conf_)}});
   }
   std::vector<SshSession> locks;
-  for (const Target& host : examined_) {
+  for (const Target& host : locked_) {
     auto lock = lock_host(host);
     if (!lock) {
       return finish(options, {ReplyCode::rejected,
@@ -203,6 +222,7 @@ void read_inspection(Target& host, const std::string& output) {
     if (key == "manager") host.manager = value;
     if (key == "conf") host.conf_digest = value;
     if (key == "key") host.key_digest = value;
+    if (key == "firmware-keys") host.firmware_keys = std::strtoul(value.c_str(), nullptr, 10);
   }
   host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));
 }
@@ -284,6 +304,52 @@ Targets inspect_members(Plan& plan, const std::string& except) {
   return members;
 }
 
+const NodeReport* status_of_node(const StatusReport& status, const std::string& name) {
+  const auto node = std::ranges::find(status.nodes, name, &NodeReport::name);
+  return node == status.nodes.end() ? nullptr : &*node;
+}
+
+NodeStatus state_of_node(const StatusReport& status, const std::string& name) {
+  const NodeReport* node = status_of_node(status, name);
+  return node == nullptr ? NodeStatus::unknown : node->state;
+}
+
+bool is_member_state(NodeStatus state) {
+  return state == NodeStatus::online || state == NodeStatus::maintenance;
+}
+
+StatusReport check_online(Plan& plan, const Options& options, const Targets& members) {
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
+    plan.reject(notice::setup_host_unusable("this node", reply_status(*failed).error().message));
+    return {};
+  }
+  const auto& status = std::get<StatusReport>(fetched);
+  if (!status.synced) plan.reject(notice::setup_not_synced());
+  for (const Target& member : members) {
+    const NodeStatus state = state_of_node(status, member.node.name);
+    if (!is_member_state(state)) {
+      plan.reject(notice::setup_node_not_online(member.node.name, name_of(state)));
+    }
+  }
+  return status;
+}
+
+CorosyncConf edit_conf(Plan& plan, const Targets& members,
+                       const std::function<CorosyncConf(const CorosyncConf&)>& edit) {
+  const Target& first = members.front();
+  CorosyncConf conf = edit(first.conf);
+  for (const Target& member : members) {
+    // The replacement of the key makes the keys equal when it continues.
+    const bool has_key =
+        member.key_digest == first.key_digest ||
+        (member.features.contains("next-key") && first.features.contains("next-key"));
+    if (edit(member.conf).text() == conf.text() && has_key) continue;
+    plan.reject(notice::setup_nodes_differ(first.node.name, member.node.name));
+  }
+  return conf;
+}
+
 void choose_addresses(Plan& plan, Target& host, const Targets& peers) {
   std::vector<std::string>& links = host.node.addresses;
   if (links.empty() && host.addresses.contains(host.reached_at)) links = {host.reached_at};
@@ -358,8 +424,7 @@ void add_configuration(Plan& plan, const Target& host, const Target& source,
       action.insert(action.begin(), "export_keys");
       const auto archive = run_action(source, action);
       if (!archive) return archive.error();
-      const auto imported = run_action(host, {"import_keys"}, archive.value());
-      return imported ? ok_status() : imported.error();
+      return run_step(host, {"import_keys"}, archive.value());
     });
   }
   if (certificates) plan.add(notice::setup_step_migration(name), host, {"enable_migration", name});

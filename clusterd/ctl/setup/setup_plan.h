@@ -26,6 +26,7 @@ struct Target {
   CorosyncConf conf;
   std::string conf_digest;
   std::string key_digest;
+  std::size_t firmware_keys = 0;  // the number of keys that the daemon has derived from Corosync's
   std::vector<std::string> script{"/usr/share/clusterd/setup-host"};  // runs the actions
 };
 using Targets = std::vector<Target>;
@@ -34,6 +35,14 @@ using Targets = std::vector<Target>;
 // error, or if ssh fails, in which case the action may or may not have run.
 [[nodiscard]] Result<std::string> run_action(const Target& host, std::vector<std::string> action,
                                              const std::string& input = "");
+
+// Like run_action(), but discards the output.
+[[nodiscard]] Status run_step(const Target& host, const std::vector<std::string>& action,
+                              const std::string& input = "");
+
+// Reads standard input, or asks `question` on a terminal without an echo. Returns an empty string
+// if the input is blank or exceeds 64 KiB.
+[[nodiscard]] std::string read_secret(const char* question);
 
 // Calls `attempt` until it succeeds. Returns its last error after one minute.
 [[nodiscard]] Status retry(const std::function<Status()>& attempt);
@@ -55,6 +64,8 @@ class Plan {
   // Sets the corosync.conf that a dry run shows, and the hosts that will have it. These hosts are
   // locked against other commands while the steps run, and doctor runs on them at the end.
   void set_outcome(const CorosyncConf& conf, const Targets& hosts);
+  // Only locks the hosts while the steps run.
+  void lock(const Targets& hosts) { locked_ = hosts; }
 
   // Runs the steps in order until one fails, or only prints them. Returns the exit code.
   [[nodiscard]] int run(const Options& options, bool dry_run) const;
@@ -64,6 +75,7 @@ class Plan {
   std::vector<Notice> notes_;
   std::vector<std::pair<Notice, std::function<Status()>>> steps_;
   std::string conf_;
+  Targets locked_;
   Targets examined_;
 };
 
@@ -84,6 +96,20 @@ void read_inspection(Target& host, const std::string& output);
 // Inspects all nodes of this host's corosync.conf but `except`, and adds a rejection for each
 // failure.
 [[nodiscard]] Targets inspect_members(Plan& plan, const std::string& except = "");
+
+// These return the node's entry in the status or nullptr, and its state or `unknown`.
+[[nodiscard]] const NodeReport* status_of_node(const StatusReport& status, const std::string& name);
+[[nodiscard]] NodeStatus state_of_node(const StatusReport& status, const std::string& name);
+// Returns whether a node in this state is up.
+[[nodiscard]] bool is_member_state(NodeStatus state);
+
+// Returns the status. Adds a rejection unless it is current and all `members` are up.
+StatusReport check_online(Plan& plan, const Options& options, const Targets& members);
+
+// Returns the file that `edit` makes of each member's corosync.conf, and adds a rejection if the
+// results or the keys differ. After an interruption, only some of the members have the new file.
+CorosyncConf edit_conf(Plan& plan, const Targets& members,
+                       const std::function<CorosyncConf(const CorosyncConf&)>& edit);
 
 // Chooses an address for a host that has none, with the name resolution of `peers` if necessary.
 // Adds a rejection if there is none, or if the host does not have one of its addresses.

@@ -1,13 +1,17 @@
-// `clusterctl site pair`, `join` and `unpair`.
+// `clusterctl site pair`, `join`, `replace-certificates` and `unpair`.
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstring>
 #include <ctime>
 #include <fstream>
 
 #include "clusterd/ctl/core/new_file.h"
+#include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/site/site.h"
+#include "clusterd/notices/keys.h"
 #include "clusterd/notices/pairing.h"
+#include "clusterd/notices/setup.h"
 #include "resource-agents/site/pairing/certificates.h"
 
 namespace clusterd::ctl {
@@ -96,16 +100,20 @@ ControlReply install_pairing(const Options& options, const std::string& site,
   return send_request(options, PairSite{site, credentials});
 }
 
+auto create_pairing_now(const std::string& own, const std::string& site,
+                        std::optional<ClusterTime> until) {
+  const ClusterTime now{std::int64_t{std::time(nullptr)} * 1000};
+  const ClusterTime from{now.ms - kSiteClockTolerance.count()};
+  return site::create_pairing(own, site, from, until.value_or(now + kSiteCertificateLifetime));
+}
+
 int run_site_pair(const Options& options, const std::string& site, const std::string& path,
                   const SiteArguments& arguments, std::optional<ClusterTime> until) {
   const auto name = fetch_cluster_name(options);
   if (const auto* failed = std::get_if<ControlReply>(&name)) return finish(options, *failed);
   const auto& own = std::get<std::string>(name);
   if (own == site) return reject(options, notice::pair_own_site(site));
-  const ClusterTime now{std::int64_t{std::time(nullptr)} * 1000};
-  const ClusterTime from{now.ms - kSiteClockTolerance.count()};
-  const auto pairing =
-      site::create_pairing(own, site, from, until.value_or(now + kSiteCertificateLifetime));
+  const auto pairing = create_pairing_now(own, site, until);
   if (!pairing) {
     return reject(options, notice::pair_credentials_unusable(site, pairing.error().message));
   }
@@ -139,11 +147,58 @@ int run_site_join(const Options& options, const std::string& path, const SiteArg
   return finish(options, reply);
 }
 
+// Returns why the cluster behind `options` cannot take new certificates as `name` for `peer`.
+std::optional<ControlReply> check_paired(const Options& options, const std::string& name,
+                                         const std::string& peer) {
+  // Like the change, this query needs the rights of an administrator.
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return *failed;
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const auto& status = std::get<StatusReport>(fetched);
+  const auto refusal = [](const Notice& cause) {
+    return ControlReply{ReplyCode::rejected, {cause}};
+  };
+  if (status.name != name) return refusal(notice::keys_wrong_site(options.host, status.name, name));
+  if (!status.synced) return refusal(notice::setup_host_unusable(name, notice::setup_not_synced()));
+  const auto& peers = status.disaster_recovery.sites;
+  const auto found = std::ranges::find(peers, peer, &PeerSiteReport::name);
+  if (found != peers.end() && found->certificate_expires) return std::nullopt;
+  return refusal(notice::keys_not_paired(name, peer));
+}
+
+// A renewal over the link would not do, because the thief of a key could renew it too.
+int replace_site_certificates(const Options& options, const std::string& site,
+                              const std::string& host) {
+  const auto name = fetch_cluster_name(options);
+  if (const auto* failed = std::get_if<ControlReply>(&name)) return finish(options, *failed);
+  const auto& own = std::get<std::string>(name);
+  Options there = options;
+  there.host = host;
+  if (const auto failed = check_paired(options, own, site)) return finish(options, *failed);
+  if (const auto failed = check_paired(there, site, own)) return finish(options, *failed);
+  const auto pairing = create_pairing_now(own, site, std::nullopt);
+  if (!pairing) {
+    return reject(options, notice::pair_credentials_unusable(site, pairing.error().message));
+  }
+  // The link is down between the steps, so the one that is more likely to fail comes first.
+  setup::Plan plan;
+  plan.add(notice::keys_step_pair(site), [&] {
+    return setup::reply_status(send_request(there, PairSite{own, pairing.value().second}));
+  });
+  plan.add(notice::keys_step_pair(own), [&] {
+    return setup::reply_status(send_request(options, PairSite{site, pairing.value().first}));
+  });
+  plan.note(notice::keys_site_replaced(site));
+  return plan.run(options, false);
+}
+
 }  // namespace
 
 Commands site_pairing_commands() {
   static std::string site;
   static std::string path;
+  static std::string peer_host;
   static std::optional<ClusterTime> until;
   static SiteArguments declaration;
   const auto with_declaration = [](std::vector<Argument> arguments) {
@@ -182,6 +237,10 @@ Commands site_pairing_commands() {
                           .help = "File that the other site has written",
                           .required = true}}),
        [](const Options& options) { return run_site_join(options, path, declaration); }},
+      {"replace-certificates",
+       "Replace the certificates of a pairing at both sites, over SSH",
+       {other, {"--peer-host", &peer_host, "A node of the other site, as [USER@]HOST", true}},
+       [](const Options& options) { return replace_site_certificates(options, site, peer_host); }},
       {"unpair",
        "Remove the certificates for a site, which ends all communication with it",
        {other},

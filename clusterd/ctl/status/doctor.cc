@@ -33,6 +33,7 @@
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/daemon.h"
+#include "clusterd/notices/keys.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/status.h"
@@ -46,7 +47,6 @@
 namespace clusterd::ctl {
 namespace {
 
-constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
 
 enum class CheckResult : std::uint8_t { ok, warning, problem };
 
@@ -188,6 +188,15 @@ void examine_host(Checks& checks) {
   }
 }
 
+void check_key_replacement(Checks& checks) {
+  if (::access("/etc/corosync/authkey.next", F_OK) == 0) {
+    checks.add("host", CheckResult::problem, notice::keys_unfinished("replace-key"));
+  }
+  if (::access("/etc/clusterd/secrets/migration-certificates.next", F_OK) == 0) {
+    checks.add("migration", CheckResult::warning, notice::keys_unfinished("replace-certificates"));
+  }
+}
+
 void examine_libvirt_port(Checks& checks) {
   if (!host::is_libvirt_port_open()) return;
   const auto read = host::read_admitted_nodes();
@@ -283,7 +292,7 @@ void examine_node(const NodeReport& node, Checks& checks) {
 // Has all nodes check the resources of the VMs again, which only an administrator may request.
 std::optional<Notice> repeat_resource_checks(Options options) {
   options.timeout = std::min(options.timeout, 4 * kResourceCheckTimeout);
-  options.terminal = false;  // no progress lines
+  options.quiet = true;
   const ControlReply reply = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
   if (reply.code == ReplyCode::done) return std::nullopt;
   return notice::doctor_recheck_failed(reply.notices);
@@ -357,7 +366,7 @@ void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms
 }
 
 void examine_programs(const Configuration& config, Checks& checks) {
-  const auto loaded = config::load_node_settings(kNodeSettingsFile);
+  const auto loaded = config::load_node_settings(config::kNodeSettingsFile);
   const auto* settings = std::get_if<config::NodeSettings>(&loaded);
   if (settings == nullptr) {
     checks.add(
@@ -505,6 +514,7 @@ int run_doctor(const Options& options) {
   Checks checks;
   const corosync::CorosyncSettings corosync = examine_corosync(checks);
   examine_host(checks);
+  check_key_replacement(checks);
   examine_libvirt_port(checks);
   examine_cluster(options, corosync, checks);
   if (options.json) {

@@ -10,6 +10,7 @@ namespace clusterd::mover {
 [[nodiscard]] Reply perform(const Restic& restic, const Seal& request);
 
 [[nodiscard]] Reply perform(const Restic& restic, const Initialize& request);
+[[nodiscard]] Reply perform(const Restic& restic, const SetPassword& request);
 [[nodiscard]] Reply perform(const Restic& restic, const List& request);
 [[nodiscard]] Reply perform(const Restic& restic, const ReadPoint& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Delete& request);

@@ -84,7 +84,58 @@ PointSet points_to_copy(const Catalog& source, const Copy& request, Copied& repl
   return wanted;
 }
 
+struct RepositoryKeys {
+  std::string current;  // the id of the key that the password opens; empty if it opens none
+  std::uint64_t count = 0;
+};
+
+Outcome<RepositoryKeys> list_keys(const Restic& restic) {
+  const auto text = restic.run({.arguments = {"key", "list", "--json", "--no-lock"}});
+  if (const auto* failed = std::get_if<Failure>(&text)) {
+    if (failed->code == FailureCode::wrong_password) return RepositoryKeys{};
+    return *failed;
+  }
+  const auto keys = nlohmann::json::parse(std::get<std::string>(text), nullptr, false);
+  for (const auto& key : keys) {
+    const auto id = key.find("id");
+    const auto current = key.find("current");
+    if (id == key.end() || !id->is_string() || current == key.end() || *current != true) continue;
+    return RepositoryKeys{id->get<std::string>(), keys.size()};
+  }
+  return Failure{FailureCode::internal, "restic has reported no current key"};
+}
+
 }  // namespace
+
+// Each round makes one change, and the next one verifies it. A password may have several keys.
+Reply perform(const Restic& restic, const SetPassword& request) {
+  constexpr int kMaxKeys = 20;  // restic tries no more than these
+  Repository before = restic.repository();
+  before.password_file = request.old_file;
+  const auto opened = Restic::open(before);
+  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
+  const Restic& old = std::get<Restic>(opened);
+  for (int round = 0; round <= kMaxKeys; ++round) {
+    const auto listed = list_keys(restic);
+    if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
+    const auto& keys = std::get<RepositoryKeys>(listed);
+    Reply changed;
+    if (keys.current.empty()) {
+      if (round != 0) break;
+      changed = run_to_done(
+          old, {"key", "add", "--new-password-file", restic.repository().password_file});
+    } else {
+      if (!request.remove_old) return PasswordSet{keys.count - 1};
+      const auto outdated = list_keys(old);
+      if (const auto* failed = std::get_if<Failure>(&outdated)) return *failed;
+      const std::string& id = std::get<RepositoryKeys>(outdated).current;
+      if (id.empty() || id == keys.current) return PasswordSet{keys.count - 1};
+      changed = run_to_done(restic, {"key", "remove", id});
+    }
+    if (std::holds_alternative<Failure>(changed)) return changed;
+  }
+  return Failure{FailureCode::internal, "the change of the repository's keys has had no effect"};
+}
 
 Failure before_removal(Failure failure) {
   failure.removed_nothing = true;

@@ -250,6 +250,8 @@ CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_re
 CLUSTERD_JSON_EMPTY(Done)
 CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)
+CLUSTERD_JSON(SetPassword, old_file, remove_old)
+CLUSTERD_JSON(PasswordSet, other_keys)
 CLUSTERD_JSON(Seal, point)
 CLUSTERD_JSON(List, vm)
 CLUSTERD_JSON(Points, points, unreadable)

@@ -103,6 +103,18 @@ struct Initialize {
   using Reply = Initialized;
 };
 
+struct PasswordSet {
+  static constexpr const char* kKind = "password_set";
+  std::uint64_t other_keys = 0;  // of the repository, afterwards
+};
+// Makes the password in Repository::password_file open the repository, unless it already does.
+struct SetPassword {
+  static constexpr const char* kKind = "set_password";
+  using Reply = PasswordSet;
+  std::string old_file;     // has the password that was valid so far
+  bool remove_old = false;  // needs an exclusive lock; has no effect if the passwords are equal
+};
+
 using block::SourceDisk;
 
 enum class FullRead : std::uint8_t { no_bitmap, no_parent, resized };
@@ -374,10 +386,10 @@ struct Verify {
 
 using Action = std::variant<Initialize, Backup, Seal, List, ReadPoint, Delete, Prune, Check, Copy,
                             Unlock, Serve, ReadChanges, Restore, Verify, ProbeAppendOnly,
-                            ServerPrune, Quarantine, CountBlobs, CheckAccess>;
+                            ServerPrune, Quarantine, CountBlobs, CheckAccess, SetPassword>;
 using Reply = std::variant<Failure, Done, Initialized, BackedUp, Points, PointContent, Removed,
                            Copied, Changes, Restored, Verified, Probed, ServerPruned, Quarantined,
-                           BlobCount, AccessChecked>;
+                           BlobCount, AccessChecked, PasswordSet>;
 
 struct Request {
   Repository repository;

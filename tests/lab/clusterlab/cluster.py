@@ -217,13 +217,14 @@ class Cluster:
             return json.loads(result.stdout.strip().split("\n")[-1])
         return result.stdout
 
-    def ctl_result(self, name, *words, timeout=60.0):
+    def ctl_result(self, name, *words, timeout=60.0, stdin_text=None):
         """Runs clusterctl on a node and returns the CompletedProcess, whatever the exit code."""
-        return self.node(name).run(["clusterctl", *words], check=False, timeout=timeout)
+        return self.node(name).run(["clusterctl", *words], check=False, timeout=timeout,
+                                   stdin_text=stdin_text)
 
-    def ctl_json(self, name, *words, timeout=60.0):
+    def ctl_json(self, name, *words, timeout=60.0, stdin_text=None):
         """Runs `clusterctl --json` on a node and returns a Reply, whatever the exit code."""
-        result = self.ctl_result(name, "--json", *words, timeout=timeout)
+        result = self.ctl_result(name, "--json", *words, timeout=timeout, stdin_text=stdin_text)
         documents = [json.loads(line) for line in result.stdout.split("\n") if line]
         return Reply(result.returncode, documents, result.stderr)
 

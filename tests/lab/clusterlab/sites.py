@@ -246,6 +246,13 @@ class Sites:
         """Returns the names of the plan's VMs that have a QEMU process at `site`."""
         return {process.name for process in site.qemu_processes()} & set(self.vms)
 
+    def wait_reachable(self, wanted):
+        """Waits until both sites report that the other one is reachable, or that it is not."""
+        def holds():
+            return all([peer["reachable"] for peer in self.require(site, "status").final["sites"]]
+                       == [wanted] for site in (self.home, self.recovery))
+        wait_until(holds, 60.0, f"reachable is {wanted} at both sites", 0.5)
+
     def wait_owner(self, site):
         """Waits until `site` owns the plan without an operation, and all its guests respond."""
         self.wait_plan(site, lambda plan: plan["role"] == "owner" and plan["cleared"]

@@ -18,6 +18,44 @@ nodes:
   %(name)s: { fencing: [[bmc-%(name)s]] }
 """
 
+# Runs the real ssh and records its arguments. While /root/interrupt exists, it reports a lost
+# connection after each change that it has not carried out before.
+SSH = """#!/bin/sh
+known=$(grep -cxF -e "$*" /root/ssh-calls)
+echo "$*" >>/root/ssh-calls
+/usr/bin/ssh -oControlMaster=auto -oControlPersist=30 -oControlPath=/run/ssh-%h "$@" || exit
+case $* in *inspect* | *resolve* | *export_keys* | *compare_* | *--json*) exit 0 ;; esac
+[ ! -e /root/interrupt ] || [ "$known" != 0 ] || exit 255
+"""
+
+
+def wrap_ssh(node):
+    node.write("/usr/local/bin/ssh", SSH)
+    node.shell("chmod +x /usr/local/bin/ssh; touch ssh-calls")
+
+
+def linked(cluster, name):
+    plan = cluster.node(name).plan
+    return f"{name}={plan.address('a')},{plan.address('b')}"
+
+
+def interrupt(scenario, *words, stdin_text=None, check=lambda: None):
+    """Repeats a command that loses its connection after every new step, until it succeeds.
+    Calls `check` after each failure, and returns the last Reply. Needs wrap_ssh()."""
+    cluster = scenario.cluster
+    cluster.node("n1").shell("touch interrupt; : >ssh-calls")
+    failures = []
+    while (reply := cluster.ctl_json("n1", *words, timeout=DEADLINE,
+                                     stdin_text=stdin_text)).returncode != 0:
+        expect(reply.returncode == 4 and failures.count(reply.final) < 3,
+               f"{words} makes progress: {reply.final}")
+        failures.append(reply.final)
+        check()
+    cluster.node("n1").shell("rm interrupt")
+    expect(failures, "the command was interrupted")
+    scenario.step(f"{words[0]} {words[1]} has finished after {len(failures)} interruptions")
+    return reply
+
 
 def declare_nodes(cluster, *names):
     """Declares these nodes and their BMCs."""

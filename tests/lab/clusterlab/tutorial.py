@@ -40,16 +40,21 @@ def install(nodes, packages=hosts.PACKAGES):
         list(pool.map(lambda node: node.shell(INSTALL.format(packages), 4 * DEADLINE), nodes))
 
 
+def share_device(guest):
+    """Replaces the link to the guest's loop device, which would dangle in a host's own /dev."""
+    device = os.stat(guest.device)
+    os.unlink(guest.device)
+    os.mknod(guest.device, device.st_mode, device.st_rdev)
+    # Unlike real hosts, they share this inode, whose owner a migration's source resets.
+    os.chmod(guest.device, 0o666)
+
+
 def start_vm(cluster, migratable=False, portable=False):
     """Defines and starts the VM in libvirt on n1."""
     guest = Guest(VM, 0, cluster.topology.shared_directory, block=migratable, portable=portable)
     guest.make_disk()
-    if migratable:  # the hosts have their own /dev, so a link to the loop device would dangle
-        device = os.stat(guest.device)
-        os.unlink(guest.device)
-        os.mknod(guest.device, device.st_mode, device.st_rdev)
-        # Unlike real hosts, they share this inode, whose owner a migration's source resets.
-        os.chmod(guest.device, 0o666)
+    if migratable:
+        share_device(guest)
     home = cluster.node("n1")
     home.write("/root/web1.xml", hosts.domain_xml(guest))
     home.shell(f"virsh define web1.xml; virsh start {VM}")

@@ -67,6 +67,8 @@ def body(scenario):
         cluster.ctl("n1", "vm", "migrate", VM, "--to", "n1", timeout=DEADLINE)
         wait_vms(cluster, "n2", {VM: "n1"})
         expect(invocation(first, "virtproxyd"), "the migration has used virtproxyd")
+        cluster.ctl("n1", "cluster", "replace-certificates", timeout=DEADLINE)
+        second.shell("virsh -c qemu+tls://n1/system hostname")
         written = witness.records.wait_write(VM)
         tutorial.follow()
         witness.records.wait_write(VM, after=written, new_boot=True, deadline=DEADLINE)

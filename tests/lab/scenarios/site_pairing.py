@@ -16,13 +16,6 @@ from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 
-def wait_reachable(sites, wanted):
-    def holds():
-        return all([peer["reachable"] for peer in sites.require(site, "status").final["sites"]]
-                   == [wanted] for site in (sites.home, sites.recovery))
-    wait_until(holds, 60.0, f"reachable is {wanted} at both sites", 0.5)
-
-
 def wait_renewed(sites, first_expiry):
     def holds():
         peers = [sites.require(site, "status").final["sites"][0]
@@ -65,7 +58,7 @@ def body(scenario):
     expect(stat.S_IMODE(os.stat(path).st_mode) == 0o600, "other users can read the file")
     expect(sites.command(home, "join", path).rejected("pair_file_for_other_site"), "it has joined")
     sites.require(recovery, "join", path, *addresses(sites, home))
-    wait_reachable(sites, True)
+    sites.wait_reachable(True)
     with open(path, encoding="utf-8") as file:
         key = json.load(file)["key"]
     os.unlink(path)
@@ -73,9 +66,9 @@ def body(scenario):
     scenario.step("a new pairing locks out the old certificate until the other site has joined")
     expiry = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
     sites.require(home, *pair, "--until", f"{expiry:%FT%TZ}")
-    wait_reachable(sites, False)
+    sites.wait_reachable(False)
     sites.require(recovery, "join", path)
-    wait_reachable(sites, True)
+    sites.wait_reachable(True)
 
     scenario.step("both sites renew certificates that expire soon")
     wait_renewed(sites, expiry)
@@ -84,12 +77,12 @@ def body(scenario):
     sites.power_cut(recovery)
     sites.power_on(recovery)
     wait_until(lambda: listens(recovery), 30.0, "the receiver runs again")
-    wait_reachable(sites, True)
+    sites.wait_reachable(True)
     expect_no_key(recovery, key)
 
     scenario.step("after the renewal, the file of the pairing is useless")
     sites.require(recovery, "join", path)
-    wait_reachable(sites, False)
+    sites.wait_reachable(False)
 
     scenario.step("after unpair nothing listens")
     sites.require(home, "unpair", sites.name(recovery))

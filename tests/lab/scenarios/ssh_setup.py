@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-# ctest: full timeout=900
+# ctest: full timeout=1200
 """Nodes are added to and removed from the cluster of "Your first cluster" while its VM runs.
 
 The hosts boot systemd and run a real sshd. No host changes while another one fails a check. Each
@@ -19,7 +19,7 @@ from clusterlab.libvirt_tls import TLS_PORT, idle_connections  # noqa: E402
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.ssh_setup import (  # noqa: E402
-    DEADLINE, declare_nodes, fail_over, fingerprint, rejected)
+    DEADLINE, declare_nodes, fail_over, fingerprint, interrupt, linked, rejected, wrap_ssh)
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
 from clusterlab.view import events, node_state, status, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
@@ -28,22 +28,11 @@ COROSYNC_CONF = "/etc/corosync/corosync.conf"
 COMMAND_LOCK = "/run/clusterd-setup-command.lock"
 SECRET = "/etc/clusterd/secrets/bmc"
 
-# Runs the real ssh and records its arguments. While /root/interrupt exists, it reports a lost
-# connection after each change that it has not carried out before.
-SSH = """#!/bin/sh
-known=$(grep -cxF -e "$*" /root/ssh-calls)
-echo "$*" >>/root/ssh-calls
-/usr/bin/ssh -oControlMaster=auto -oControlPersist=30 -oControlPath=/run/ssh-%h "$@" || exit
-case $* in *inspect* | *resolve* | *export_keys* | *--json*) exit 0 ;; esac
-[ ! -e /root/interrupt ] || [ "$known" != 0 ] || exit 255
-"""
-
 
 def body(scenario):
     cluster = scenario.cluster
     n1 = cluster.node("n1")
-    n1.write("/usr/local/bin/ssh", SSH)
-    n1.shell("chmod +x /usr/local/bin/ssh; touch ssh-calls")
+    wrap_ssh(n1)
     setup = ["cluster", "setup", "prod", *(linked(cluster, name) for name in ("n1", "n2", "n3"))]
     tutorial = Tutorial(scenario)
     with scenario.witness() as witness:
@@ -67,25 +56,6 @@ def body(scenario):
         shrink_to_two(scenario)
         remove_dead(scenario)
     scenario.require_no_duplicates(witness)
-
-
-def linked(cluster, name):
-    plan = cluster.node(name).plan
-    return f"{name}={plan.address('a')},{plan.address('b')}"
-
-
-def interrupt(scenario, *words):
-    """Repeats a command that loses its connection after every new step, until it succeeds."""
-    cluster = scenario.cluster
-    cluster.node("n1").shell("touch interrupt; : >ssh-calls")
-    failures = []
-    while (reply := cluster.ctl_json("n1", *words, timeout=DEADLINE)).returncode != 0:
-        expect(reply.returncode == 4 and failures.count(reply.final) < 3,
-               f"{words} makes progress: {reply.final}")
-        failures.append(reply.final)
-    cluster.node("n1").shell("rm interrupt")
-    expect(failures, "the command was interrupted")
-    scenario.step(f"{words[0]} {words[1]} has finished after {len(failures)} interruptions")
 
 
 def check_rejections(scenario, setup):

@@ -193,6 +193,14 @@ TEST_CASE_METHOD(TwoHosts, "firmware store: earlier keys survive a rotation") {
   CHECK(a.capture().files.at(FirmwareKind::tpm2).key != old.at(FirmwareKind::tpm2).key);
 }
 
+TEST_CASE_METHOD(TwoHosts, "firmware store: the next key decrypts, but does not encrypt yet") {
+  const FirmwareFiles old = a.run("one");
+  for (const Host* host : {&a, &b}) put(host->key + ".next", std::string(256, 'n'));
+  CHECK(a.capture().files.at(FirmwareKind::tpm2).key == old.at(FirmwareKind::tpm2).key);
+  put(a.key, std::string(256, 'n'));
+  CHECK(b.restore(a.capture().files).ok());
+}
+
 TEST_CASE_METHOD(TwoHosts, "firmware store: a state that cannot be sealed has no content") {
   std::string content = "small";
   SECTION("no key") {
