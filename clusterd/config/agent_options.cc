@@ -140,19 +140,37 @@ class OptionCheck {
   std::map<std::string, pugi::xml_node> known_;
 };
 
+bool load_agent_metadata(pugi::xml_document& document, const std::string& metadata) {
+  constexpr std::string_view kEnd = "</resource-agent>";
+  const auto begin = metadata.find("<resource-agent");
+  const auto end = metadata.rfind(kEnd);
+  const bool framed = begin != std::string::npos && end != std::string::npos && begin < end;
+  return framed && document.load_buffer(metadata.data() + begin, end + kEnd.size() - begin);
+}
+
 }  // namespace
+
+std::map<std::string, std::set<std::string>> list_agent_options(const std::string& metadata) {
+  std::map<std::string, std::set<std::string>> options;
+  pugi::xml_document document;
+  if (!load_agent_metadata(document, metadata)) return options;
+  const auto parameters = document.document_element().child("parameters");
+  for (const auto& parameter : parameters.children("parameter")) {
+    auto& values = options[parameter.attribute("name").value()];
+    for (const auto& option : parameter.child("content").children("option")) {
+      values.insert(option.attribute("value").value());
+    }
+  }
+  return options;
+}
 
 void check_agent_options(const std::string& path, const FenceDevice& device,
                          const std::string& metadata, const Places& places, ConfigErrors& errors) {
   const auto fail = [&](const std::string& why) {
     errors.push_back({find_place(places, path + ".agent").value_or(Place{}), path + ": " + why});
   };
-  constexpr std::string_view kEnd = "</resource-agent>";
-  const auto begin = metadata.find("<resource-agent");
-  const auto end = metadata.rfind(kEnd);
   pugi::xml_document document;
-  const bool framed = begin != std::string::npos && end != std::string::npos && begin < end;
-  if (!framed || !document.load_buffer(metadata.data() + begin, end + kEnd.size() - begin)) {
+  if (!load_agent_metadata(document, metadata)) {
     return fail(fmt::format("{0} returned invalid metadata. Check the output of `{0} -o metadata`",
                             device.agent));
   }

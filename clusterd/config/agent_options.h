@@ -1,6 +1,8 @@
 // Validates the options of a fence device against the metadata of its agent.
 #pragma once
 
+#include <map>
+#include <set>
 #include <string>
 
 #include "clusterd/config/yaml_value.h"
@@ -15,5 +17,10 @@ namespace clusterd::config {
 // https://github.com/ClusterLabs/fence-agents/blob/main/doc/FenceAgentAPI.md
 void check_agent_options(const std::string& path, const FenceDevice& device,
                          const std::string& metadata, const Places& places, ConfigErrors& errors);
+
+// Returns the options in `metadata`, each with its valid values if these are fixed. The result is
+// empty if the metadata is invalid.
+[[nodiscard]] std::map<std::string, std::set<std::string>> list_agent_options(
+    const std::string& metadata);
 
 }  // namespace clusterd::config

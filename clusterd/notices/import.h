@@ -10,15 +10,43 @@ CLUSTERD_NOTICE(import_capacity_invalid, (),
                 "Invalid --capacity: expected the memory and the vCPUs, such as 256GiB,64");
 CLUSTERD_NOTICE(import_done, (file, vms, devices, omissions),
                 "Wrote {file} with {vms:% VM|% VMs} and {devices:% fence device|% fence devices}. "
-                "{omissions:% item needs|% items need} your attention. The cluster is unchanged");
+                "not-translated.txt explains {omissions:% item|% items}. The cluster is unchanged");
 CLUSTERD_NOTICE(import_result_invalid, (file),
                 "{file} has errors. Correct them before you apply the file");
 CLUSTERD_NOTICE(import_copy_secrets, (directory),
                 "Copy the files in {directory} to /etc/clusterd/secrets on every node");
 CLUSTERD_NOTICE(import_omitted, (file, line, id, reason), "{file}:{line}: {id}: {reason}");
 
+CLUSTERD_NOTICE(import_result_ready, (reviews),
+                "Result: no blockers for the cut-over, and {reviews:% topic|% topics} to review");
+CLUSTERD_NOTICE(
+    import_result_blocked, (blockers),
+    "Result: not ready. Resolve the {blockers:blocker|% blockers} before you stop Pacemaker");
+CLUSTERD_NOTICE(import_blocker, (topic, examples, more),
+                "Blocker: {topic}{examples:?: %}{more:? and % more}");
+CLUSTERD_NOTICE(import_review, (topic, examples, more),
+                "Review: {topic}{examples:?: %}{more:? and % more}");
+
+// ---- The topics in import_blocker and import_review ----
+
+CLUSTERD_NOTICE(import_topic_no_vm, (), "the CIB has no VM that clusterd can manage");
+CLUSTERD_NOTICE(import_topic_pacemaker, (), "features that need a running Pacemaker");
+CLUSTERD_NOTICE(import_topic_unfenced, (), "nodes without a fence device");
+CLUSTERD_NOTICE(import_topic_secrets, (), "passwords that are not in the CIB");
+CLUSTERD_NOTICE(import_topic_unmanaged, (), "VMs that would not be recovered");
+CLUSTERD_NOTICE(import_topic_resources, (), "resources that would no longer be managed");
+CLUSTERD_NOTICE(import_topic_fencing_lost, (), "fence devices, targets and levels left out");
+CLUSTERD_NOTICE(import_topic_fencing_changed, (), "changed or unchecked fence devices");
+CLUSTERD_NOTICE(import_topic_services, (), "services to start at boot");
+CLUSTERD_NOTICE(import_topic_stopped, (), "VMs that may run on no node");
+CLUSTERD_NOTICE(import_topic_constraints, (), "constraints and rules left out");
+CLUSTERD_NOTICE(import_topic_failback, (), "VMs that no longer return to their preferred node");
+CLUSTERD_NOTICE(import_topic_settings, (), "settings left out");
+
 // ---- The reasons in import_omitted ----
 
+CLUSTERD_NOTICE(import_needs_pacemaker, (feature),
+                "{feature} depends on a running Pacemaker. Stop using it before the cut-over");
 CLUSTERD_NOTICE(import_setting, (name), "the setting {name} was not translated");
 CLUSTERD_NOTICE(import_element, (element), "<{element}> was not translated");
 CLUSTERD_NOTICE(import_conditional, (), "these settings depend on a rule, and were not translated");
@@ -49,6 +77,12 @@ CLUSTERD_NOTICE(import_rule, (),
                 "attributes with a fixed score are");
 CLUSTERD_NOTICE(import_secret_external, (name, file),
                 "cibsecret stores {name} outside the CIB. Write it to {file} on every node");
+CLUSTERD_NOTICE(import_secret_in_file, (file),
+                "passwd names a file with the password. Copy it to {file} on every node");
+CLUSTERD_NOTICE(import_fence_replaced, (plugin, agent),
+                "{plugin} was replaced with {agent}. Test it with `clusterctl fence-test`");
+CLUSTERD_NOTICE(import_fence_option, (agent, name),
+                "the option {name} was left out, because {agent} does not have it");
 CLUSTERD_NOTICE(import_fence_agent, (agent, error),
                 "the device was not translated, because clusterd cannot use {agent}{error:?: %}");
 CLUSTERD_NOTICE(import_fence_unchecked, (agent),

@@ -51,6 +51,12 @@ def bmc(node):
         "ip": f"192.0.2.{node[1]}", "username": "a", "passwd": PASSWORD, "pcmk_host_list": node})
 
 
+def glue_bmc(node, **parameters):
+    return primitive(f"bmc-{node}", "stonith:external/ipmi", {
+        "hostname": node, "ipaddr": f"192.0.2.{node[1]}", "userid": "a", "passwd": PASSWORD
+    } | parameters)
+
+
 def pdu(name, address, **parameters):
     return primitive(name, "stonith:fence_apc",
                      {"ip": address, "username": "a", "password": PASSWORD} | parameters)
@@ -103,7 +109,8 @@ class Import(unittest.TestCase):
         self.omitted = [(notice["args"]["id"], notice["args"]["reason"])
                         for notice in json.loads(result.stdout)["notices"]
                         if notice["code"] == "import_omitted"]
-        self.assertEqual(len(report.splitlines()), len(self.omitted))
+        self.assertEqual(report.count("\n  cib.xml:"), len(self.omitted))
+        self.result = json.loads(result.stdout)
         return yaml.safe_load(text)
 
     def assert_succeeds(self, result):
@@ -250,6 +257,55 @@ class Import(unittest.TestCase):
         self.assertEqual([self.reasons(name) for name in ("half", "scsi")],
                          [{"import_fence_level"}, {"import_fence_agent"}])
         self.assertTrue(self.reasons("dynamic"))
+
+    def test_external_ipmi_becomes_fence_ipmilan(self):
+        devices = self.translate(
+            glue_bmc("n1", interface="lanplus", priv="OPERATOR", passwd_method="env")
+            + glue_bmc("n2", passwd="/root/ipmi", passwd_method="file")
+            + glue_bmc("n3", interface="open")
+            + glue_bmc("n4", pcmk_host_list="n3"))["fence_devices"]
+        self.assertEqual({name: device["agent"] for name, device in devices.items()},
+                         {"bmc-n1": "fence_ipmilan", "bmc-n2": "fence_ipmilan"})
+        self.assertEqual(devices["bmc-n1"]["options"],
+                         {"ip": "192.0.2.1", "username": "a", "lanplus": 1, "privlvl": "operator"})
+        self.assertNotIn("lanplus", devices["bmc-n2"]["options"])
+        self.assertEqual(os.listdir(self.folder / "out/secrets"), ["bmc-n1-password"])
+        self.assertIn("import_secret_in_file", self.reasons("bmc-n2"))
+        self.assertEqual(self.reasons("bmc-n4"), {"import_fence_targets"})
+        self.assert_succeeds(self.call(CLUSTERCTL, "config", "check", "out"))
+
+    def test_a_fence_device_loses_only_its_obsolete_options(self):
+        config = self.translate(pdu("pa", "192.0.2.20", pcmk_host_map="n1:1", rechecks=3,
+                                    old_token=PASSWORD, **{"power-wait": 2}))
+        self.assertEqual(config["fence_devices"]["pa"]["options"],
+                         {"ip": "192.0.2.20", "username": "a", "plug": 1, "power_wait": 2})
+        self.assertEqual(self.reasons("pa"), {"import_fence_option"})
+        self.assert_succeeds(self.call(CLUSTERCTL, "config", "check", "out"))
+
+    def test_blockers_come_first_and_the_result_last(self):
+        self.translate(vm("a", {f"key{n}": 1 for n in range(99)}) + filesystem("fs") + bmc("n1"),
+                       '<rsc_ticket id="ticket" rsc="a" ticket="t"/>')
+        notices = self.result["notices"]
+        self.assertEqual(
+            [(one["code"], one["args"]["topic"]["code"], one["args"]["examples"][0])
+             for one in notices if "topic" in one["args"]],
+            [("import_blocker", "import_topic_pacemaker", "ticket"),
+             ("import_blocker", "import_topic_unfenced", "n2"),
+             ("import_blocker", "import_topic_resources", "fs"),
+             ("import_review", "import_topic_constraints", "ticket"),
+             ("import_review", "import_topic_settings", "stonith-enabled")])
+        self.assertEqual(notices[-1]["code"], "import_result_blocked")
+        self.assertEqual(self.result["blockers"], 3)
+        text = self.call(CLUSTERCTL, "import", "pacemaker", "cib.xml", "--to=text", "--domains=.")
+        self.assertEqual(text.stdout.count("\n"), len(notices) - len(self.omitted))
+
+    def test_the_dlm_is_a_blocker_also_as_a_service(self):
+        self.translate(f'<clone id="locks">{primitive("dlm", "systemd:dlm.service")}</clone>')
+        self.assertIn("import_needs_pacemaker", self.reasons("dlm"))
+
+    def test_fenced_nodes_with_a_vm_have_no_blocker(self):
+        self.translate(vm("a") + "".join(bmc(f"n{n}") for n in range(1, 5)))
+        self.assertEqual(self.result["notices"][-1]["code"], "import_result_ready")
 
     def test_everything_else_is_listed(self):
         self.translate(

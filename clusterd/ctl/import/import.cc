@@ -1,10 +1,13 @@
 // `clusterctl import pacemaker`: writes the declarations that correspond to a Pacemaker cluster.
 #include "clusterd/ctl/import/import.h"
 
+#include <algorithm>
+
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/file_set.h"
+#include "clusterd/ctl/import/pacemaker_topics.h"
 #include "clusterd/ctl/import/pacemaker_translation.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/quantity.h"
@@ -43,7 +46,6 @@ void translate_cluster(Cib& cib, Translation& out) {
        {"dc-version", "cluster-infrastructure", "cluster-name", "last-lrm-refresh"}) {
     properties.take(name);
   }
-  properties.take_if("have-watchdog", "false");
   properties.take_if("stonith-enabled", "true");
   properties.take_if("no-quorum-policy", "freeze");
   properties.take_if("stonith-action", "reboot");
@@ -53,6 +55,23 @@ void translate_cluster(Cib& cib, Translation& out) {
     auto& labels = out.declarations.nodes[name].labels = node.attributes;
     std::erase_if(labels, [](const auto& label) { return label.first.starts_with('#'); });
   }
+}
+
+// Without its ticket, a VM could run at two sites. SBD and the DLM rely on Pacemaker's fencing.
+void report_pacemaker_dependencies(Cib& cib) {
+  static const std::set<std::string> kAgents{"controld",  "dlm",      "external/sbd",
+                                             "fence_sbd", "lvmlockd", "o2cb"};
+  for (const auto& [id, primitive] : cib.primitives) {
+    if (!kAgents.contains(primitive.type.substr(0, primitive.type.find(".service")))) continue;
+    cib.omit(primitive.element, notice::import_needs_pacemaker(primitive.agent()));
+  }
+  for (const Element ticket : cib.configuration.child("constraints").children("rsc_ticket")) {
+    cib.omit(ticket, notice::import_needs_pacemaker(ticket.name()));
+  }
+  if (parse_boolean(cib.properties.peek("have-watchdog")) == true) {
+    cib.omit(cib.properties.pairs.at("have-watchdog"), notice::import_needs_pacemaker("SBD"));
+  }
+  cib.properties.take("have-watchdog");
 }
 
 // Reads the written files back, and checks them as `plan` does.
@@ -70,28 +89,41 @@ int write_import(const Options& options, const ImportArguments& arguments, const
   auto files = config::write_declarations(merge(Configuration{}, declarations));
   std::erase_if(translation.secrets, [](const auto& secret) { return secret.second.empty(); });
   for (const auto& [name, content] : translation.secrets) files["secrets/" + name] = content;
-  ControlReply result{ReplyCode::done};
+  std::vector<OmissionGroup> groups = rank_omissions(cib, arguments.cib);
+  const auto add_blocker = [&](const Notice& topic) {
+    groups.insert(groups.begin(),
+                  OmissionGroup{true, notice::import_blocker(topic, Ids(), std::nullopt)});
+  };
+  if (declarations.vms.empty()) add_blocker(notice::import_topic_no_vm());
   std::string& report = files["not-translated.txt"];
-  for (const auto& [line, omission] : cib.omissions()) {
-    result.notices.push_back(
-        notice::import_omitted(arguments.cib, line, omission.id, omission.reason));
-    report += render(result.notices.back()) + "\n";
+  for (const OmissionGroup& group : groups) {
+    report += (report.empty() ? "" : "\n") + render(group.heading) + "\n";
+    for (const Notice& item : group.items) report += "  " + render(item) + "\n";
   }
   if (const Status written = write_new_files(arguments.directory, files); !written) {
     return reject(options, notice::ctl_write_failed(written.error().message));
   }
   const std::string file = arguments.directory + "/cluster.yaml";
+  ControlReply result{ReplyCode::done};
+  const Json findings = check_imported(file);
+  if (contains_error(findings)) {
+    result.code = ReplyCode::rejected;
+    add_blocker(notice::import_result_invalid(file));
+  }
+  for (const OmissionGroup& group : groups) {
+    result.notices.push_back(group.heading);
+    if (!options.json) continue;
+    result.notices.insert(result.notices.end(), group.items.begin(), group.items.end());
+  }
   result.notices.push_back(notice::import_done(
       file, declarations.vms.size(), declarations.fence_devices.size(), cib.omissions().size()));
   if (!translation.secrets.empty()) {
     result.notices.push_back(notice::import_copy_secrets(arguments.directory + "/secrets"));
   }
-  const Json findings = check_imported(file);
-  if (contains_error(findings)) {
-    result.code = ReplyCode::rejected;
-    result.notices.push_back(notice::import_result_invalid(file));
-  }
-  return finish(options, result, {{"findings", findings}});
+  const auto blockers = std::ranges::count(groups, true, &OmissionGroup::blocks);
+  result.notices.push_back(blockers == 0 ? notice::import_result_ready(groups.size())
+                                         : notice::import_result_blocked(blockers));
+  return finish(options, result, {{"findings", findings}, {"blockers", blockers}});
 }
 
 int import_cib(const Options& options, const ImportArguments& arguments) {
@@ -105,6 +137,7 @@ int import_cib(const Options& options, const ImportArguments& arguments) {
     Translation translation;
     if (input.errors.empty()) {
       translate_cluster(cib, translation);
+      report_pacemaker_dependencies(cib);
       for (auto& [name, node] : translation.declarations.nodes) node.capacity = capacity;
       translate_fencing(cib, translation);
       translate_vms(cib, arguments.domains, translation, input.errors);

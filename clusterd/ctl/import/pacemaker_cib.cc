@@ -215,6 +215,7 @@ void Cib::read_nodes() {
 void Cib::read_resource(Element element, const Primitive& parent) {
   const std::string kind = element.name();
   if (kind == "template") return;
+  if (kind == "bundle") return omit(element, notice::import_resource_unused(kind));
   if (kind != "primitive" && kind != "group" && kind != "clone" && kind != "master") {
     return omit(element, notice::import_element(kind));
   }

@@ -1,4 +1,5 @@
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/config/agent_options.h"
@@ -11,6 +12,7 @@ namespace clusterd::ctl::pacemaker {
 namespace {
 
 constexpr Duration kStonithTimeout{60000};  // Pacemaker's default
+constexpr const char* kIpmiPlugin = "external/ipmi";  // of cluster-glue
 
 // A stonith resource can serve several nodes, and becomes one fence device for each of them.
 struct Stonith {
@@ -79,6 +81,9 @@ class FencingTranslator {
       if (end != entry.npos) plug = entry.substr(end + 1);
       std::erase(plug, '\\');
     }
+    if (primitive.type == kIpmiPlugin) {
+      for (const auto& node : split_at(parameters.take("hostname"), " ,")) plugs[node];
+    }
     parameters.take_if("pcmk_host_check", "static-list");
     if (plugs.empty()) {
       for (const auto& [node, levels] : levels_) {
@@ -97,7 +102,7 @@ class FencingTranslator {
 
   FenceDevice take_device(Primitive& primitive) {
     Settings& parameters = primitive.parameters;
-    FenceDevice device{.agent = primitive.type, .description = description_of(primitive.element)};
+    FenceDevice device{.description = description_of(primitive.element)};
     const auto reboot = parameters.take("pcmk_reboot_timeout", parse_timeout);
     device.timeout =
         parameters.take("pcmk_off_timeout", parse_timeout).value_or(reboot.value_or(timeout_));
@@ -111,6 +116,54 @@ class FencingTranslator {
       if (!is_confidential_option(name, value)) device.options[name] = parameters.take(name);
     }
     return device;
+  }
+
+  static bool has_ipmi_equivalent(const Primitive& primitive) {
+    const std::string interface = primitive.parameters.peek("interface");
+    return primitive.type == kIpmiPlugin && !primitive.parameters.peek("ipaddr").empty() &&
+           (interface.empty() || interface == "lan" || interface == "lanplus");
+  }
+
+  // Like take_device(), but returns the options under the names that fence_ipmilan has for them.
+  FenceDevice take_ipmi_device(Primitive& primitive) {
+    static const std::map<std::string, std::string> kNames{{"ipaddr", "ip"},
+                                                           {"userid", "username"},
+                                                           {"passwd", "password"},
+                                                           {"priv", "privlvl"},
+                                                           {"ipmitool", "ipmitool_path"}};
+    Settings& parameters = primitive.parameters;
+    const bool lanplus = parameters.take("interface") == "lanplus";
+    const bool in_file = parameters.take("passwd_method") == "file";
+    for (const auto& [from, to] : kNames) {
+      if (const auto pair = parameters.pairs.extract(from)) parameters.pairs[to] = pair.mapped();
+    }
+    FenceDevice device = take_device(primitive);
+    if (lanplus) device.options["lanplus"] = "1";
+    if (in_file && device.secrets.contains("password")) {
+      const std::string& path = device.secrets.at("password");
+      out_.secrets.at(path.substr(path.rfind('/') + 1)).clear();
+      cib_.omit(primitive.element, notice::import_secret_in_file(path));
+    }
+    return device;
+  }
+
+  // An agent ignores unknown options, and accepts '-' for '_' and a choice in any letter case. A
+  // CIB that works can therefore have options that `apply` would reject.
+  void normalize_options(FenceDevice& device, Element element, const std::string& metadata) {
+    const auto known = config::list_agent_options(metadata);
+    if (known.empty()) return;
+    for (auto* values : {&device.options, &device.secrets}) {
+      for (const auto& [name, value] : std::exchange(*values, {})) {
+        std::string spelling = name;
+        if (!known.contains(name)) std::ranges::replace(spelling, '-', '_');
+        if (const auto option = known.find(spelling); option != known.end()) {
+          const std::string lower = lower_ascii(value);
+          (*values)[spelling] = option->second.contains(lower) ? lower : value;
+        } else {
+          cib_.omit(element, notice::import_fence_option(device.agent, name));
+        }
+      }
+    }
   }
 
   // Returns the option that selects the node, or an empty string if the options already do.
@@ -127,7 +180,8 @@ class FencingTranslator {
 
   void read_stonith(const std::string& id, Primitive& primitive) {
     const Element element = primitive.element;
-    const std::string& agent = primitive.type;
+    const bool replaced = has_ipmi_equivalent(primitive);
+    const std::string agent = replaced ? "fence_ipmilan" : primitive.type;
     if (!is_name(agent) || !agent.starts_with("fence_")) {
       return cib_.omit(element, notice::import_fence_agent(agent, ""));
     }
@@ -142,8 +196,10 @@ class FencingTranslator {
     if (metadata.empty()) cib_.omit(element, notice::import_fence_unchecked(agent));
     const auto plugs = take_targets(id, primitive);
     const std::string argument = primitive.parameters.take("pcmk_host_argument");
-    const FenceDevice common = take_device(primitive);
-    const std::string option = plug_option(common, argument, metadata);
+    FenceDevice common = replaced ? take_ipmi_device(primitive) : take_device(primitive);
+    common.agent = agent;
+    normalize_options(common, element, metadata);
+    const std::string option = replaced ? "" : plug_option(common, argument, metadata);
     Stonith stonith{element};
     for (const auto& [node, plug] : plugs) {
       FenceDevice& device = stonith.by_node[node] = common;
@@ -156,6 +212,7 @@ class FencingTranslator {
     if (plugs.empty() || (plugs.size() > 1 && option.empty())) {
       return cib_.omit(element, notice::import_fence_targets());
     }
+    if (replaced) cib_.omit(element, notice::import_fence_replaced(kIpmiPlugin, agent));
     // A fence device does not run on a node, so these have no meaning.
     for (const char* name : {"target-role", "resource-stickiness", "migration-threshold",
                              "priority", "allow-migrate"}) {
