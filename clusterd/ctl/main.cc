@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
+#include <numeric>
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
@@ -14,23 +15,41 @@
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/notices/scripting.h"
 
 namespace clusterd::ctl {
 namespace {
 
-Commands all_commands() {
-  Commands all;
-  for (const auto define :
-       {status_commands,    apply_commands,  export_commands,   plan_commands,
-        rebalance_commands, doctor_commands, discover_commands, history_commands,
-        failover_commands,  vm_commands,     backup_commands,   site_commands,
-        task_commands,      node_commands,   cluster_commands,  fence_test_commands,
-        health_commands,    wait_commands,   edit_commands,     support_bundle_commands,
-        import_commands}) {
-    for (Command& command : define()) all.push_back(std::move(command));
-  }
-  return all;
+constexpr const char* kOtherCommands = "Other commands";
+
+Commands version_commands() {
+  return {{"version", "Print the version of clusterctl", {}, [](const Options& options) {
+             return finish(options, {ReplyCode::done, {notice::ctl_version(CLUSTERD_VERSION)}});
+           }}};
+}
+
+// Returns the commands below their headings in the help. packaging/ recognizes a heading by its
+// ending, "commands".
+std::vector<std::pair<std::string, Commands>> all_commands() {
+  std::vector<std::pair<std::string, Commands>> groups;
+  const auto group = [&](const char* heading, std::initializer_list<Commands (*)()> definitions) {
+    Commands& members = groups.emplace_back(heading, Commands()).second;
+    for (const auto define : definitions) {
+      for (Command& command : define()) members.push_back(std::move(command));
+    }
+  };
+  group("Status commands", {status_commands, history_commands, failover_commands, health_commands});
+  group("VM and node commands", {vm_commands, node_commands, task_commands, wait_commands});
+  group("Configuration commands",
+        {apply_commands, edit_commands, export_commands, discover_commands, import_commands});
+  group("Placement commands", {plan_commands, rebalance_commands});
+  group("Backup and disaster recovery commands", {backup_commands, site_commands});
+  group("Cluster commands", {cluster_commands});
+  group("Troubleshooting commands",
+        {doctor_commands, fence_test_commands, support_bundle_commands});
+  group(kOtherCommands, {version_commands});
+  return groups;
 }
 
 // An unset variable in a script must not select a default, such as this node or all VMs.
@@ -39,7 +58,8 @@ std::string check_not_empty(const std::string& value) {
 }
 
 void add_argument(CLI::App& app, const Argument& argument) {
-  const std::string& name = argument.name;
+  const std::string name =
+      argument.name + (argument.positional.empty() ? "" : "," + argument.positional);
   const std::string& help = argument.help;
   const auto add_number = [&](std::optional<std::uint64_t>* target) {
     const auto store = [target](const std::uint64_t& number) { *target = number; };
@@ -68,50 +88,122 @@ void add_argument(CLI::App& app, const Argument& argument) {
 }
 
 // Parsing sets `selected` to the command that the user has named.
-void add_commands(CLI::App& parent, const Commands& commands, const Command*& selected) {
+void add_commands(CLI::App& parent, const std::string& heading, const Commands& commands,
+                  const Command*& selected) {
   parent.require_subcommand(1);
   for (const Command& command : commands) {
-    CLI::App* app = parent.add_subcommand(command.name, command.help);
+    CLI::App* app = parent.add_subcommand(command.name, command.help)->group(heading);
     for (const Argument& argument : command.arguments) add_argument(*app, argument);
     if (command.subcommands.empty()) {
       app->callback([&selected, &command] { selected = &command; });
     } else {
-      add_commands(*app, command.subcommands, selected);
+      add_commands(*app, "Subcommands", command.subcommands, selected);
     }
   }
+}
+
+// Counts the insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`.
+std::size_t edit_distance(const std::string& a, const std::string& b) {
+  std::vector cost(a.size() + 1, std::vector<std::size_t>(b.size() + 1));
+  std::iota(cost[0].begin(), cost[0].end(), std::size_t{0});
+  for (std::size_t i = 1; i <= a.size(); ++i) {
+    cost[i][0] = i;
+    for (std::size_t j = 1; j <= b.size(); ++j) {
+      cost[i][j] = std::min({cost[i - 1][j] + 1, cost[i][j - 1] + 1,
+                             cost[i - 1][j - 1] + (a[i - 1] == b[j - 1] ? 0U : 1U)});
+      if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1]) {
+        cost[i][j] = std::min(cost[i][j], cost[i - 2][j - 2] + 1);
+      }
+    }
+  }
+  return cost.back().back();
+}
+
+// Returns the words that invoke the command, such as "clusterctl vm start".
+std::string invocation(const CLI::App& app) {
+  return (app.get_parent() == nullptr ? "" : invocation(*app.get_parent()) + " ") + app.get_name();
+}
+
+// Returns the commands that `word` resembles most. It searches the subcommands of `parent`, then
+// theirs, as for `drain`, and then the commands beside `parent`, as for `vm delete`.
+std::vector<std::string> similar_commands(const CLI::App& parent, const std::string& word) {
+  std::map<std::pair<std::size_t, int>, std::vector<std::string>> found;  // by distance and rank
+  const auto search = [&](const CLI::App& app, int rank) {
+    for (const CLI::App* command : app.get_subcommands({})) {
+      const std::string& name = command->get_name();
+      const bool shortened = word.size() >= 3 && name != word && name.starts_with(word);
+      const std::size_t distance = shortened ? 1 : edit_distance(lower_ascii(word), name);
+      if (distance > (word.size() > 5 ? 2U : 1U)) continue;
+      found[{distance, rank}].push_back(invocation(*command));
+    }
+  };
+  search(parent, 0);
+  for (const CLI::App* inner : parent.get_subcommands({})) search(*inner, 1);
+  if (parent.get_parent() != nullptr) search(*parent.get_parent(), 2);
+  return found.empty() ? std::vector<std::string>() : found.begin()->second;
+}
+
+ControlReply unknown_command(const CLI::App& parent, const std::string& word) {
+  ControlReply reply{ReplyCode::usage,
+                     {notice::ctl_help_unknown_command(word, invocation(parent))}};
+  if (const auto similar = similar_commands(parent, word); !similar.empty()) {
+    reply.notices.push_back(notice::ctl_similar_commands(similar));
+  }
+  return reply;
+}
+
+void print_help(const CLI::App& app) {
+  print_text(app.get_formatter()->make_help(&app, invocation(app), CLI::AppFormatMode::Normal));
 }
 
 // Prints the help of the command that the words of `path` name, and returns the exit code.
 int print_command_help(const Options& options, const CLI::App& root,
                        const std::vector<std::string>& path) {
   const CLI::App* app = &root;
-  std::string usage = root.get_name();
   for (const std::string& word : path) {
     const auto found =
         app->get_subcommands([&](const CLI::App* inner) { return inner->get_name() == word; });
-    if (found.empty()) {
-      return finish(options, {ReplyCode::usage, {notice::ctl_help_unknown_command(word, usage)}});
-    }
+    if (found.empty()) return finish(options, unknown_command(*app, word));
     app = found.front();
-    usage += " " + word;
   }
-  print_text(app->get_formatter()->make_help(app, usage, CLI::AppFormatMode::Normal));
+  print_help(*app);
   return 0;
 }
 
 int report_parse_error(const CLI::App& app, const CLI::ParseError& error,
                        const std::vector<std::string>& arguments) {
   if (error.get_exit_code() == 0) return app.exit(error);
-  std::string text = fmt::format("{}\nRun with --help for more information.", error.what());
-  // For a mistyped command, CLI11 would only report that a subcommand is required.
-  const auto unknown = app.remaining(true);
-  if (dynamic_cast<const CLI::RequiredError*>(&error) != nullptr && !unknown.empty()) {
-    text = fmt::format("Unknown command or argument '{}'. Run with --help for a list",
-                       unknown.front());
-  }
   // The parser may have stopped before it reached --json.
   const Options options{.json = std::ranges::count(arguments, "--json") != 0};
-  const int code = finish(options, {ReplyCode::usage, {notice::ctl_usage_invalid(text)}});
+  const CLI::App* last = &app;
+  while (!last->get_subcommands().empty()) last = last->get_subcommands().front();
+  const bool incomplete = dynamic_cast<const CLI::RequiredError*>(&error) != nullptr;
+  const bool lacks_command = incomplete && last->get_require_subcommand_min() > 0;
+  const auto unknown = app.remaining(true);
+  if (lacks_command && unknown.empty() && !options.json) {
+    print_help(*last);
+    return exit_code(ReplyCode::usage);
+  }
+  std::string cause = error.what();
+  // For a mistyped word, CLI11 would only report what is missing as a result.
+  if (incomplete && !unknown.empty()) cause = fmt::format("Unknown argument '{}'", unknown.front());
+  ControlReply reply{
+      ReplyCode::usage,
+      {notice::ctl_usage_invalid(cause + "\nRun with --help for more information.")}};
+  // The parser skips an unknown word, so in `strat vm` it has found the command `vm`.
+  if (!unknown.empty() && !unknown.front().starts_with('-')) {
+    const CLI::App* parent = &app;
+    for (const std::string& word : arguments) {
+      if (word == unknown.front() || parent == last) break;
+      const CLI::App* next = parent->get_subcommands().front();
+      if (word == next->get_name()) parent = next;
+    }
+    if (parent->get_require_subcommand_min() > 0) {
+      reply = unknown_command(*parent, unknown.front());
+      reply.notices.front() = notice::ctl_usage_invalid(render(reply.notices.front()));
+    }
+  }
+  const int code = finish(options, reply);
   return app.got_subcommand("health") ? static_cast<int>(PluginStatus::unknown) : code;
 }
 
@@ -130,10 +222,13 @@ int run(int argc, char** argv) {
   if (const auto served = serve_remote_call(arguments)) return *served;
   Options options;
   std::int64_t timeout_s = options.timeout.count() / 1000;
-  CLI::App app{"Manage a clusterd high-availability cluster of virtual machines"};
+  CLI::App app{"Manage a clusterd high-availability cluster of virtual machines", "clusterctl"};
   app.fallthrough();
   app.set_version_flag("--version", "clusterctl " CLUSTERD_VERSION);
   app.add_flag("--json", options.json, "Print JSON instead of text");
+  app.add_flag("-y,--yes", options.yes,
+               "Confirm without a prompt, except that a node or a site is powered off");
+  app.add_flag("-q,--quiet", options.quiet, "Do not report progress");
   app.add_option("--host", options.host, "Run the command against this [USER@]HOST over ssh")
       ->check(check_not_empty);
   const CLI::Option* on_host = app.add_flag(kOnHostOption)->group("");
@@ -143,13 +238,14 @@ int run(int argc, char** argv) {
           CLI::AsNumberWithUnit(std::map<std::string, int>{{"s", 1}, {"m", 60}, {"h", 3600}})
               .description(""))
       ->check(CLI::Range(1, 86400));
-  const Commands commands = all_commands();
+  const auto groups = all_commands();
   const Command* selected = nullptr;
-  add_commands(app, commands, selected);
+  for (const auto& [heading, commands] : groups) add_commands(app, heading, commands, selected);
   std::vector<std::string> topic;
   const Command help{
       .run = [&](const Options& set) { return print_command_help(set, app, topic); }};
   app.add_subcommand("help", "Show the arguments and options of a command")
+      ->group(kOtherCommands)
       ->callback([&] { selected = &help; })
       ->add_option("command", topic, "The command, such as `vm start`");
   try {

@@ -7,6 +7,33 @@ namespace clusterd::notice {
 
 CLUSTERD_NOTICE(ctl_help_unknown_command, (command, parent),
                 "Unknown command '{command}'. Run `{parent} --help` for a list");
+CLUSTERD_NOTICE(ctl_similar_commands, (commands), "Did you mean `{commands:*` or `}`?");
+CLUSTERD_NOTICE(ctl_version, (version), "clusterctl {version}");
+CLUSTERD_NOTICE(ctl_not_confirmed, (),
+                "Not confirmed, so nothing was changed. In a script, add `--yes`");
+CLUSTERD_NOTICE(ctl_migrate_ambiguous, (name),
+                "{name} is both a VM and a node. Name the target with --to, or migrate the VM "
+                "{name} separately");
+CLUSTERD_NOTICE(ctl_migrate_unknown, (name, nodes),
+                "{name} is neither a VM nor a node (nodes: {nodes})");
+CLUSTERD_NOTICE(ctl_prune_incomplete, (nodes),
+                "--prune needs the whole configuration, but the files lack the {nodes:node %|nodes "
+                "%}. Pass all files. To remove a node, use `clusterctl node remove`");
+CLUSTERD_NOTICE(ctl_prune_not_stopped, (vms),
+                "the files lack {vms}, but --prune deletes only stopped VMs. Pass all files, or "
+                "run `clusterctl vm stop` first");
+CLUSTERD_NOTICE(ctl_prune_section_empty, (section, count),
+                "the files declare nothing under `{section}`, so --prune keeps its {count:% "
+                "object|% objects}. Pass all files, or use `clusterctl delete`");
+CLUSTERD_NOTICE(ctl_prune_firmware, (vm),
+                "--prune keeps {vm}, because a deletion discards its replicated UEFI variables "
+                "and TPM state. Use `clusterctl delete vm {vm}`");
+CLUSTERD_NOTICE(ctl_prune_plans_kept, (plans),
+                "the files lack {plans}, but --prune keeps recovery plans. Use `clusterctl delete "
+                "recovery-plan`");
+CLUSTERD_NOTICE(
+    ctl_prune_conflict, (),
+    "The configuration was changed meanwhile, so nothing was applied. Run the command again");
 CLUSTERD_NOTICE(ctl_history_time_invalid, (text),
                 "Invalid time '{text}': expected a time such as 2026-12-17T03:00:00Z, or an age "
                 "such as 30m or 2h");

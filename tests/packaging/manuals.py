@@ -39,7 +39,7 @@ def check_command(path):
     text = run(CLUSTERCTL, *path, "--help").stdout
     if run(CLUSTERCTL, "help", *path).stdout != text:
         problems.append(f"`clusterctl help {' '.join(path)}` differs from the output of --help")
-    options, _, inner = text.partition("Subcommands:\n")
+    options, _, inner = text.partition("commands:\n")
     for option, kind in re.findall(r"^  (?:-\w,)?(--[\w-]+)(?: (TEXT))?", options, re.M):
         if option not in completions(*path, "-"):
             problems.append(f"{COMPLETION} does not offer `{option}` after `{' '.join(path)}`")
@@ -49,6 +49,8 @@ def check_command(path):
     commands = re.findall(r"^  ([\w-]+)", inner, re.M)
     if not set(commands) <= completions(*path, ""):
         problems.append(f"{COMPLETION} does not offer all of {commands} after `{' '.join(path)}`")
+    if commands and run(CLUSTERCTL, *path).stdout != text:
+        problems.append(f"`clusterctl {' '.join(path)}` does not print its help")
     for command in commands:
         check_command([*path, command])
     return commands
@@ -82,6 +84,8 @@ def check_clusterd():
 def check_versions():
     """Checks that every program with a manual page prints its name and the project's version."""
     version = re.search(r"project\(clusterd\s+VERSION ([\d.]+)", text_of("CMakeLists.txt"))[1]
+    if run(CLUSTERCTL, "version").stdout != f"clusterctl {version}\n":
+        problems.append(f"`clusterctl version` does not print version {version}")
     for page in os.listdir(os.path.join(TREE, MANUALS)):
         program, section, _ = page.rsplit(".", 2)
         if section == "5":

@@ -127,8 +127,8 @@ bool confirm_overwrite(const Options& options, const std::string& vm, const move
   if (domain.firmware_state && !order.keep_firmware) {
     text += "  its UEFI variables and its TPM state\n";
   }
-  text += "Everything written since then is lost, and a running guest is powered off.\n";
-  return prompt(options, text + "Enter the name of the VM to continue: ") == vm;
+  text += "Everything written since then is lost, and a running guest is powered off.";
+  return ask_to_confirm(options, text, vm);
 }
 
 void append_notices(ControlReply& reply, const ControlReply& other) {

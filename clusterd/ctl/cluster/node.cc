@@ -11,6 +11,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/selection.h"
 #include "clusterd/ctl/setup/setup.h"
+#include "clusterd/ctl/status/status.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -179,6 +180,7 @@ Commands node_commands() {
       .name = "name", .target = &request.name, .help = "Name of the node", .required = true};
   const Argument reason{"--reason", &request.reason, "Reason to record in the history"};
   const Commands node{
+      list_command(Selectable::nodes),
       {"fence",
        "Fence a lost node now, even if automatic fencing is suspended",
        {name,
@@ -220,7 +222,7 @@ Commands node_commands() {
       node_condition_command(),
       node_add_command(),
       node_remove_command()};
-  return {{.name = "node", .help = "Add, remove, drain or fence a node", .subcommands = node}};
+  return {{.name = "node", .help = "List, add, remove, drain or fence nodes", .subcommands = node}};
 }
 
 }  // namespace clusterd::ctl

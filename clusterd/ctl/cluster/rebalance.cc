@@ -13,7 +13,7 @@
 namespace clusterd::ctl {
 namespace {
 
-int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
+int run_rebalance(const Options& options, bool dry_run) {
   auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   // offline_state() needs the notices in the form that read_status() gives them.
@@ -31,9 +31,8 @@ int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
   const RebalanceReport report = report_rebalance(state, rebalance(state, state.time, {}, load));
   print_text(options.json ? to_json(report) + "\n" : format_rebalance(report));
   if (report.moves.empty() || dry_run) return 0;
-  if (!confirmed) {
-    const std::string input = prompt(options, "Run these migrations, one at a time? [y/N] ");
-    if (input != "y" && input != "Y") return reject(options, notice::ctl_rebalance_not_confirmed());
+  if (!ask_to_confirm(options, "Run these migrations, one at a time?")) {
+    return reject(options, notice::ctl_rebalance_not_confirmed());
   }
   // Each migration depends on the previous ones, so the first failure ends the run.
   for (const auto& migration : report.moves) {
@@ -48,12 +47,10 @@ int run_rebalance(const Options& options, bool dry_run, bool confirmed) {
 
 Commands rebalance_commands() {
   static bool dry_run = false;
-  static bool confirmed = false;
   return {{"rebalance",
            "Live-migrate VMs to preferred nodes, off backup nodes, or to balance load",
-           {{"--dry-run", &dry_run, "Only show the recommended migrations"},
-            {"--yes", &confirmed, "Do not prompt for confirmation"}},
-           [](const Options& options) { return run_rebalance(options, dry_run, confirmed); }}};
+           {{"--dry-run", &dry_run, "Only show the recommended migrations"}},
+           [](const Options& options) { return run_rebalance(options, dry_run); }}};
 }
 
 }  // namespace clusterd::ctl

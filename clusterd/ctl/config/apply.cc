@@ -4,10 +4,12 @@
 #include <algorithm>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/forecast.h"
-#include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/config/config_yaml.h"
 #include "clusterd/ctl/config/domain_schema.h"
+#include "clusterd/ctl/config/prune.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
@@ -93,12 +95,30 @@ std::string format_review(const Json& json) {
   return text;
 }
 
+// Asks before the objects in `pruned` are deleted. Returns a failure if they must be kept.
+std::optional<ControlReply> confirm_pruning(const Options& options,
+                                            const ApplyConfiguration& request,
+                                            const std::vector<std::string>& pruned) {
+  if (pruned.empty()) return std::nullopt;
+  if (!ask_to_confirm(options, "Delete " + joined(pruned) + "?")) {
+    return ControlReply{ReplyCode::rejected, {notice::ctl_not_confirmed()}};
+  }
+  // A `vm start` during the prompt does not change the version of the configuration.
+  const auto status = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
+  const auto error = check_stopped_for_pruning(request.delete_vms, std::get<StatusReport>(status));
+  if (error) return ControlReply{ReplyCode::rejected, {*error}};
+  return std::nullopt;
+}
+
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
-// there is an error, `dry_run` is set, or the stored version differs from a given `base`.
-int review_and_apply(const Options& options, ApplyConfiguration request,
-                     const config::LoadedDeclarations& loaded, bool dry_run,
-                     const std::vector<Finding>& warnings = {},
-                     std::optional<ConfigVersion> base = {}) {
+// there is an error, `dry_run` is set, or the stored version differs from a given `base`. Asks
+// first if `pruned` names objects that the request deletes.
+ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
+                             const config::LoadedDeclarations& loaded, bool dry_run,
+                             const std::vector<Finding>& warnings = {},
+                             std::optional<ConfigVersion> base = {},
+                             const std::vector<std::string>& pruned = {}) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
   const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
@@ -110,48 +130,62 @@ int review_and_apply(const Options& options, ApplyConfiguration request,
   if (reply.code == ReplyCode::done) {
     review = Json::parse(reply.payload);
     if (base && review.at("version") != base->value) {
-      return reject(options, notice::ctl_edit_conflict());
+      return {{ReplyCode::rejected,
+               {pruned.empty() ? notice::ctl_edit_conflict() : notice::ctl_prune_conflict()}}};
     }
     findings = review.at("findings");
   }
   for (const Json& warning : json_of(warnings)) findings.push_back(warning);
   findings = print_findings(findings, loaded, "stored configuration");
   if (contains_error(findings)) {
-    return finish(options, {ReplyCode::rejected, {notice::ctl_apply_invalid()}},
-                  {{"findings", findings}});
+    return {{ReplyCode::rejected, {notice::ctl_apply_invalid()}}, {{"findings", findings}}};
   }
-  if (reply.code != ReplyCode::done) return finish(options, reply);
+  if (reply.code != ReplyCode::done) return {reply};
   review["findings"] = findings;
   add_xml_diffs(options, request.upsert, review.at("changes"));
   // A command may contain a password, so it is shown only to an operator who has asked for a
   // review.
   if (dry_run) {
-    if (const auto failed = add_stored_profiles(options, request.upsert))
-      return finish(options, *failed);
+    if (const auto failed = add_stored_profiles(options, request.upsert)) return {*failed};
     review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
   }
   if (!options.json) print_text(format_review(review));
   const bool idle = review.at("changes").empty() && request.force_vms.empty();
-  if (dry_run || idle) return finish(options, {}, review);
+  if (dry_run || idle) return {{}, review};
+  if (const auto failed = confirm_pruning(options, request, pruned)) return {*failed};
 
   request.dry_run = false;
   request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
   ControlReply applied = send_request(options, request);
-  if (applied.code != ReplyCode::done) return finish(options, applied);
+  if (applied.code != ReplyCode::done) return {applied};
   applied.notices.insert(applied.notices.begin(), notice::ctl_apply_done(request.base.value + 1));
-  return finish(options, applied, review);
+  return {applied, review};
+}
+
+ApplyResult prune_and_apply(const Options& options, ApplyConfiguration request,
+                            const config::LoadedDeclarations& loaded, bool dry_run,
+                            std::vector<Finding> findings) {
+  const auto stored = fetch_configuration(options);
+  if (const auto* failed = std::get_if<ControlReply>(&stored)) return {*failed};
+  const auto status = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&status)) return {*failed};
+  const auto& config = std::get<Configuration>(stored);
+  const Pruning pruning = prune_undeclared(request, config, std::get<StatusReport>(status));
+  findings.insert(findings.end(), pruning.findings.begin(), pruning.findings.end());
+  const auto base = pruning.deleted.empty() ? std::nullopt : std::optional(config.version);
+  return review_and_apply(options, std::move(request), loaded, dry_run, findings, base,
+                          pruning.deleted);
 }
 
 }  // namespace
 
-int apply_edited_file(const Options& options, const std::string& file, ConfigVersion base,
-                      bool skip_schema) {
+ApplyResult apply_file(const Options& options, const std::string& file, const ApplyMode& mode) {
   config::LoadedDeclarations loaded =
       config::load_declarations(file, std::bind_front(cluster_agent_metadata, options));
-  const auto warnings = skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
+  const auto warnings = mode.skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
-  return review_and_apply(options, std::move(request), loaded, false, warnings, base);
+  return review_and_apply(options, std::move(request), loaded, mode.dry_run, warnings, mode.base);
 }
 
 Commands apply_commands() {
@@ -161,6 +195,7 @@ Commands apply_commands() {
   static bool dry_run = false;
   static std::set<std::string> force_vms;
   static bool skip_schema = false;
+  static bool prune = false;
   const auto apply_files = [](const Options& options) {
     if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
     config::LoadedDeclarations loaded =
@@ -169,7 +204,13 @@ Commands apply_commands() {
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
     request.force_vms = force_vms;
-    return review_and_apply(options, std::move(request), loaded, dry_run, warnings);
+    // The objects in a file that cannot be read would seem to be missing.
+    if (prune && loaded.errors.empty()) {
+      return finish_apply(options,
+                          prune_and_apply(options, std::move(request), loaded, dry_run, warnings));
+    }
+    return finish_apply(options,
+                        review_and_apply(options, std::move(request), loaded, dry_run, warnings));
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
@@ -181,32 +222,35 @@ Commands apply_commands() {
     if (kind == "repository") request.delete_repositories = names;
     if (kind == "site") request.delete_sites = names;
     if (kind == "recovery-plan") request.delete_recovery_plans = names;
-    return review_and_apply(options, std::move(request), {}, dry_run);
+    return finish_apply(options, review_and_apply(options, std::move(request), {}, dry_run));
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
-  return {{"apply",
-           "Create or update the objects that configuration files declare",
-           {{.name = "-f,--file",
-             .target = &paths,
-             .help = config::kDeclarationPathsHelp,
-             .required = true},
-            {"--skip-schema", &skip_schema, kSkipSchemaHelp},
-            {"--force", &force_vms,
-             "Discard the changes made to this VM while it ran, even if it returns to an outdated "
-             "disk (repeatable)"},
-            preview},
-           apply_files},
-          {"delete",
-           "Remove a VM, node, or other object from the configuration",
-           {{.name = "kind",
-             .target = &kind,
-             .help = "Kind of object",
-             .required = true,
-             .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
-                         "recovery-plan"}},
-            {.name = "name", .target = &names, .help = "One or more names", .required = true},
-            preview},
-           delete_object}};
+  return {
+      {"apply",
+       "Create or update the objects that configuration files declare",
+       {{.name = "-f,--file",
+         .target = &paths,
+         .help = config::kDeclarationPathsHelp,
+         .required = true,
+         .positional = "paths"},
+        {"--prune", &prune, "Also delete the objects that the files lack, after a confirmation"},
+        {"--skip-schema", &skip_schema, kSkipSchemaHelp},
+        {"--force", &force_vms,
+         "Discard the changes made to this VM while it ran, even if it returns to an outdated "
+         "disk (repeatable)"},
+        preview},
+       apply_files},
+      {"delete",
+       "Remove a VM, node, or other object from the configuration",
+       {{.name = "kind",
+         .target = &kind,
+         .help = "Kind of object",
+         .required = true,
+         .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
+                     "recovery-plan"}},
+        {.name = "name", .target = &names, .help = "One or more names", .required = true},
+        preview},
+       delete_object}};
 }
 
 }  // namespace clusterd::ctl

@@ -29,6 +29,7 @@ struct Argument {
   std::uint64_t max = 0;                   // if not 0, a number must be from 1 to this
   std::string needs = {};                  // an earlier argument that must also be given
   std::vector<std::string> excludes = {};  // earlier arguments that must not be given
+  std::string positional = {};             // if set, the option is also this positional argument
 };
 
 // A command has either `run`, which returns the exit code, or subcommands.

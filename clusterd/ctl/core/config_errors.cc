@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/core/format.h"
@@ -53,27 +54,38 @@ Json print_findings(const Json& findings, const config::LoadedDeclarations& load
                     std::string_view origin) {
   Json printed = Json::array();
   std::map<config::ConfigError, Json> in_files;  // sorts by position and removes duplicates
+  const auto print_in_files = [&] {
+    for (const auto& [error, finding] : in_files) {
+      print_error(error.str());
+      printed.emplace_back(finding)["location"] = {
+          {"file", error.place.file}, {"line", error.place.line}, {"column", error.place.column}};
+    }
+    in_files.clear();
+  };
   for (const config::ConfigError& error : loaded.errors) {
     in_files[error] =
         json_of(std::vector<Finding>{{"", notice::ctl_file_invalid(error.message)}}).at(0);
   }
+  print_in_files();
+  // The loader has reported why a domain is missing. Findings about the empty one would mislead.
+  std::set<std::string> unread;
   for (const Json& finding : findings) {
-    // Unreadable domain XML causes both an error of the loader and this finding.
     const bool no_domain = field(finding, "code") == notice::config_domain_missing.name;
-    if (no_domain && !loaded.errors.empty()) continue;
-    const auto read = read_report<Finding>(finding);
-    const std::string text = format_finding(loaded.places, read, origin);
-    if (const auto place = place_of_finding(loaded.places, read)) {
-      in_files[{*place, text}] = finding;
-    } else {
-      print_error(fmt::format("{}: {}", origin, text));
-      printed.emplace_back(finding)["location"] = nullptr;
-    }
+    if (no_domain && !loaded.errors.empty()) unread.insert(field(finding, "path"));
   }
-  for (const auto& [error, finding] : in_files) {
-    print_error(error.str());
-    printed.emplace_back(finding)["location"] = {
-        {"file", error.place.file}, {"line", error.place.line}, {"column", error.place.column}};
+  for (const bool errors : {true, false}) {
+    for (const Json& finding : findings) {
+      const auto read = read_report<Finding>(finding);
+      if ((read.severity == Severity::error) != errors || unread.contains(read.path)) continue;
+      const std::string text = format_finding(loaded.places, read, origin);
+      if (const auto place = place_of_finding(loaded.places, read)) {
+        in_files[{*place, text}] = finding;
+      } else {
+        print_error(fmt::format("{}: {}", origin, text));
+        printed.emplace_back(finding)["location"] = nullptr;
+      }
+    }
+    print_in_files();
   }
   return printed;
 }

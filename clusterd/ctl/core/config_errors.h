@@ -9,10 +9,11 @@
 
 namespace clusterd::ctl {
 
-// Prints the errors of `loaded` and the `findings` to standard error, sorted by position, as
-// "file:line:column: message". A finding about an object that is in no file comes first and is
-// attributed to `origin`, such as "stored configuration". Returns everything that it printed in the
-// format of `findings`, which is json_of() a list of findings, each with an additional "location".
+// Prints the errors of `loaded`, which may cause the others, then the errors among the `findings`,
+// and then the warnings. Each kind goes to standard error, sorted by position, as
+// "file:line:column: message". A finding about an object that is in no file is attributed to
+// `origin`, such as "stored configuration". Returns everything that it printed in the format of
+// `findings`, which is json_of() a list of findings, each with an additional "location".
 Json print_findings(const Json& findings, const config::LoadedDeclarations& loaded,
                     std::string_view origin);
 

@@ -22,10 +22,21 @@ std::string format_progress(std::string_view label, std::uint64_t done, std::uin
 }
 
 ProgressBar::ProgressBar(const Options& options)
-    : enabled_(options.terminal && !options.json && ::isatty(STDERR_FILENO) == 1) {}
+    : enabled_(!options.json && !options.quiet),
+      redraws_(options.terminal && ::isatty(STDERR_FILENO) == 1) {}
+
+void ProgressBar::log(std::string line) {
+  const auto now = std::chrono::steady_clock::now();
+  const std::chrono::seconds pause(logged_.empty() ? 2 : line == logged_ ? 60 : 10);
+  if (line.empty() || now - logged_at_ < pause) return;
+  print_error(line);
+  logged_ = std::move(line);
+  logged_at_ = now;
+}
 
 void ProgressBar::show(std::string_view label, std::uint64_t done, std::uint64_t total) {
   if (!enabled_) return;
+  if (!redraws_) return log(format_progress(label, done, total, std::string::npos));
   winsize size{};
   const bool known = ::ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 1;
   // A line that reaches the last column would wrap, and could not be redrawn.

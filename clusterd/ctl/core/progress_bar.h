@@ -1,6 +1,7 @@
-// Shows the progress of a long transfer.
+// Shows the progress of a long command.
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -15,7 +16,10 @@ namespace clusterd::ctl {
 [[nodiscard]] std::string format_progress(std::string_view label, std::uint64_t done,
                                           std::uint64_t total, std::size_t columns);
 
-// Redraws one line on standard error. Does nothing with --json or without a terminal.
+// Redraws one line on standard error. Without a terminal, it prints whole lines instead: none in
+// the first 2 s, and then one every 10 s, or every minute while the text is unchanged. Does nothing
+// with
+// --json or --quiet.
 class ProgressBar {
  public:
   explicit ProgressBar(const Options& options);
@@ -28,8 +32,13 @@ class ProgressBar {
   void clear();
 
  private:
+  void log(std::string line);
+
   const bool enabled_;
+  const bool redraws_;
   bool visible_ = false;
+  std::string logged_;
+  std::chrono::steady_clock::time_point logged_at_ = std::chrono::steady_clock::now();
 };
 
 }  // namespace clusterd::ctl

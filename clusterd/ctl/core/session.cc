@@ -1,5 +1,8 @@
 #include "clusterd/ctl/core/session.h"
 
+#include <fmt/core.h>
+
+#include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <iostream>
@@ -7,6 +10,7 @@
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
+#include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/reached.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/model/api/permission.h"
@@ -18,6 +22,7 @@ namespace clusterd::ctl {
 namespace {
 
 constexpr Duration kSendTimeout{10000};
+constexpr Duration kProgressPoll{1000};
 
 std::string_view result_name(const ControlReply& reply) {
   if (reply.more) return "in_progress";
@@ -41,6 +46,7 @@ Json result_json(const ControlReply& reply) {
 }
 
 void print_progress(const Options& options, const ControlReply& reply) {
+  if (options.quiet) return;
   if (options.json) {
     print_json(result_json(reply));
   } else if (options.terminal) {
@@ -66,14 +72,19 @@ ControlReply send_to_local_daemon(const Options& options, const ControlRequest& 
   }
   using Clock = std::chrono::steady_clock;
   auto deadline = Clock::now() + options.timeout;
+  // The daemon reports most steps only once, which is too early to know that they take long.
+  ProgressBar log(options);
+  std::string step = is_change ? "Waiting for the cluster to complete the command" : "";
   while (true) {
+    if (!options.terminal && !on_progress) log.show(step, 0, 0);
     const auto remaining = std::chrono::duration_cast<Duration>(deadline - Clock::now());
     if (remaining.count() <= 0) break;
-    const auto received = client->receive(remaining);
+    const auto received = client->receive(std::min(remaining, kProgressPoll));
     if (!received) return disconnected(received.error());
     const auto& reply = received.value();
-    if (!reply) break;
+    if (!reply) continue;
     if (!reply->more) return *reply;
+    if (!reply->notices.empty()) step = render(reply->notices.back());
     if (options.json || !on_progress) print_progress(options, *reply);
     if (!on_progress) continue;
     on_progress(*reply);
@@ -165,6 +176,15 @@ std::variant<TaskListReport, ControlReply> fetch_tasks(const Options& options,
 
 std::variant<Configuration, ControlReply> fetch_configuration(const Options& options) {
   return fetch_decoded<Configuration>(options, ExportConfiguration{});
+}
+
+bool ask_to_confirm(const Options& options, std::string_view question, std::string_view name) {
+  if (options.yes) return true;
+  if (!name.empty()) {
+    return prompt(options, fmt::format("{}\nType {} to confirm: ", question, name)) == name;
+  }
+  const std::string input = lower_ascii(prompt(options, fmt::format("{} [y/N] ", question)));
+  return input == "y" || input == "yes";
 }
 
 std::string prompt(const Options& options, std::string_view question) {

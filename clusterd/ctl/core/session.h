@@ -18,8 +18,10 @@ struct Options {
   std::string run_dir = "/run/clusterd";
   Duration timeout{120000};  // for the final reply to a request
   bool json = false;
-  bool terminal = false;  // standard output is a terminal: enables colour, progress and prompts
+  bool terminal = false;  // standard output is a terminal: enables colour and prompts
   std::string host = {};  // the ssh destination of the daemon; empty: this host (remote.h)
+  bool yes = false;       // --yes: see ask_to_confirm()
+  bool quiet = false;     // --quiet: no progress is shown
 };
 
 using Json = nlohmann::ordered_json;
@@ -70,8 +72,14 @@ void print_error(std::string_view line);
 // Returns the stored configuration including its confidential values, or the failed reply.
 [[nodiscard]] std::variant<Configuration, ControlReply> fetch_configuration(const Options& options);
 
+// Returns true with --yes. Otherwise prints `question` to standard error, and returns whether the
+// user enters `name` or, if that is empty, "y" or "yes". Returns false if there is no terminal.
+[[nodiscard]] bool ask_to_confirm(const Options& options, std::string_view question,
+                                  std::string_view name = {});
+
 // Prints `question` to standard error and returns the line that the user enters. Returns an empty
-// string at once if there is no terminal.
+// string at once if there is no terminal. It ignores --yes, so it is for the confirmations that let
+// a VM run twice if they are false. All others use ask_to_confirm().
 [[nodiscard]] std::string prompt(const Options& options, std::string_view question);
 
 }  // namespace clusterd::ctl

@@ -69,6 +69,10 @@ std::string describe_consequences(const SiteCommand& request, const RecoveryPlan
   return text + fmt::format("Stop at {}, and start here with all data: {}\n", peer, vms);
 }
 
+bool may_overwrite_disks(SiteOpKind kind) {
+  return kind == SiteOpKind::reprotect || kind == SiteOpKind::failback;
+}
+
 // Asks for the confirmation that the request lacks, and adds it. If the operator does not give it,
 // the daemon rejects the request and names the missing option.
 void ask_for_confirmation(const Options& options, const RecoveryPlanReport& plan,
@@ -81,10 +85,9 @@ void ask_for_confirmation(const Options& options, const RecoveryPlanReport& plan
         prompt(options, fmt::format("If a host of {0} is still running, the VMs will run twice.\n"
                                     "Type {0} to confirm that all of its hosts are off: ",
                                     plan.peer));
-  } else if (kind == SiteOpKind::reprotect || kind == SiteOpKind::failback) {
+  } else if (may_overwrite_disks(kind)) {
     if (request.overwrite || plan.owner || diverged_vms(plan).empty()) return;
-    request.overwrite = prompt(options, fmt::format("Type {} to overwrite its disks: ",
-                                                    request.plan)) == request.plan;
+    request.overwrite = ask_to_confirm(options, "Overwrite these disks?", request.plan);
   }
 }
 
@@ -115,6 +118,7 @@ Command operation_command(const char* name, SiteOpKind kind, const char* help,
       {"--dry-run", &site_request.dry_run, "Run the checks and show the consequences only"});
   return {name, help, std::move(arguments), [kind](const Options& options) {
             site_request.kind = kind;
+            site_request.overwrite = options.yes && may_overwrite_disks(kind);
             return run_site_operation(options, site_request);
           }};
 }
@@ -124,7 +128,6 @@ Commands operation_commands() {
   SiteCommand& request = site_request;
   const Argument down{"--confirm-down", &request.confirm_down,
                       "Name the other site to confirm that all of its hosts are off"};
-  const Argument yes{"--yes", &request.overwrite, "Overwrite diverged disks without a prompt"};
   const Argument force{"--force", &request.force, "Proceed although a replica is late or failing"};
   return {
       operation_command("switchover", Kind::switchover,
@@ -142,9 +145,9 @@ Commands operation_commands() {
                          {"--use-old-disks", &request.use_old_disks,
                           "Take the plan back, and give up all that the other site has written"}}),
       operation_command("reprotect", Kind::reprotect,
-                        "Turn this site's diverged disks into replicas of the owner's", {yes}),
+                        "Turn this site's diverged disks into replicas of the owner's"),
       operation_command("failback", Kind::failback,
-                        "Reprotect, and then move a plan's VMs back to this site", {yes, force}),
+                        "Reprotect, and then move a plan's VMs back to this site", {force}),
       operation_command("cancel", Kind::cancel, "Cancel the open operation of a plan")};
 }
 
@@ -157,7 +160,7 @@ Argument plan_argument(std::string& target) {
 ControlReply follow_site_operation(const Options& options, const ControlRequest& request) {
   std::set<std::string> shown;  // the daemon repeats its progress
   ControlReply reply = send_request(options, request, [&](const ControlReply& progress) {
-    if (options.json) return;
+    if (options.json || options.quiet) return;
     std::set<std::string> lines;
     for (const Json& step : notice_json(progress.notices)) {
       // A phase lists no VMs during the moment before the next one begins.

@@ -160,8 +160,32 @@ int get_selected(const Options& options, const std::string& section, const NameS
   return 0;
 }
 
-int run_get(Options options, std::string kind, const VmFilter& filter, const NameSelection& named,
-            const std::string& output) {
+struct ListingArguments {
+  VmFilter filter;
+  NameSelection named;
+  std::string output;
+};
+ListingArguments given_listing;
+
+// Returns the arguments that fill in `given_listing`.
+std::vector<Argument> listing_arguments(bool with_filters) {
+  // From version 2.4 on, CLI11 rejects an argument `name` beside the option --name.
+  Argument selector = selector_argument(given_listing.named);
+  selector.excludes = {"names"};
+  std::vector<Argument> arguments{
+      {"names", &given_listing.named.names, "Names of the objects (default: all)"},
+      selector,
+      {.name = "-o,--output",
+       .target = &given_listing.output,
+       .help = "Print the declarations as YAML, or the state as JSON",
+       .choices = {"yaml", "json"}}};
+  if (!with_filters) return arguments;
+  for (Argument& one : filter_arguments(given_listing.filter)) arguments.push_back(std::move(one));
+  return arguments;
+}
+
+int run_get(Options options, std::string kind) {
+  const auto& [filter, named, output] = given_listing;
   if (kind == "vm" || kind == "node") kind += 's';
   options.json = options.json || output == "json";
   const bool yaml = output == "yaml";
@@ -176,7 +200,7 @@ int run_get(Options options, std::string kind, const VmFilter& filter, const Nam
   if (kind == "config") return run_query(options, GetConfiguration{}, format_configuration);
   return print_status(options, filter, [&](const StatusReport& status) {
     return kind == "nodes" ? format_nodes(status, true) + format_load(status)
-                           : format_vms(status, {filter, true});
+                           : format_vms(status, {given_listing.filter, true});
   });
 }
 
@@ -220,50 +244,43 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   return text + "\n" + operations.str() + omitted(status.operations.size(), "operations");
 }
 
+Command list_command(Selectable kind) {
+  const bool vms = kind == Selectable::vms;
+  return {"list", vms ? "List the VMs" : "List the nodes", listing_arguments(vms),
+          [vms](const Options& options) { return run_get(options, vms ? "vms" : "nodes"); }};
+}
+
 Commands status_commands() {
   static bool watch = false;
   static VmSelection selection;
   static std::string kind;
   static std::string vm;
-  static NameSelection named;
-  static std::string output;
   const auto status = [](const Options& options) {
     if (watch) return watch_status(options, selection);
     return print_status(options, selection.filter, [&](const StatusReport& report) {
       return format_status(report, options.terminal, selection);
     });
   };
-  const auto with_filters = [](std::vector<Argument> arguments) {
-    for (Argument& one : filter_arguments(selection.filter)) arguments.push_back(std::move(one));
-    return arguments;
-  };
-  // From version 2.4 on, CLI11 rejects an argument `name` beside the option --name.
-  Argument selector = selector_argument(named);
-  selector.excludes = {"names"};
+  std::vector<Argument> status_arguments{{"--watch", &watch, "Refresh every second"},
+                                         {"--all", &selection.all, "Do not shorten long lists"}};
+  for (Argument& one : filter_arguments(selection.filter))
+    status_arguments.push_back(std::move(one));
+  std::vector<Argument> get_arguments = listing_arguments(true);
+  get_arguments.insert(get_arguments.begin(),
+                       Argument{.name = "kind",
+                                .target = &kind,
+                                .help = "Kind of object",
+                                .required = true,
+                                .choices = {"nodes", "node", "vms", "vm", "config"}});
   const Command explain_vm{
       "vm",
       "Explain the state and the placement of a VM",
       {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true}},
       [](const Options& options) { return run_query(options, ExplainVm{vm}, format_explanation); }};
   return {{"status", "Show the cluster, its nodes, VMs, alarms and operations in progress",
-           with_filters({{"--watch", &watch, "Refresh every second"},
-                         {"--all", &selection.all, "Do not shorten long lists"}}),
-           status},
-          {"get", "List the nodes or the VMs, or print the stored configuration",
-           with_filters({{.name = "kind",
-                          .target = &kind,
-                          .help = "Kind of object",
-                          .required = true,
-                          .choices = {"nodes", "node", "vms", "vm", "config"}},
-                         {"names", &named.names, "Names of the nodes or VMs (default: all)"},
-                         selector,
-                         {.name = "-o,--output",
-                          .target = &output,
-                          .help = "Print the declarations as YAML, or the state as JSON",
-                          .choices = {"yaml", "json"}}}),
-           [](const Options& options) {
-             return run_get(options, kind, selection.filter, named, output);
-           }},
+           status_arguments, status},
+          {"get", "List the nodes or the VMs, or print the stored configuration", get_arguments,
+           [](const Options& options) { return run_get(options, kind); }},
           {.name = "explain",
            .help = "Explain why a VM runs on its node, or why it does not run",
            .subcommands = {explain_vm}}};

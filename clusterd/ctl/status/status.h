@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "clusterd/ctl/core/session.h"
+#include "clusterd/ctl/core/selection.h"
 #include "clusterd/ctl/vm/vm_list.h"
 
 namespace clusterd::ctl {
@@ -11,5 +11,8 @@ namespace clusterd::ctl {
 // Returns the output of `status`.
 [[nodiscard]] std::string format_status(const StatusReport& status, bool colour,
                                         const VmSelection& selection = {});
+
+// Returns the subcommand `list`, which does the same as `get vms` or `get nodes`.
+[[nodiscard]] Command list_command(Selectable kind);
 
 }  // namespace clusterd::ctl

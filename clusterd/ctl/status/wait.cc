@@ -5,6 +5,7 @@
 
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -68,6 +69,7 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
                             const std::string& condition) {
   using Clock = std::chrono::steady_clock;
   const auto deadline = Clock::now() + options.timeout;
+  ProgressBar bar(options);
   for (Options attempt = options;; std::this_thread::sleep_for(kWaitPollInterval)) {
     attempt.timeout = std::max(std::chrono::duration_cast<Duration>(deadline - Clock::now()),
                                4 * kWaitPollInterval);
@@ -89,6 +91,7 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
         return {ReplyCode::done, {notice::ctl_wait_done(selection.names, condition)}};
       }
     }
+    if (!result.notices.empty()) bar.show(render(result.notices.front()), 0, 0);
     if (Clock::now() < deadline) continue;
     result.notices.push_back(notice::ctl_wait_timed_out(condition, options.timeout));
     return result;

@@ -9,9 +9,12 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/status/status.h"
+#include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/definition.h"
 #include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -90,6 +93,27 @@ std::string format_groups(const StatusReport& status) {
   return table.empty() ? "No VM belongs to a group\n" : table.str();
 }
 
+// For `vm migrate VM... NODE`: moves the last of `words` to `target` if it names a node. Returns a
+// failure unless it names either a node or a VM.
+std::optional<ControlReply> take_target_node(const Options& options,
+                                             std::vector<std::string>& words, std::string& target) {
+  const auto fetched = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+  const auto& status = std::get<StatusReport>(fetched);
+  const std::set<std::string> nodes = selected_names(status, Selectable::nodes);
+  const std::string last = words.back();
+  if (selected_names(status, Selectable::vms).contains(last)) {
+    if (!nodes.contains(last)) return std::nullopt;
+    return ControlReply{ReplyCode::usage, {notice::ctl_migrate_ambiguous(last)}};
+  }
+  if (!nodes.contains(last)) {
+    return ControlReply{ReplyCode::rejected, {notice::ctl_migrate_unknown(last, nodes)}};
+  }
+  target = last;
+  words.pop_back();
+  return std::nullopt;
+}
+
 enum class Scope : std::uint8_t { vm, group };
 
 // Defines a command that sends a VmCommand. `node_option` sets VmCommand::to, if it is given.
@@ -115,11 +139,20 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
   // These two commands are confirmations, which an operator must give for each VM.
   if (!is_group && kind != VmCommandKind::release && kind != VmCommandKind::accept_storage) {
     static NameSelection selection;
-    command.arguments.front() = {"name", &selection.names, "Names of one or more VMs"};
+    static std::vector<std::string> words;
+    command.arguments.front() = {"name", &words, "Names of one or more VMs"};
+    if (kind == VmCommandKind::migrate) {
+      command.arguments.front().help += ", and optionally the target node";
+    }
     command.arguments.push_back(selector_argument(selection));
     command.run = [kind](const Options& options) {
       request.kind = force ? VmCommandKind::force_stop : kind;
       request.wait = !no_wait;
+      if (kind == VmCommandKind::migrate && words.size() > 1 && request.to.empty()) {
+        const auto failed = take_target_node(options, words, request.to);
+        if (failed) return finish(options, *failed);
+      }
+      selection.names.insert(words.begin(), words.end());
       return command_vms(options, request, selection);
     };
   }
@@ -136,6 +169,8 @@ Command vm_action(Scope scope, const char* name, VmCommandKind kind, const char*
 Commands vm_commands() {
   using Kind = VmCommandKind;
   const Commands vm{
+      list_command(Selectable::vms),
+      vm_create_command(),
       vm_action(Scope::vm, "start", Kind::start, "Start a VM and keep it running", "--not-on",
                 "Confirm that you have verified that the VM is not running on this node"),
       vm_action(Scope::vm, "stop", Kind::stop, "Shut down a VM and keep it stopped"),
@@ -165,7 +200,7 @@ Commands vm_commands() {
       vm_action(Scope::group, "start", Kind::start, "Start the VMs of a group in dependency order"),
       vm_action(Scope::group, "stop", Kind::stop,
                 "Stop the VMs of a group in reverse dependency order")};
-  return {{.name = "vm", .help = "Start, stop, migrate or unmanage a VM", .subcommands = vm},
+  return {{.name = "vm", .help = "Create, start, stop or migrate a VM", .subcommands = vm},
           {.name = "group", .help = "List, start or stop groups of VMs", .subcommands = group}};
 }
 

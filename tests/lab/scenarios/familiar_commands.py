@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # ctest: full
 """The commands that users of kubectl and virsh expect: selectors, `wait`, `get -o yaml`, `edit`,
-`history --follow`, `vm console`, `vm stop --force` and `support-bundle`."""
+`history --follow`, `vm console`, `vm stop --force`, `support-bundle`, `vm list`,
+`vm migrate VM NODE` and `apply --prune`."""
 
 import contextlib
 import json
@@ -13,6 +14,8 @@ import sys
 import tarfile
 import termios
 
+import yaml
+
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
@@ -20,6 +23,7 @@ from clusterlab.cluster import Reply  # noqa: E402
 from clusterlab.configs import SECRET_FILE  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
 from clusterlab.view import vms, wait_agents, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
@@ -36,7 +40,7 @@ def body(scenario):
                        migration="{ transport: tcp }")
     wait_online(cluster)
     for check in (waits, edits, selects, commands_several, opens_console, follows_history,
-                  honours_no_color, bundles, forces_stop):
+                  honours_no_color, bundles, accepts_habits, forces_stop, prunes):
         scenario.step(check.__name__)
         check(cluster)
 
@@ -240,6 +244,21 @@ def bundles(cluster):
            "a bundle without a daemon lists what it lacks")
 
 
+def accepts_habits(cluster):
+    for kind, name in (("vm", "vm2"), ("node", "n2")):
+        rows = cluster.ctl("n1", kind, "list").splitlines()
+        expect(rows[2].startswith(name), f"{name} is listed: {rows}")
+    fails(cluster, 1, "ctl_migrate_unknown", "vm", "migrate", "vm2", "n9")
+    for node in ("n3", "n2"):
+        cluster.ctl("n1", "vm", "migrate", "vm2", node, timeout=130)
+        expect(vms(cluster, "n1")["vm2"]["node"] == node, f"vm2 runs on {node}")
+    path = os.path.join(scratch(cluster), "partial.yaml")
+    write_file(path, "vms: { vm2: { priority: 1 } }")
+    found = cluster.ctl_json("n1", "apply", path).final["findings"]
+    expect([one["code"] for one in found if one["severity"] == "error"] == ["ctl_file_invalid"],
+           f"the missing domain is the only error: {found}")
+
+
 def forces_stop(cluster):
     reply = edit(cluster, 'sed -i "s/shutdown_timeout:.*/shutdown_timeout: 1h/" "$1"', "vm", "vm2")
     expect(reply.has("ctl_apply_done"), f"the timeout is changed: {reply}")
@@ -252,10 +271,58 @@ def forces_stop(cluster):
     wait_until(lambda: "yes" in in_guest(cluster, "vm2", "cat /run/asked"), DEADLINE,
                "the guest has ignored the shutdown request", 0.5)
     expect(vms(cluster, "n1")["vm2"]["state"] == "stopping", "the stop waits for the guest")
+    for words in (("vm", "stop", "vm2"), ("wait", "vm", "vm2", "--for=stopped")):
+        loud, quiet = (cluster.ctl_result("n1", *words, "--timeout=8", *more)
+                       for more in ([], ["--quiet"]))
+        expect(loud.stderr.count("\n") == quiet.stderr.count("\n") + 1 and not loud.stdout
+               and "\033" not in loud.stderr, f"one plain line reports progress: {loud}, {quiet}")
     for words in (("vm", "stop", "vm1", "vm2"), ("group", "stop", "shop")):  # then a repeat
         cluster.ctl("n1", *words, "--force")
         expect({vm["state"] for vm in vms(cluster, "n1").values()} == {"stopped"}, "both stopped")
     wait_until(lambda: not cluster.qemu_processes(), DEADLINE, "no QEMU process is left")
+
+
+def prunes(cluster):
+    folder = os.path.join(scratch(cluster), "pruned")
+    cluster.ctl("n1", "config", "export", "--to", folder)
+
+    def stored():
+        return yaml.safe_load(cluster.ctl("n1", "get", "config", "-o", "yaml"))
+
+    def without(section, *names):
+        """Returns the arguments that prune to the stored configuration without these objects."""
+        config = stored()
+        for name in names:
+            del config[section][name]
+        write_file(os.path.join(folder, "cluster.yaml"), json.dumps(config))
+        return "apply", folder, "--prune"
+
+    write_file(os.path.join(folder, "cluster.yaml"), "profiles: { old: {}, new: {} }")
+    cluster.ctl("n1", "apply", folder)
+    before = stored()
+    fails(cluster, 1, "ctl_prune_incomplete", "apply", folder, "--prune", "--yes")
+    fails(cluster, 1, "ctl_file_invalid", *without("vms", "vm1"), "--yes", "/none.yaml")
+    fails(cluster, 1, "config_unknown_fence_device", *without("fence_devices", "bmc-n1"), "--yes")
+    fails(cluster, 0, "ctl_prune_section_empty", *without("vms", "vm1", "vm2"), "--yes")
+    prune = without("vms", "vm1")
+    fails(cluster, 1, "ctl_not_confirmed", *prune)
+    changes = cluster.ctl("n1", *prune, "--dry-run", "--yes", "--json")["changes"]
+    expect([one["path"] for one in changes] == ["vms.vm1"], f"vm1 would be deleted: {changes}")
+    cluster.ctl("n1", "vm", "unmanage", "vm1")
+    fails(cluster, 1, "ctl_prune_not_stopped", *prune, "--yes")
+    for keys, meanwhile, exit_code in ((b"\r", "stop", 1), (b"y\r", "unmanage", 1),
+                                       (b"y\r", "stop", 0)):
+        cluster.ctl("n1", "vm", "manage", "vm1")
+        cluster.ctl("n1", "vm", "stop", "vm1", "--force")
+        expect(stored() == before, "nothing has been deleted")
+        with on_terminal(cluster, "n1", "clusterctl", *prune) as (process, terminal, output):
+            wait_until(lambda: "[y/N]" in output(), DEADLINE, "the command asks")
+            cluster.ctl("n1", "vm", meanwhile, "vm1")
+            os.write(terminal, keys)
+            expect(process.wait(DEADLINE) == exit_code, f"{keys} gives exit code {exit_code}")
+    cluster.ctl("n1", *without("profiles", "old"), "-y")
+    del before["vms"]["vm1"], before["profiles"]["old"]
+    expect(stored() == before, "only vm1 and the old profile are deleted")
 
 
 if __name__ == "__main__":

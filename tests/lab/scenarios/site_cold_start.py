@@ -38,7 +38,7 @@ def cold_starts(scenario):
         command = f"clusterctl site resume {PLAN} --confirm-down {sites.name(recovery)}"
         expect(alarms and command in alarms[0]["message"], f"the alarm names the command: {alarms}")
         wait_until(lambda: "ClusterdPlanBlocked" in monitoring.fired(), 120.0, "it alerts", 1.0)
-    expect(sites.command(home, "resume", PLAN).returncode != 0, "it did not ask")
+    expect(sites.command(home, "resume", PLAN, "--yes").returncode != 0, "it did not ask")
     expect(not sites.running(home), "vm1 has started without a confirmation")
     home.ctl("n1", *command.split()[1:], timeout=120.0)
     sites.wait_owner(home)

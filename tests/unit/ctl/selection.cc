@@ -2,6 +2,7 @@
 
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/declarations_file.h"
+#include "clusterd/ctl/config/prune.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "tests/support/catch.h"
@@ -70,6 +71,37 @@ TEST_CASE("selector: a label that both VMs and nodes have needs a prefix") {
   CHECK(selected({"vm/zone", "x"}) == Names{"own"});
   CHECK(selected({"node/zone", "x"}) == Names{"heir"});
   CHECK((std::get<Notice>(vms_with({"vm/rack", "a"})) == notice::ctl_selector_unknown_label));
+}
+
+TEST_CASE("prune: standby VMs and plans are kept, and a VM that should run is an error") {
+  ApplyConfiguration request;
+  request.upsert = config::parse_declarations("text", "vms: { kept: {} }").declarations;
+  Configuration stored = merge(
+      {},
+      config::parse_declarations("text", "vms: { kept: {}, old: {}, standby: {} }").declarations);
+  stored.sites["b"] = {};
+  stored.recovery_plans["ours"].vms = {"kept"};
+  stored.recovery_plans["theirs"].vms = {"standby"};
+  stored.recovery_plans["theirs"].received = true;
+  StatusReport status{.vms = {{.name = "old"}, {.name = "standby"}}};
+  for (VmReport& vm : status.vms) {
+    vm.state = VmStatus::stopped;
+    vm.desired = DesiredState::running;
+  }
+  CHECK(prune_undeclared(request, stored, status).findings.at(0).notice ==
+        notice::ctl_prune_not_stopped);
+  CHECK(request.delete_vms.empty());
+
+  for (VmReport& vm : status.vms) vm.desired = DesiredState::stopped;
+  const Pruning pruning = prune_undeclared(request, stored, status);
+  CHECK(pruning.deleted == std::vector<std::string>{"vms.old"});
+  CHECK(pruning.findings.at(0).notice == notice::ctl_prune_plans_kept);
+  CHECK(request.delete_vms == Names{"old"});
+  CHECK(request.delete_sites.empty());
+  CHECK(request.delete_recovery_plans.empty());
+
+  stored.vms["old"].domain.firmware_state = true;
+  CHECK(prune_undeclared(request, stored, status).deleted.empty());
 }
 
 }  // namespace selection_test
