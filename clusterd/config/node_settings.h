@@ -13,6 +13,8 @@
 
 namespace clusterd::config {
 
+inline constexpr const char* kNodeSettingsFile = "/etc/clusterd/clusterd.yaml";
+
 struct NodeSettings {
   std::string libvirt_uri = "qemu:///system";
   std::string metrics_listen = "127.0.0.1:9465";

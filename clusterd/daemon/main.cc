@@ -42,7 +42,7 @@ int main(int argc, char** argv) {
     clusterd::readiness::run_check_service(
         argv[2], argc > 3 && std::strcmp(argv[3], clusterd::readiness::kHostMounts) == 0);
   }
-  std::string file = "/etc/clusterd/clusterd.yaml";
+  std::string file = clusterd::config::kNodeSettingsFile;
   bool check_only = false;
   for (int i = 1; i < argc; ++i) {
     if (std::strcmp(argv[i], "--check-config") == 0) {

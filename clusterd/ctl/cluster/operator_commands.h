@@ -23,10 +23,6 @@ namespace clusterd::ctl {
 
 // Prints a part of the stored configuration as YAML, and returns the exit code.
 [[nodiscard]] int print_declarations(const Options& options, const config::ExportScope& scope);
-// Does what `apply -f` does, but rejects the change unless the stored configuration still has the
-// version `base`. Returns the exit code.
-[[nodiscard]] int apply_edited_file(const Options& options, const std::string& file,
-                                    ConfigVersion base, bool skip_schema);
 // Sends `request` for each selected VM, and returns the exit code. Nothing is sent if the selection
 // is invalid.
 [[nodiscard]] int command_vms(const Options& options, VmCommand request,

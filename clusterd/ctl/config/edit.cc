@@ -6,6 +6,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/temporary_directory.h"
 #include "clusterd/notices/core.h"
@@ -63,10 +64,11 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   std::ostringstream text;
   text << std::ifstream(path).rdbuf();
   const bool changed = !text.str().empty() && text.str() != files.at(opened);
+  const std::string declaration = directory.path() + "/" + yaml;
+  const ApplyMode mode{.base = config.version, .skip_schema = edit.skip_schema};
   const int code = !succeeded ? reject(options, notice::ctl_edit_editor_failed())
                    : !changed ? finish(options, {ReplyCode::done, {notice::ctl_edit_unchanged()}})
-                              : apply_edited_file(options, directory.path() + "/" + yaml,
-                                                  config.version, edit.skip_schema);
+                              : finish_apply(options, apply_file(options, declaration, mode));
   if (code != 0 && changed) {
     directory.keep();
     print_error(render(notice::ctl_edit_kept(path)));

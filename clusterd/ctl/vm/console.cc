@@ -14,7 +14,7 @@
 namespace clusterd::ctl {
 
 std::optional<std::string> local_uri_of_domain(const Options& options, const std::string& uuid) {
-  const auto loaded = config::load_node_settings("/etc/clusterd/clusterd.yaml");
+  const auto loaded = config::load_node_settings(config::kNodeSettingsFile);
   const auto* settings = std::get_if<config::NodeSettings>(&loaded);
   const std::string uri =
       settings != nullptr ? settings->libvirt_uri : config::NodeSettings{}.libvirt_uri;

@@ -29,8 +29,18 @@ DEVICE_BYTES = 2 << 30
 ENTRY = re.compile(r"\(\d+:[0-9a-f]{8}\)")
 
 
+def guest_options(shared):
+    """Returns the options of virt-install, as OPTION=VALUE, with which the guest boots and
+    acknowledges its entries. `shared` is the nodes' directory with its kernel and database.cpio."""
+    return [f"boot=kernel={shared_image(shared).kernel},initrd={shared}/database.cpio,"
+            f"kernel_args='{KERNEL_ARGUMENTS} mitigations=off'",
+            f"serial=file,path=/var/log/{VM}-serial.log",
+            f"channel=file,path={shared}/{VM}{SUFFIX},target.type=virtio,target.name=acks,"
+            "xpath1.set=./source/@append=on"]
+
+
 class Database:
-    """The guest VM in a lab with two sites."""
+    """The guest VM in a Cluster or in two Sites."""
 
     def __init__(self, sites):
         self._sites = sites
@@ -50,12 +60,8 @@ class Database:
              "--memory", MEMORY_MIB, "--vcpus", 1, "--osinfo", "debian11", "--import",
              "--noautoconsole", "--disk", f"{attach_loop(volume)},driver.type=qcow2",
              "--network", f"bridge={network.GUEST_BRIDGE}", "--graphics", "default",
-             "--boot", f"kernel={shared_image(shared).kernel},initrd={shared}/database.cpio,"
-             f"kernel_args='{KERNEL_ARGUMENTS} mitigations=off'",
-             "--serial", f"file,path=/var/log/{VM}-serial.log",
              "--channel", "unix,target.type=virtio,target.name=org.qemu.guest_agent.0",
-             "--channel", f"file,path={shared}/{VM}{SUFFIX},target.type=virtio,target.name=acks,"
-             "xpath1.set=./source/@append=on"], timeout=DEADLINE)
+             *(f"--{option}" for option in guest_options(shared))], timeout=DEADLINE)
 
     def acks(self):
         """Returns the set of the entries that the VM has acknowledged, except forgotten ones."""
