@@ -86,15 +86,19 @@ clusterd_layer(adapters_control clusterd/adapters/control DEPENDS ${edge} LIBS T
 clusterd_layer(adapters_corosync clusterd/adapters/corosync DEPENDS ${edge} os
   LIBS PkgConfig::libcpg PkgConfig::libquorum PkgConfig::libvotequorum PkgConfig::libcmap
        PkgConfig::libcfg PkgConfig::libcorosync_common PkgConfig::gnutls)
+clusterd_layer(adapters_credentials clusterd/adapters/credentials DEPENDS ${edge}
+  LIBS PkgConfig::gnutls PkgConfig::crypt)
 clusterd_layer(adapters_history clusterd/adapters/history DEPENDS ${edge}
   LIBS PkgConfig::sqlite3)
 clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} os
   LIBS PkgConfig::gnutls)
 clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)
-clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge}
-  LIBS PkgConfig::microhttpd PkgConfig::gnutls PkgConfig::crypt ZLIB::ZLIB Threads::Threads)
+clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge} adapters_credentials
+  LIBS PkgConfig::microhttpd PkgConfig::gnutls ZLIB::ZLIB Threads::Threads)
 clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
+clusterd_layer(audit clusterd/audit DEPENDS ${edge} codec config domain os adapters_history
+  LIBS nlohmann_json::nlohmann_json)
 
 clusterd_layer(agent_libvirt resource-agents/libvirt
   DEPENDS ${edge} os domain
@@ -188,18 +192,22 @@ clusterd_layer(agent_site resource-agents/site
 
 # --- Programs ------------------------------------------------------------------------------------
 
-clusterd_program(clusterd clusterd/daemon/main.cc
-  DEPENDS base model engine codec config ports runtime web
+# The daemon without main(), so that the unit tests can link it.
+clusterd_layer(daemon clusterd/daemon
+  DEPENDS base model engine codec config ports runtime web audit
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
-          agent_backup agent_site site_link
+          adapters_credentials agent_backup agent_site site_link
           agent_probes agent_disks agent_load agent_readiness
           fencing_agent fencing_watchdog fencing_storage
-  LIBS PkgConfig::systemd Threads::Threads)
+  LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
+target_compile_definitions(clusterd_daemon PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
+clusterd_program(clusterd clusterd/daemon/main.cc ALONE DEPENDS daemon)
 # clusterctl without main(), so that the unit tests can link it.
 clusterd_layer(ctl clusterd/ctl RECURSIVE
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
-          adapters_control adapters_corosync adapters_host os site_journal_files
+          adapters_control adapters_corosync adapters_credentials adapters_host os
+          site_journal_files
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml
   EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "clusterd/base/rfc3339.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/config/fence_option.h"
@@ -187,11 +188,45 @@ std::string configuration_json(const Configuration& config) {
   return dump_redacted(std::move(json));
 }
 
+std::string changes_json(const Configuration& before, const Configuration& after,
+                         std::string (*xml_diff)(std::string_view, std::string_view)) {
+  const auto text_in = [](const Configuration& config, const VmDeclaration& vm) {
+    const auto xml = config.domain_xml.find(vm.domain.xml);
+    return xml == config.domain_xml.end() ? std::string() : xml->second.text();
+  };
+  std::map<std::string, std::string> diffs;
+  for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
+    if (old == nullptr || now == nullptr || old->domain.xml == now->domain.xml) return;
+    diffs["vms." + name + ".domain.xml"] = xml_diff(text_in(before, *old), text_in(after, *now));
+  });
+  SortedJson changes = changes_between(before, after);
+  for (SortedJson& change : changes) {
+    const auto diff = diffs.find(change.at("path").get<std::string>());
+    if (diff != diffs.end()) change["diff"] = diff->second;
+  }
+  return dump_redacted(std::move(changes));
+}
+
 std::string review_json(const Configuration& before, const ConfigurationReview& review) {
   SortedJson json = SortedJson::parse(to_json(review));
   json["version"] = before.version.value;
   json["changes"] = changes_between(before, review.validated.next);
   return dump_redacted(std::move(json));
+}
+
+std::string credentials_json(const CredentialTable& credentials, CredentialKind kind,
+                             ClusterTime date, bool synced) {
+  SortedJson list = SortedJson::array();
+  for (const auto& [name, one] : credentials) {
+    if (one.kind != kind) continue;
+    SortedJson& json = list.emplace_back(config_json(one.binding));
+    json["name"] = name;
+    json["created"] = format_time(one.created);
+    json["created_by"] = one.created_by;
+    json["expires"] = one.expires ? SortedJson(format_time(*one.expires)) : SortedJson();
+    json["expired"] = one.is_expired(date);
+  }
+  return dump_redacted({{"credentials", list}, {"synced", synced}});
 }
 
 }  // namespace clusterd

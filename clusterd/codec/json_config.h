@@ -4,8 +4,10 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 
 #include "clusterd/model/api/review.h"
+#include "clusterd/model/credential.h"
 
 namespace clusterd {
 
@@ -18,5 +20,15 @@ namespace clusterd {
 // but shows neither the old nor the new value.
 [[nodiscard]] std::string review_json(const Configuration& before,
                                       const ConfigurationReview& review);
+
+// Returns the "changes" of a review for any two configurations. The change of a VM's XML also has
+// "diff", which is the result of `xml_diff` for the old and the new text.
+[[nodiscard]] std::string changes_json(const Configuration& before, const Configuration& after,
+                                       std::string (*xml_diff)(std::string_view, std::string_view));
+
+// Returns {"credentials", "synced"} with the credentials of one kind, without their hashes. `date`
+// decides which of them have expired.
+[[nodiscard]] std::string credentials_json(const CredentialTable& credentials, CredentialKind kind,
+                                           ClusterTime date, bool synced);
 
 }  // namespace clusterd

@@ -352,6 +352,14 @@ class Validator {
   void rules(const ReportAfterStart& r) {
     if (r.error) text(*r.error, kSiteDetailLimit);
   }
+  void rules(const CredentialCommand& c) {
+    name(c.name);
+    not_empty(!c.revoke && c.credential.hash.empty(), "hash");
+  }
+  void rules(const Credential& c) {
+    text(c.hash, limits::kName);
+    at_most(encoded_size(c.binding), limits::kDetail, "vm_selector");
+  }
   void rules(const PairSite& p) { name(p.site); }
   void rules(const RenewSiteCertificates& r) { name(r.site); }
   void rules(const RenewalView& v) { at_most(v.next_authority.size(), kMaxPemBytes, "authority"); }

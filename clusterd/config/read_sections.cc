@@ -187,6 +187,14 @@ class SectionReader {
     return true;
   }
 
+  // An empty key is usually an undefined variable of a template, and must not lift the limit.
+  bool read(const YamlValue& value, RoleBinding& binding, const Format&) {
+    if (const auto selector = value.find("vm_selector"); selector && selector->is_null()) {
+      selector->error("expected labels; omit the key to permit all VMs");
+    }
+    return read_table(value, binding);
+  }
+
   // A capacity needs both keys, because a missing one would count as zero.
   bool read(const YamlValue& value, std::optional<Resources>& capacity, const Format&) {
     Resources declared;

@@ -7,10 +7,12 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/ctl/cluster/credentials.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/import/import.h"
+#include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -22,12 +24,12 @@ namespace {
 Commands all_commands() {
   Commands all;
   for (const auto define :
-       {status_commands,    apply_commands,  export_commands,   plan_commands,
-        rebalance_commands, doctor_commands, discover_commands, history_commands,
-        failover_commands,  vm_commands,     backup_commands,   site_commands,
-        task_commands,      node_commands,   cluster_commands,  fence_test_commands,
-        health_commands,    wait_commands,   edit_commands,     support_bundle_commands,
-        import_commands}) {
+       {status_commands,    apply_commands,     export_commands,   plan_commands,
+        rebalance_commands, doctor_commands,    discover_commands, history_commands,
+        failover_commands,  vm_commands,        backup_commands,   site_commands,
+        task_commands,      node_commands,      cluster_commands,  fence_test_commands,
+        health_commands,    wait_commands,      edit_commands,     support_bundle_commands,
+        import_commands,    audit_commands,    credential_commands}) {
     for (Command& command : define()) all.push_back(std::move(command));
   }
   return all;
@@ -164,7 +166,7 @@ int run(int argc, char** argv) {
     if (!options.host.empty()) {
       return run_against_host(options, *selected, parsed_path(app), arguments);
     }
-    return selected->run(options);
+    return run_audited(options, *selected, parsed_path(app));
   } catch (const Json::exception&) {
     // The commands parse replies and read their keys without checks of their own.
     return reject(options, notice::ctl_reply_unreadable());

@@ -1,16 +1,21 @@
-// ControlService: the two control sockets, and the routing of their requests (decision 0027).
+// ControlService: the two control sockets, and the authorization and routing of the requests of
+// all front ends (decisions 0027 and 0105).
 //
 // Queries of the cluster state go to a worker thread for the client's role and never reach the main
-// loop. All other requests need Permission::administer, and are posted to the main loop.
+// loop. All other requests need at least the role operator, and are posted to the main loop.
 #pragma once
 
 #include <array>
 #include <atomic>
 #include <functional>
+#include <map>
 #include <memory>
+#include <mutex>
 #include <string>
 
 #include "clusterd/adapters/control/control_server.h"
+#include "clusterd/adapters/credentials/access_directory.h"
+#include "clusterd/audit/audit_trail.h"
 #include "clusterd/model/event.h"
 #include "clusterd/ports/loop.h"
 #include "clusterd/ports/metrics.h"
@@ -19,41 +24,73 @@
 
 namespace clusterd::node_daemon {
 
-class ControlService final : public Control {
+class ControlService final : public Control, public RequestGateway {
  public:
-  // The clients of both sockets have lower numbers.
+  // The clients of both sockets and of submit() have lower numbers.
   static constexpr ClientId kFirstWebhookClient{3ULL << 61};
 
   struct Hooks {
     QueryWorker::MakeCache make_cache;   // called on a worker's thread
     std::function<void(Event)> consume;  // a ClientRequest or ClientGone, on the main loop
-    std::function<void(const std::string& line)> warn;  // on the main loop
+    std::function<void(const std::string& line)> warn;                    // on the main loop
     std::function<void(ClientId, const ControlReply&)> reply_to_webhook;  // on the main loop
+    std::function<const ClusterState&()> state;                           // on the main loop
   };
 
-  // `loop` and `metrics` outlive the service, and the loop does not run after its destruction.
-  ControlService(Loop& loop, Metrics& metrics, const std::string& run_dir, Hooks hooks);
+  // The references outlive the service, and the loop does not run after its destruction.
+  ControlService(Loop& loop, Metrics& metrics, audit::AuditTrail& audit, const std::string& run_dir,
+                 Hooks hooks);
   ~ControlService() override;
 
   // Creates the sockets and begins to serve them. Fails if a socket cannot be created.
   [[nodiscard]] Status start();
   // May be called from any thread.
   void reply(ClientId client, const ControlReply& reply) override;
+  ClientId submit(Principal principal, ControlRequest request, OnReply on_reply) override;
+  void abandon(ClientId client) override;
+  // Records a ClientRequest or ClientGone of the webhook, and passes it on. Main loop only.
+  void relay_alert(Event event);
+  // Adopts the credentials and the declared groups. Call it whenever the state may have changed.
+  void update_access(const ClusterState& state) {
+    directory_.update(state.credentials, state.config.cluster.access_groups);
+  }
+  [[nodiscard]] const Authenticator& authenticator() const { return directory_; }
   // Returns the number of open connections.
   [[nodiscard]] std::size_t clients() const { return admin_.clients() + public_.clients(); }
 
  private:
-  static constexpr std::size_t kRoles = static_cast<std::size_t>(Role::user) + 1;
+  static constexpr std::size_t kRoles = static_cast<std::size_t>(control::ClientClass::root) + 1;
+
+  // Selects the limits and the queue that a client shares with others.
+  struct Lane {
+    control::ClientClass client_class;
+    std::uint32_t uid;
+  };
+  struct Submitted {
+    Lane lane;
+    RequestKind kind;
+    OnReply on_reply;
+  };
 
   [[nodiscard]] control::ControlHandlers handlers();
-  void route(ClientId client, const control::ControlPeer& peer, ControlRequest request);
-  void post(Event event);
+  void route(ClientId client, const Principal& principal, const Lane& lane, ControlRequest request);
+  void execute(ClientId client, const Principal& principal, const Lane& lane,
+               ControlRequest request);
+  void deny(ClientId client, const Lane& lane, const Notice& reason);
+  void on_gone(ClientId client, const Lane& lane, RequestKind kind);
+  void log_rejection(const Lane& lane, control::ClientFault fault, const Notice& reason);
+  void post(std::function<void()> work);
 
   Loop& loop_;
   Metrics& metrics_;
+  audit::AuditTrail& audit_;
   const Hooks hooks_;
   std::atomic<std::size_t> posted_ = 0;  // events that the main loop has not consumed yet
   std::array<LogLimiter, kRoles> log_limiters_;
+  credentials::AccessDirectory directory_;
+  std::mutex mutex_;  // guards the next two
+  std::map<ClientId, Submitted> submitted_;
+  std::uint64_t submissions_ = 0;
   control::ControlServer admin_;
   control::ControlServer public_;
   std::array<std::unique_ptr<QueryWorker>, kRoles> workers_;

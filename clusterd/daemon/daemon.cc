@@ -1,5 +1,6 @@
 #include "clusterd/daemon/daemon.h"
 
+#include <syslog.h>
 #include <systemd/sd-daemon.h>
 
 #include <algorithm>
@@ -20,6 +21,7 @@
 #include "clusterd/adapters/qb/log.h"
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/adapters/store/file_recording.h"
+#include "clusterd/audit/config_archive.h"
 #include "clusterd/base/text.h"
 #include "clusterd/daemon/bridge_watch.h"
 #include "clusterd/daemon/calendar_watch.h"
@@ -44,12 +46,14 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/web.h"
 #include "clusterd/os/program_queue.h"
 #include "clusterd/os/worker.h"
 #include "clusterd/runtime/driver.h"
 #include "clusterd/runtime/log_limiter.h"
 #include "clusterd/runtime/metrics_collector.h"
 #include "clusterd/runtime/notifier.h"
+#include "clusterd/web/action_api.h"
 #include "clusterd/web/alert_webhook.h"
 #include "fencing/watchdog/boottime.h"
 
@@ -93,6 +97,8 @@ class Daemon {
   void stop(int code, const std::string& reason);
   [[nodiscard]] http::HttpServerOptions http_options(const std::string& listen, const char* source);
   void make_metrics();
+  void make_audit(const std::string& name);
+  void keep_configuration(const ClusterState& state);
   void make_ports();
   void make_recorder();
   void make_control();
@@ -127,6 +133,8 @@ class Daemon {
   std::unique_ptr<HostQueries> host_queries_;  // outlives the hypervisor's threads
   std::unique_ptr<NodeAdapters> adapters_;
   std::unique_ptr<HistoryWriter> history_;
+  std::unique_ptr<audit::AuditTrail> audit_;
+  std::unique_ptr<audit::ConfigArchive> versions_;
   std::unique_ptr<ControlService> control_;
   std::unique_ptr<MetricsCollector> collector_;
   std::unique_ptr<ProgramQueue> notify_;      // null if no `notify` program is configured
@@ -140,8 +148,9 @@ class Daemon {
   web::AlertWebhook alerts_{
       loop_, ControlService::kFirstWebhookClient,
       [this]() -> const ClusterState& { return driver_->controller().state(); },
-      [this](Event event) { consume(std::move(event)); }};
-  std::unique_ptr<WebFrontend> web_;  // null if web_listen is `none`
+      [this](Event event) { control_->relay_alert(std::move(event)); }};
+  std::unique_ptr<web::ActionApi> actions_;  // null unless web_actions is set
+  std::unique_ptr<WebFrontend> web_;         // null if web_listen is `none`
 };
 
 void Daemon::consume(Event event) {
@@ -149,6 +158,13 @@ void Daemon::consume(Event event) {
   if (const auto* request = std::get_if<ClientRequest>(&event)) {
     const RequestKind kind = classify(request->request).kind;
     if (kind == RequestKind::host_query) {
+      const auto done = std::bind_front(&ControlService::reply, control_.get(), request->client);
+      if (const auto* wanted = std::get_if<GetAudit>(&request->request)) {
+        return audit_->query(request->client, *wanted, done);
+      }
+      if (const auto* wanted = std::get_if<GetConfigurationHistory>(&request->request)) {
+        return versions_->query(*wanted, done);
+      }
       return host_queries_->start(request->client, request->request);
     }
     // The command would time out, and might take effect much later.
@@ -207,6 +223,8 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   local.detection = detection_;
   corosync_->ring().report(local, watchdog::boottime());
   if (host_.runs_pacemaker) local.alarms.push_back(notice::alarm_pacemaker_running());
+  if (audit_->alarm()) local.alarms.push_back(*audit_->alarm());
+  if (versions_->alarm()) local.alarms.push_back(*versions_->alarm());
   if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     local.alarms.push_back(notice::alarm_libvirt_unresponsive());
@@ -243,6 +261,7 @@ void Daemon::run_driver() {
   next_run_.posted = false;
   const Stopwatch work;
   driver_->run_pending(watchdog::boottime());
+  control_->update_access(driver_->controller().state());
   metrics_->observe(metrics::Timed::event_loop, "", work.seconds());
   if (constexpr double kLongTurn = 0.1; work.seconds() > kLongTurn) {
     background_.submit([] {
@@ -335,6 +354,26 @@ void Daemon::make_metrics() {
   collector_ = std::make_unique<MetricsCollector>(*metrics_);
 }
 
+void Daemon::make_audit(const std::string& name) {
+  const auto publish = [this](const std::optional<Notice>& alarm) {
+    if (alarm) log(qb::LogLevel::error, render(alarm));
+    wake();  // the next run of the driver publishes the change
+  };
+  audit::TrailOptions options{settings_.state_dir + "/audit.sqlite", name};
+  options.system_log = [](const std::string& record) {
+    ::syslog(LOG_AUTHPRIV | LOG_INFO, "audit: %s", record.c_str());
+  };
+  options.on_alarm = [this, publish] { publish(audit_->alarm()); };
+  audit_ = std::make_unique<audit::AuditTrail>(loop_, std::move(options));
+  versions_ = std::make_unique<audit::ConfigArchive>(
+      loop_, settings_.state_dir + "/configurations.sqlite", name,
+      [this, publish] { publish(versions_->alarm()); });
+}
+
+void Daemon::keep_configuration(const ClusterState& state) {
+  if (versions_->update(state)) audit_->set_configuration(state.config);
+}
+
 void Daemon::make_ports() {
   NodeAdapters::Hooks hooks;
   hooks.consume = [this](Event event) { consume(std::move(event)); };
@@ -369,9 +408,10 @@ void Daemon::make_control() {
   hooks.make_cache = [this] { return make_cache(kLoopTimeout); };
   hooks.consume = [this](Event event) { consume(std::move(event)); };
   hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
+  hooks.state = [this]() -> const ClusterState& { return driver_->controller().state(); };
   hooks.reply_to_webhook = std::bind_front(&web::AlertWebhook::reply, &alerts_);
-  control_ =
-      std::make_unique<ControlService>(loop_, *metrics_, settings_.run_dir, std::move(hooks));
+  control_ = std::make_unique<ControlService>(loop_, *metrics_, *audit_, settings_.run_dir,
+                                              std::move(hooks));
 }
 
 DriverCallbacks Daemon::callbacks() {
@@ -395,14 +435,15 @@ DriverCallbacks Daemon::callbacks() {
       };
     });
   };
-  if (notify_) {
-    callbacks.applied = [this](const ClusterState& state) {
-      for (auto& event : notifier_.collect(state, driver_->controller().self().node)) {
-        notify_->run(std::move(event));
-      }
-    };
-  }
+  callbacks.applied = [this](const ClusterState& state) {
+    keep_configuration(state);
+    if (!notify_) return;
+    for (auto& event : notifier_.collect(state, driver_->controller().self().node)) {
+      notify_->run(std::move(event));
+    }
+  };
   callbacks.state = [this](const ClusterState& state, const LocalView& local) {
+    keep_configuration(state);
     if (!collector_->update(state, with_daemon_facts(local))) return;
     history_->update(state);
     if (web_) web_->listener().changed();
@@ -460,16 +501,28 @@ void Daemon::make_web(const std::string& name) {
   http::HttpServerOptions options = http_options(settings_.web_listen, "web");
   options.names.insert(lower_ascii(name));
   for (const std::string& other : settings_.web_names) options.names.insert(lower_ascii(other));
+  options.on_wrong_secret = [this](const std::string& address) {
+    audit_->deny({"", "", "http", address}, AuditAction{"authenticate"},
+                 notice::api_wrong_secret());
+  };
   if (!settings_.alert_token.empty()) {
-    options.webhook = http::Webhook{web::AlertWebhook::kPath, settings_.alert_token,
-                                    std::bind_front(&web::AlertWebhook::receive, &alerts_)};
+    options.handlers.push_back(alerts_.handler(settings_.alert_token));
+  }
+  if (settings_.web_actions) {
+    actions_ = std::make_unique<web::ActionApi>(web::ActionApi::Ports{
+        loop_, control_->authenticator(), *control_, *audit_,
+        [this]() -> const ClusterState& { return driver_->controller().state(); },
+        watchdog::boottime, http::random_secret});
+    options.handlers.push_back(actions_->handler());
   }
   web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
-                                       std::move(options), on_listener_change());
+                                       settings_.web_actions, std::move(options),
+                                       on_listener_change());
 }
 
 Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   make_metrics();
+  make_audit(name);
   make_ports();
   if (const Status opened = adapters_->open_watchdog(self.boot); !opened) return opened.error();
   if (const Status made = make_driver(self); !made) return made.error();

@@ -1,5 +1,7 @@
 // Operator commands and configuration changes as log entries. In every entry, `command` identifies
 // the client request on the proposing node, and `by` names the user for the history.
+// `authorized_for` is set if the sender has only the role `operator`. Its permission depends on the
+// configuration, so `apply` rejects the entry unless the configuration still has that version.
 #pragma once
 
 #include <cstdint>
@@ -115,10 +117,11 @@ struct VmCommandEntry {
   std::optional<NodeId> to;
   std::string by;
   std::optional<Decision> decision = {};  // for a migration, and if a stopped VM is to run
+  std::optional<ConfigVersion> authorized_for{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.kind, s.command, s.to, s.by, s.decision);
+    f(s.vm, s.kind, s.command, s.to, s.by, s.decision, s.authorized_for);
   }
 };
 

@@ -150,6 +150,7 @@ auto tasks() {
   };
   return overloaded{
       [](const CancelTaskEntry& b) { return by_operator(b.command); },
+      [](const CredentialCommandEntry& b) { return by_operator(b.command); },
       [ends](const ExpireTask& b) { return ends(b.task); },
       [ends](const EndDrain& b) { return ends(b.task); },
   };

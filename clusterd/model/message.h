@@ -15,6 +15,7 @@
 #include "clusterd/model/cluster/membership.h"
 #include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog.h"
+#include "clusterd/model/credential.h"
 #include "clusterd/model/data/backup_state.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
@@ -33,20 +34,19 @@
 namespace clusterd {
 
 // The index of an alternative is its tag on the wire and on disk, so append new types at the end.
-using Body =
-    std::variant<Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick,
-                 ReportVm, InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult,
-                 PowerOperationResult, ChangeConfiguration, VmCommandEntry, NodeCommandEntry,
-                 AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
-                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
-                 ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
-                 ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
-                 ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
-                 ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
-                 SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-                 SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
-                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain, AmendHello,
-                 ReportConditions, ReportRepositories, RenewSiteCertificates>;
+using Body = std::variant<
+    Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
+    InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
+    ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
+    ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
+    WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
+    ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
+    StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
+    ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
+    AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+    SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
+    GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain, AmendHello, ReportConditions,
+    ReportRepositories, RenewSiteCertificates, CredentialCommandEntry>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)

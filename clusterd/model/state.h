@@ -23,6 +23,7 @@
 #include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/relations.h"
+#include "clusterd/model/credential.h"
 #include "clusterd/model/data/backup_state.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
@@ -116,6 +117,7 @@ struct ClusterState {
   BackupState backups;
   SiteState sites;
   TaskTable tasks;
+  CredentialTable credentials;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -130,7 +132,7 @@ struct ClusterState {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
       s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks,
-      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks);
+      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks, s.credentials);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -166,10 +166,11 @@ struct CancelTaskEntry {
   TaskId task;
   std::uint64_t command = 0;
   std::string by{};
+  std::optional<ConfigVersion> authorized_for{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.task, s.command, s.by);
+    f(s.task, s.command, s.by, s.authorized_for);
   }
 };
 

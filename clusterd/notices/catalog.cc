@@ -18,7 +18,9 @@ struct Registration {
 #define CLUSTERD_NOTICE(code, parameters, text) \
   const Registration registration_of_##code(#code, #parameters, text)
 
+#include "clusterd/notices/access.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/audit.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_comparison.h"
 #include "clusterd/notices/backup_files.h"

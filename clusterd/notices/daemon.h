@@ -22,9 +22,6 @@ CLUSTERD_NOTICE(control_request_too_large, (limit, uid, group),
                 "The request exceeds the limit of {limit} for uid {uid}. Only root and members of "
                 "the group {group} may send a configuration");
 CLUSTERD_NOTICE(control_request_invalid, (problem), "Invalid request: {problem}");
-CLUSTERD_NOTICE(control_permission_denied, (uid, group),
-                "Permission denied for uid {uid}. Run this command as root or as a member of the "
-                "group {group}");
 CLUSTERD_NOTICE(control_reply_too_large, (limit),
                 "The reply exceeds the limit of {limit}. Request less data");
 CLUSTERD_NOTICE(control_too_many_commands, (),

@@ -1,6 +1,6 @@
 // QueryWorker serves the state queries of local clients from a StateCache, on its own thread.
 //
-// The daemon has one worker for each client Role (model/api/permission.h). Within a worker, each
+// The daemon has one worker for root and one for each role. Within a worker, each
 // combination of user and request type has its own queue. The queues are served round-robin, so
 // that a flood in one queue delays another by at most one query.
 #pragma once

@@ -8,6 +8,7 @@
 #include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/admin/tasks/task_status.h"
+#include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
@@ -172,6 +173,10 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
           [&](const ApplyConfiguration& query) {
             return payload_reply(
                 review_json(state.config, review(state, change_of(query), now, scratch)));
+          },
+          [&](const GetCredentials& query) {
+            return payload_reply(
+                credentials_json(state.credentials, query.kind, date_of(state, now), local.active));
           },
           [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
           [&](const CheckPlan& query) { return plan_check_reply(state, {query.plan}, now); },

@@ -26,7 +26,7 @@ void fuzz_one(std::string_view input) {
   }
   const auto wanted = web::api_request(request);
   if (const auto* parsed = std::get_if<ControlRequest>(&wanted)) {
-    CLUSTERD_ASSERT(classify(*parsed).needs == Permission::read);
+    CLUSTERD_ASSERT(classify(*parsed).needs == Role::reader);
   } else {
     CLUSTERD_ASSERT(std::get<HttpResponse>(wanted).status >= 400);
   }

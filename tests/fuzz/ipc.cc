@@ -37,7 +37,7 @@ void check_body(std::string_view body) {
     fuzz::check_notices(problem);
   }
   // No request of an unprivileged user reaches the main loop.
-  CLUSTERD_ASSERT(!is_permitted(Role::user, *request) ||
+  CLUSTERD_ASSERT(classify(*request).needs != Role::reader ||
                   classify(*request).kind == RequestKind::state_query);
 }
 

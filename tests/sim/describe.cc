@@ -239,6 +239,9 @@ class Describer {
   std::string operator()(const CancelTaskEntry& b) const {
     return "command: cancel task " + b.task.str();
   }
+  std::string operator()(const CredentialCommandEntry& b) const {
+    return (b.request.revoke ? "command: revoke " : "command: create ") + b.request.name;
+  }
   std::string operator()(const ExpireTask& b) const { return "ExpireTask " + b.task.str(); }
   std::string operator()(const EndDrain& b) const { return "EndDrain " + b.task.str(); }
   std::string operator()(const ReportRepositories& b) const {
@@ -524,6 +527,9 @@ class Describer {
   std::string request(const ExportDomain& r) const { return "export the XML of " + r.name; }
   std::string request(const ExportConfiguration&) const { return "export the configuration"; }
   std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
+  std::string request(const GetAudit&) const { return "audit"; }
+  std::string request(const ReportAction& r) const { return "report " + r.action.name; }
+  std::string request(const GetConfigurationHistory&) const { return "config history"; }
   std::string request(const RestoreRequest& r) const { return "restore " + r.vm; }
   std::string request(const BackupCommand& r) const {
     return fmt::format("{} of {}", yaml_value(r.kind), r.vm.empty() ? r.repository : r.vm);

@@ -280,6 +280,9 @@ RandomCluster::Submission RandomCluster::command_entry() {
     if (prng_.chance(800)) request.credentials = SiteCredentials{{"ca", "cert", Ciphertext("key")}};
     return submit(sender, PairSiteEntry{request, 1});
   }
+  if (prng_.chance(40)) {
+    return submit(sender, CredentialCommandEntry{{"ci", {.hash = "0f"}, prng_.chance(400)}, 1});
+  }
   if (!state_.sites.credentials.empty() && prng_.chance(40)) {
     return submit(sender, RenewSiteCertificates{state_.sites.credentials.begin()->first});
   }

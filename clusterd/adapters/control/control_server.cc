@@ -29,13 +29,19 @@ constexpr Duration kAcceptRetry{100};
 
 }  // namespace
 
-RoleLimits limits_of(Role role) {
-  switch (role) {
-    case Role::root:
+ClientClass class_of(Role role) {
+  if (role == Role::administrator) return ClientClass::administrator;
+  return role == Role::operator_ ? ClientClass::operator_ : ClientClass::reader;
+}
+
+RoleLimits limits_of(ClientClass client_class) {
+  switch (client_class) {
+    case ClientClass::root:
       return {256, 256, kMaxBody, 256 * kMiB, 256 * kMiB};
-    case Role::administrator:
+    case ClientClass::administrator:
       return {64, 128, kMaxBody, 128 * kMiB, 256 * kMiB};
-    case Role::user:
+    case ClientClass::operator_:
+    case ClientClass::reader:
       break;
   }
   return {16, 128, kChunk, 16 * kMiB, 64 * kMiB};
@@ -63,7 +69,10 @@ struct ControlServer::Connection {
   };
 
   Connection(ClientId client, ClientSocket socket, const ControlPeer& from)
-      : id(client), fd(std::move(socket)), peer(from), input(limits_of(from.role).request_bytes) {}
+      : id(client),
+        fd(std::move(socket)),
+        peer(from),
+        input(limits_of(from.client_class).request_bytes) {}
 
   const ClientId id;
   ClientSocket fd;
@@ -183,8 +192,7 @@ void ControlServer::accept_one() {
   ucred credentials{};
   socklen_t size = sizeof credentials;
   if (::getsockopt(fd.get(), SOL_SOCKET, SO_PEERCRED, &credentials, &size) != 0) return;
-  const ControlPeer peer{credentials.uid, credentials.pid,
-                         role_of(credentials.uid, credentials.gid, options_.group)};
+  const ControlPeer peer = identify(credentials.uid, credentials.gid, credentials.pid);
   const bool admitted = has_room_for(peer);
   const ClientId id = std::exchange(next_client_, next_client_.next());
   Connection& connection =
@@ -197,15 +205,31 @@ void ControlServer::accept_one() {
   connection.deadline = Clock::now() + options_.request_timeout;
 }
 
+ControlPeer ControlServer::identify(uid_t uid, gid_t gid, pid_t pid) const {
+  Principal principal{.name = user_of(uid, pid), .source = "socket, pid " + std::to_string(pid)};
+  if (uid == 0) {
+    principal.bindings.push_back({Role::administrator});
+    return {uid, pid, ClientClass::root, principal};
+  }
+  std::map<std::string, RoleBinding> roles;
+  if (handlers_.declared_groups) roles = handlers_.declared_groups();
+  roles[kOperatorGroup] = {Role::operator_};
+  roles[options_.group] = {Role::administrator};
+  for (const std::string& group : groups_of(uid, gid)) {
+    if (roles.contains(group)) principal.bindings.push_back(roles.at(group));
+  }
+  return {uid, pid, class_of(principal.role()), principal};
+}
+
 bool ControlServer::has_room_for(const ControlPeer& peer) const {
   std::size_t of_role = 0;
   std::size_t of_uid = 0;
   for (const auto& [id, other] : connections_) {
-    if (other->peer.role != peer.role) continue;
+    if (other->peer.client_class != peer.client_class) continue;
     ++of_role;
     if (other->peer.uid == peer.uid) ++of_uid;
   }
-  const RoleLimits limits = limits_of(peer.role);
+  const RoleLimits limits = limits_of(peer.client_class);
   return of_role < limits.connections && of_uid < limits.connections_per_uid;
 }
 
@@ -214,11 +238,11 @@ bool ControlServer::may_buffer(const Connection& connection, std::size_t more) c
   std::size_t of_role = 0;
   std::size_t of_uid = 0;
   for (const auto& [id, other] : connections_) {
-    if (other->closing || other->peer.role != connection.peer.role) continue;
+    if (other->closing || other->peer.client_class != connection.peer.client_class) continue;
     of_role += other->buffered;
     if (other->peer.uid == connection.peer.uid) of_uid += other->buffered;
   }
-  const RoleLimits limits = limits_of(connection.peer.role);
+  const RoleLimits limits = limits_of(connection.peer.client_class);
   return of_role < limits.buffered_bytes && of_uid < limits.buffered_bytes_per_uid;
 }
 
@@ -244,7 +268,7 @@ void ControlServer::read_from(Connection& connection) {
     if (error != FramingError::too_large) {
       return reject(connection, ClientFault::malformed, notice::control_protocol_mismatch());
     }
-    const Bytes limit{limits_of(connection.peer.role).request_bytes};
+    const Bytes limit{limits_of(connection.peer.client_class).request_bytes};
     reject(connection, ClientFault::malformed,
            notice::control_request_too_large(limit, connection.peer.uid, options_.group));
   };
@@ -260,10 +284,6 @@ void ControlServer::dispatch(Connection& connection, std::string_view body) {
   auto request = decode_request(body);
   if (!request) {
     return reject(connection, ClientFault::malformed, notice::control_request_undecodable());
-  }
-  if (!is_permitted(connection.peer.role, *request)) {
-    return reject(connection, ClientFault::not_permitted,
-                  notice::control_permission_denied(connection.peer.uid, options_.group));
   }
   connection.phase = Connection::Phase::handling;
   connection.kind = classify(*request).kind;

@@ -1,7 +1,7 @@
 // ControlServer: serves one control socket on a thread of its own (decision 0027).
 //
-// The server identifies each client by SO_PEERCRED, enforces the limits of its role, decodes its
-// request and checks the permission. Only permitted requests reach the handlers.
+// The server identifies each client by SO_PEERCRED, enforces the limits of its role and decodes
+// its request. The handler must authorize that request.
 #pragma once
 
 #include <sys/types.h>
@@ -25,10 +25,15 @@
 
 namespace clusterd::control {
 
+// Clients of one class share limits and a query worker. It is their role, except for root.
+enum class ClientClass : std::uint8_t { reader, operator_, administrator, root };
+[[nodiscard]] ClientClass class_of(Role role);
+
 struct ControlPeer {
   uid_t uid = 0;
   pid_t pid = 0;
-  Role role = Role::user;
+  ClientClass client_class = ClientClass::reader;
+  Principal principal{};
 };
 
 // Each role has its own allowance, so that the clients of one role cannot exhaust another's.
@@ -40,20 +45,20 @@ struct RoleLimits {
   std::size_t buffered_bytes_per_uid;
   std::size_t buffered_bytes;
 };
-// Returns the limits of `role`, as SECURITY.md lists them.
-[[nodiscard]] RoleLimits limits_of(Role role);
+// Returns the limits of a class, as SECURITY.md lists them.
+[[nodiscard]] RoleLimits limits_of(ClientClass client_class);
 
 enum class ClientFault { malformed, not_permitted, too_many_clients, slow_client };
 // Returns the `reason` label of clusterd_rejected_messages_total for `fault`.
 [[nodiscard]] const char* name_of(ClientFault fault);
 
 struct ControlServerOptions {
-  std::string path;                  // of the socket; only root may be able to write its directory
-  std::string group = "clusterd";    // its members are administrators
-  bool admin_only = false;           // the socket's mode is 0660 root:group instead of 0666
-  ClientId first_client{1};          // clients are numbered upwards from here
-  Duration request_timeout{10'000};  // from the connection to the last byte of the request
-  Duration reply_timeout{30'000};    // for the client to read the replies that wait for it
+  std::string path;  // of the socket; only root may be able to write its directory
+  std::string group = kAdministratorGroup;  // its members are administrators
+  bool admin_only = false;                  // the socket's mode is 0660 root:group instead of 0666
+  ClientId first_client{1};                 // clients are numbered upwards from here
+  Duration request_timeout{10'000};         // from the connection to the last byte of the request
+  Duration reply_timeout{30'000};           // for the client to read the replies that wait for it
 };
 
 // All handlers are called on the server's thread and must not block. They may call reply().
@@ -62,6 +67,8 @@ struct ControlHandlers {
   // The connection was closed before the final reply to its request.
   std::function<void(ClientId, const ControlPeer&, RequestKind)> on_gone;
   std::function<void(const ControlPeer&, ClientFault, const Notice& reason)> on_rejected;
+  // Optional. Returns the roles of further groups, by their names.
+  std::function<std::map<std::string, RoleBinding>()> declared_groups;
 };
 
 class ControlServer final : public Control {
@@ -103,6 +110,7 @@ class ControlServer final : public Control {
   void reject(Connection& connection, ClientFault fault, const Notice& reason);
   void drop(Connection& connection, const Notice& reason);
   void close_finished();
+  [[nodiscard]] ControlPeer identify(uid_t uid, gid_t gid, pid_t pid) const;
   [[nodiscard]] bool has_room_for(const ControlPeer& peer) const;
   [[nodiscard]] bool may_buffer(const Connection& connection, std::size_t more) const;
 

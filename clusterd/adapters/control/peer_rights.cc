@@ -3,12 +3,10 @@
 #include <grp.h>
 #include <pwd.h>
 
-#include <algorithm>
 #include <cstdio>
 #include <memory>
 #include <optional>
 #include <string>
-#include <vector>
 
 namespace clusterd::control {
 
@@ -35,26 +33,14 @@ std::optional<std::string> user_name(uid_t uid) {
   return std::nullopt;
 }
 
-struct LocalGroup {
-  gid_t id;
-  std::vector<std::string> members;
-};
-
-std::optional<LocalGroup> find_group(const std::string& name) {
+template <class Visit>
+void for_each_group(const Visit& visit) {
   const File file(std::fopen("/etc/group", "re"));
-  if (!file) return std::nullopt;
+  if (!file) return;
   const auto buffer = std::make_unique_for_overwrite<char[]>(kLine);
   ::group entry{};
   ::group* found = nullptr;
-  while (fgetgrent_r(file.get(), &entry, buffer.get(), kLine, &found) == 0) {
-    if (name != entry.gr_name) continue;
-    LocalGroup group{entry.gr_gid, {}};
-    for (char** member = entry.gr_mem; *member != nullptr; ++member) {
-      group.members.emplace_back(*member);
-    }
-    return group;
-  }
-  return std::nullopt;
+  while (fgetgrent_r(file.get(), &entry, buffer.get(), kLine, &found) == 0) visit(entry);
 }
 
 std::string user_or_number(uid_t uid) {
@@ -73,20 +59,24 @@ std::string user_of(uid_t uid, pid_t process) {
   return user + " (" + user_or_number(login) + ")";
 }
 
-Role role_of(uid_t uid, gid_t gid, const std::string& group) {
-  if (uid == 0) return Role::root;
-  const auto found = find_group(group);
-  if (!found) return Role::user;
-  if (found->id == gid) return Role::administrator;
+std::set<std::string> groups_of(uid_t uid, gid_t gid) {
   const auto name = user_name(uid);
-  return name && std::count(found->members.begin(), found->members.end(), *name) > 0
-             ? Role::administrator
-             : Role::user;
+  std::set<std::string> groups;
+  for_each_group([&](const ::group& entry) {
+    if (entry.gr_gid == gid) groups.insert(entry.gr_name);
+    for (char** member = entry.gr_mem; name && *member != nullptr; ++member) {
+      if (*name == *member) groups.insert(entry.gr_name);
+    }
+  });
+  return groups;
 }
 
 std::optional<gid_t> group_id(const std::string& group) {
-  const auto found = find_group(group);
-  return found ? std::optional(found->id) : std::nullopt;
+  std::optional<gid_t> id;
+  for_each_group([&](const ::group& entry) {
+    if (!id && group == entry.gr_name) id = entry.gr_gid;
+  });
+  return id;
 }
 
 }  // namespace clusterd::control

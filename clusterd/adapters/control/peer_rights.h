@@ -1,20 +1,18 @@
-// Identifies local clients and their roles. Only root and the members of one local group may send
-// requests that change the cluster.
+// Identifies local clients and their groups.
 #pragma once
 
 #include <sys/types.h>
 
 #include <optional>
+#include <set>
 #include <string>
-
-#include "clusterd/model/api/permission.h"
 
 namespace clusterd::control {
 
-// Returns the role of a client with this effective uid and gid. An administrator has the gid of
-// `group`, or is listed as its member. Only /etc/group and /etc/passwd are read, because a network
+// Returns the groups of a client with this effective uid and gid: the group with that gid, and
+// those that list the user as a member. Only /etc/group and /etc/passwd are read, because a network
 // name service could block. Users that exist only in such a service use `sg GROUP -c ...`.
-[[nodiscard]] Role role_of(uid_t uid, gid_t gid, const std::string& group);
+[[nodiscard]] std::set<std::string> groups_of(uid_t uid, gid_t gid);
 
 // Returns the id of `group` in /etc/group, or nullopt if the file has no such group.
 [[nodiscard]] std::optional<gid_t> group_id(const std::string& group);

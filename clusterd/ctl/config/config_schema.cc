@@ -233,6 +233,12 @@ Json of_section(const HealthPolicy& health) {
   return mapping;
 }
 
+Json of_section(const RoleBinding& binding) {
+  Json mapping = of_table(binding, binding);
+  mapping["properties"]["vm_selector"]["type"] = Json::array({"object"});
+  return mapping;
+}
+
 Json of_section(const NodeDeclaration& node) {
   Json mapping = of_table(node, node);
   Json& keys = mapping["properties"];

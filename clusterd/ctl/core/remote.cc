@@ -25,7 +25,7 @@
 namespace clusterd::ctl {
 namespace {
 
-constexpr const char* kRelayCall = "--ssh-request";      // followed by RUN_DIR and MILLISECONDS
+constexpr const char* kRelayCall = "--ssh-request";  // followed by RUN_DIR and MILLISECONDS
 constexpr const char* kFollowCall = "--ssh-follow";  // the same, but progress restarts the timeout
 constexpr const char* kMetadataCall = "--ssh-metadata";  // followed by AGENT
 constexpr const char* kProbeCall = "--ssh-probe";
@@ -43,9 +43,10 @@ bool is_path_given(const Command& command, const std::string& name) {
 // Returns whether the command runs on this host. `health` does, to report a failure of ssh in the
 // form of a plugin. None of these commands may inspect the host on which it runs.
 bool runs_on_this_host(const Command& command, const std::string& path) {
-  static const std::set<std::string> kLocal{"config export", "discover",  "edit",
-                                            "health",        "help",      "import pacemaker",
-                                            "site join",     "site pair", "vm diagnostics"};
+  static const std::set<std::string> kLocal{"config export", "discover",   "edit",
+                                            "health",        "help",       "import pacemaker",
+                                            "site join",     "site pair",  "vm diagnostics",
+                                            "token create",  "user create"};
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }

@@ -11,7 +11,6 @@
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
-namespace {
 
 std::optional<std::vector<SelectorTerm>> parse_selector(const std::string& text) {
   std::vector<SelectorTerm> terms;
@@ -28,6 +27,8 @@ std::optional<std::vector<SelectorTerm>> parse_selector(const std::string& text)
   }
   return terms;
 }
+
+namespace {
 
 // Returns the member, or an empty object if there is none.
 const Json& member_or_empty(const Json& object, const std::string& key) {

@@ -25,6 +25,9 @@ struct SelectorTerm {
   bool negated = false;
 };
 
+// Parses the text of NameSelection::selector. Returns nullopt if it is empty or malformed.
+[[nodiscard]] std::optional<std::vector<SelectorTerm>> parse_selector(const std::string& text);
+
 // Returns the names of the objects of `kind` for which all terms hold. `config` is
 // the JSON of the configuration. Returns a notice if a key is unknown or ambiguous.
 [[nodiscard]] std::variant<std::set<std::string>, Notice> match_selector(

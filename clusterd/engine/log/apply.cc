@@ -9,6 +9,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/admin/commands/apply_config.h"
+#include "clusterd/engine/admin/commands/authorize.h"
 #include "clusterd/engine/admin/commands/node_observer.h"
 #include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
@@ -64,6 +65,7 @@ concept OneOf = (std::same_as<T, Types> || ...);
 
 // A new log entry type does not compile until it has a handler.
 std::optional<Notice> dispatch_entry(ApplyContext& context) {
+  if (auto denial = check_still_authorized(context.state, context.message.body)) return denial;
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
         if constexpr (OneOf<T, Hello, AmendHello, Ack, Snapshot, Ping, CopyProgress,

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <variant>
@@ -14,6 +15,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/admin.h"
+#include "clusterd/model/credential.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
@@ -85,12 +87,13 @@ struct ApplyConfiguration {
   std::set<std::string> delete_repositories = {};
   std::set<std::string> delete_sites = {};
   std::set<std::string> delete_recovery_plans = {};
+  std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
       s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories, s.delete_sites,
-      s.delete_recovery_plans);
+      s.delete_recovery_plans, s.rollback_to);
   }
 };
 struct VmCommand {
@@ -239,12 +242,62 @@ struct CancelTask {
   }
 };
 
+// clusterctl's exit codes (docs/reference/api.md).
+enum class ReplyCode : std::uint8_t {
+  done = 0,
+  rejected = 1,
+  usage = 2,
+  unavailable = 3,
+  unknown = 4
+};
+constexpr ReplyCode enum_last(ReplyCode) {
+  return ReplyCode::unknown;
+}
+
+// Returns the newest matching records of this node's audit trail as JSON, oldest first. An empty
+// filter matches every record.
+struct GetAudit {
+  static constexpr std::uint64_t kMaxRecords = 10000;
+
+  std::optional<ClusterTime> since{};
+  std::optional<ClusterTime> until{};
+  std::string user{};    // "alice" also matches "root (alice)"
+  std::string action{};  // "vm" also matches "vm start"
+  std::string target{};
+  std::string outcome{};
+  std::optional<std::uint64_t> before{};  // only records with a lower id, for paging
+  std::uint64_t newest = 100;
+  CLUSTERD_FIELDS(s.since, s.until, s.user, s.action, s.target, s.outcome, s.before, s.newest);
+};
+// What a user has done, for the audit trail. It must not contain a secret.
+struct AuditAction {
+  std::string name;      // such as "vm start" or "login"
+  std::string target{};  // the name of the VM, node or other object; may be empty
+  std::map<std::string, std::string> arguments{};
+  CLUSTERD_FIELDS(s.name, s.target, s.arguments);
+};
+// Opens an audit record for work that clusterctl does itself. The payload of the reply is the id
+// of the record, with which a second request from the same process adds the outcome.
+struct ReportAction {
+  AuditAction action{};
+  std::optional<std::uint64_t> record{};
+  ReplyCode outcome = ReplyCode::unknown;
+  CLUSTERD_FIELDS(s.action, s.record, s.outcome);
+};
+// Lists the configurations that this node has kept, as JSON. With `version`, the payload is that of
+// ExportConfiguration for this version.
+struct GetConfigurationHistory {
+  std::optional<ConfigVersion> version{};
+  CLUSTERD_FIELDS(s.version);
+};
+
 using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
                  ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
                  RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
-                 SiteTestRequest, GetTasks, CancelTask>;
+                 SiteTestRequest, GetTasks, CancelTask, CredentialCommand, GetCredentials, GetAudit,
+                 ReportAction, GetConfigurationHistory>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
@@ -263,18 +316,6 @@ using ControlRequest =
   return change;
 }
 
-// clusterctl's exit codes (docs/reference/api.md).
-enum class ReplyCode : std::uint8_t {
-  done = 0,
-  rejected = 1,
-  usage = 2,
-  unavailable = 3,
-  unknown = 4
-};
-constexpr ReplyCode enum_last(ReplyCode) {
-  return ReplyCode::unknown;
-}
-
 struct ControlReply {
   ReplyCode code = ReplyCode::done;
   std::vector<Notice> notices;  // the result, the cause of a rejection, or progress
@@ -290,10 +331,11 @@ struct ClientRequest {
   ClientId client;
   ControlRequest request;
   std::string user;  // for the history: "root", "uid 1000" or "root (alice)"
+  std::optional<ConfigVersion> authorized_for{};  // see model/admin.h
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.client, s.request, s.user);
+    f(s.client, s.request, s.user, s.authorized_for);
   }
 };
 struct ClientGone {

@@ -1,14 +1,75 @@
 #include "clusterd/model/api/permission.h"
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/base/text.h"
+#include "clusterd/model/config/annotations.h"
+#include "clusterd/model/config/labels.h"
+#include "clusterd/notices/access.h"
 
 namespace clusterd {
+namespace {
+
+// Each of these functions binds all fields of its request, so that a new field does not compile
+// until it has been considered here.
+
+bool is_for_operators(const VmCommand& request) {
+  const auto& [name, kind, wait, to, group] = request;
+  using enum VmCommandKind;
+  switch (kind) {
+    case start:  // with `to`, it confirms that no copy runs on that node
+    case stop:
+    case restart:
+      return to.empty();
+    case migrate:
+    case migrate_cancel:
+      return !group;
+    case manage:
+    case unmanage:
+    case release:         // can start a second copy
+    case accept_storage:  // can start the VM from stale disks
+    case force_stop:      // loses what the guest has not written yet
+      break;
+  }
+  return false;
+}
+
+bool is_for_operators(const NodeCommand& request) {
+  const auto& [name, kind, force, wait, until_boot, reason, this_node, condition] = request;
+  return (kind == NodeCommandKind::drain || kind == NodeCommandKind::undrain) && !force;
+}
+
+// Another repository may have other readers and writers, and no prune removes a named point.
+bool is_for_operators(const BackupCommand& request) {
+  const auto& [kind, vm, repository, point, point_name, wait] = request;
+  return (kind == BackupJobKind::test || (kind == BackupJobKind::backup && point.empty())) &&
+         repository.empty() && point_name.empty();
+}
+
+// A kept test holds the replica disks for an unlimited time.
+bool is_for_operators(const SiteTestRequest& request) {
+  const auto& [plan, end, point, keep, dry_run, wait] = request;
+  return !keep;
+}
+
+// The jobs of a VM include its restore, whose cancellation leaves partly written disks.
+bool is_for_operators(const CancelBackup& request) {
+  const auto& [job, vm] = request;
+  return vm.empty();
+}
+
+bool is_for_operators(const CancelTask& request) {
+  [[maybe_unused]] const auto& [id, wait] = request;
+  return true;
+}
+
+}  // namespace
 
 RequestClass classify(const ControlRequest& request) {
-  static constexpr RequestClass kPublic{Permission::read, RequestKind::state_query};
-  static constexpr RequestClass kSecret{Permission::administer, RequestKind::state_query};
-  static constexpr RequestClass kHost{Permission::administer, RequestKind::host_query};
-  static constexpr RequestClass kChange{Permission::administer, RequestKind::change};
+  static constexpr RequestClass kPublic{Role::reader, RequestKind::state_query};
+  static constexpr RequestClass kSecret{Role::administrator, RequestKind::state_query};
+  static constexpr RequestClass kHost{Role::administrator, RequestKind::host_query};
+  static constexpr RequestClass kChange{Role::administrator, RequestKind::change};
+  static constexpr RequestClass kOperate{Role::operator_, RequestKind::change};
   return std::visit(
       overloaded{
           [](const GetStatus&) { return kPublic; },
@@ -29,26 +90,57 @@ RequestClass classify(const ControlRequest& request) {
           // A test logs in to the fence devices. They accept few sessions, so it could block a
           // fence.
           [](const TestFencing&) {
-            return RequestClass{Permission::administer, RequestKind::fence_test};
+            return RequestClass{Role::administrator, RequestKind::fence_test};
           },
           [](const InitCluster&) { return kChange; },
-          [](const VmCommand&) { return kChange; },
-          [](const NodeCommand&) { return kChange; },
+          [](const VmCommand& r) { return is_for_operators(r) ? kOperate : kChange; },
+          [](const NodeCommand& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const ClusterCommand&) { return kChange; },
-          [](const BackupCommand&) { return kChange; },
+          [](const BackupCommand& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const PairSite&) { return kChange; },
-          [](const SiteTestRequest&) { return kChange; },
+          [](const SiteTestRequest& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const SiteCommand&) { return kChange; },
-          [](const CancelBackup&) { return kChange; },
-          [](const CancelTask&) { return kChange; },
+          [](const CancelBackup& r) { return is_for_operators(r) ? kOperate : kChange; },
+          [](const CancelTask& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },
+          [](const CredentialCommand&) { return kChange; },
+          [](const GetCredentials&) { return kSecret; },
+          [](const GetAudit&) { return kHost; },
+          [](const ReportAction&) { return kHost; },
+          [](const GetConfigurationHistory&) { return kHost; },
       },
       request);
 }
 
-bool is_permitted(Role role, const ControlRequest& request) {
-  return role != Role::user || classify(request).needs == Permission::read;
+std::optional<Notice> check_role(const Principal& principal, Role needed) {
+  if (principal.role() >= needed) return std::nullopt;
+  const char* group = needed == Role::operator_ ? kOperatorGroup : kAdministratorGroup;
+  return notice::access_denied(principal.name,
+                               notice::access_needs_role(yaml_value(needed), group));
+}
+
+bool covers(const Principal& principal, const std::map<std::string, std::string>& labels) {
+  return std::ranges::any_of(principal.bindings, [&](const RoleBinding& binding) {
+    return binding.role != Role::reader && unmatched_label(binding.vm_selector, labels) == nullptr;
+  });
+}
+
+// Only an empty selector matches a VM without labels.
+bool is_unlimited(const Principal& principal) {
+  return covers(principal, {});
+}
+
+std::optional<Notice> check_binding(const RoleBinding& binding) {
+  if (!binding.vm_selector.empty() && binding.role != Role::operator_) {
+    return notice::access_selector_needs_operator(yaml_value(binding.role));
+  }
+  for (const auto& [label, values] : binding.vm_selector) {
+    const bool built_in = std::count(kBuiltInVmLabels.begin(), kBuiltInVmLabels.end(), label) != 0;
+    if (built_in || !is_name(label) || values.empty())
+      return notice::access_selector_invalid(label);
+  }
+  return std::nullopt;
 }
 
 }  // namespace clusterd

@@ -1,20 +1,17 @@
-// The permission that each control request needs, and the part of the daemon that handles it
-// (SECURITY.md).
+// The role that each control request needs, and the part of the daemon that handles it
+// (SECURITY.md). engine/admin/commands/authorize.h adds the checks that depend on the state.
 #pragma once
 
 #include <cstdint>
 
 #include "clusterd/model/api/control.h"
+#include "clusterd/model/api/principal.h"
 
 namespace clusterd {
 
-// The role of a local client. An administrator is a member of the group `clusterd`.
-enum class Role : std::uint8_t { root, administrator, user };
-
-enum class Permission : std::uint8_t {
-  read,        // every local user has it
-  administer,  // root and administrators have it
-};
+// The local groups whose roles need no declaration.
+inline constexpr const char* kAdministratorGroup = "clusterd";
+inline constexpr const char* kOperatorGroup = "clusterd-operator";
 
 enum class RequestKind : std::uint8_t {
   state_query,  // served from a copy of the replica, never on the main loop
@@ -24,15 +21,25 @@ enum class RequestKind : std::uint8_t {
 };
 
 struct RequestClass {
-  Permission needs;
+  Role needs;
   RequestKind kind;
 };
 
-// Returns the permission that `request` needs, and its kind. Cannot fail. A new request type does
-// not compile until it is classified here.
+// Returns the least role that `request` needs, and its kind. Cannot fail. A new request type, or a
+// new field of one that operators may send, does not compile until it is classified here.
 [[nodiscard]] RequestClass classify(const ControlRequest& request);
 
-// Returns whether a client with `role` may send `request`.
-[[nodiscard]] bool is_permitted(Role role, const ControlRequest& request);
+// Returns notice::access_denied if `principal` has a lower role than `needed`.
+[[nodiscard]] std::optional<Notice> check_role(const Principal& principal, Role needed);
+
+// Returns whether `principal` is at least an operator for a VM with these labels.
+[[nodiscard]] bool covers(const Principal& principal,
+                          const std::map<std::string, std::string>& labels);
+
+// Returns whether `principal` is at least an operator, and is not limited by labels.
+[[nodiscard]] bool is_unlimited(const Principal& principal);
+
+// Returns why `binding` is invalid, or nullopt.
+[[nodiscard]] std::optional<Notice> check_binding(const RoleBinding& binding);
 
 }  // namespace clusterd

@@ -1,5 +1,6 @@
 // Annotations are the keys that exist only for people: every `description`, and the `labels` of VMs
-// and profiles. They must not affect a decision. The labels of a node are not annotations.
+// and profiles. They must not affect a decision of the cluster, although labels can limit the role
+// of an operator. The labels of a node are not annotations.
 #pragma once
 
 #include <array>

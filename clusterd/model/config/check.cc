@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/model/api/permission.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/annotations.h"
@@ -16,6 +17,7 @@
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
+#include "clusterd/notices/access.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/config.h"
 
@@ -43,6 +45,7 @@ class Checker {
     for (Finding& finding : check_sites(config_)) findings_.push_back(std::move(finding));
     check_watchdog();
     check_heartbeats();
+    check_access_groups();
     check_reserve_and_timers();
     check_nodes();
     check_fence_devices();
@@ -144,6 +147,16 @@ class Checker {
     for (const std::string& disk : encrypted_disks(vm.domain.devices)) {
       if (policy->exclude_disks.contains(disk)) continue;
       warn("vms." + name + ".backup", notice::backup_scratch_decrypted(name, disk));
+    }
+  }
+
+  void check_access_groups() {
+    for (const auto& [name, binding] : config_.cluster.access_groups) {
+      const std::string path = "cluster.access.groups." + name;
+      if (name == kAdministratorGroup || name == kOperatorGroup) {
+        error(path, notice::access_group_reserved(name));
+      }
+      if (const auto problem = check_binding(binding)) error(path + ".vm_selector", *problem);
     }
   }
 

@@ -20,6 +20,7 @@
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
+#include "clusterd/model/config/roles.h"
 #include "clusterd/model/config/sites.h"
 #include "clusterd/model/config/utc_offsets.h"
 #include "clusterd/model/ids.h"
@@ -223,7 +224,8 @@ struct ClusterSettings {
   std::string time_zone{};   // such as Europe/Berlin, for windows and retention; empty: none
   UtcOffsets utc_offsets{};  // of `time_zone`, as the loader has read them
   ConditionSettings conditions{};
-  std::uint64_t backup_memory_per_node = 2ULL << 30;  // bytes, for concurrent jobs (J1)
+  std::uint64_t backup_memory_per_node = 2ULL << 30;   // bytes, for concurrent jobs (J1)
+  std::map<std::string, RoleBinding> access_groups{};  // by the name of a local group
 
   CLUSTERD_KEYS(Key("name", s.name, as::kName),
                 Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
@@ -247,7 +249,8 @@ struct ClusterSettings {
                 Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets),
                 Key("conditions", s.conditions),
                 Key("limits.backup_memory_per_node", s.backup_memory_per_node,
-                    as::size(1ULL << 20, limits::kMemory)));
+                    as::size(1ULL << 20, limits::kMemory)),
+                Key("access.groups", s.access_groups));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 
@@ -332,8 +335,7 @@ struct PlacementRules {
   std::set<std::string> anti_affinity;  // VM names
   std::set<std::string> affinity;       // VM names
   Preference prefer;
-  // Maps a node label to its accepted values. A node must match every label.
-  std::map<std::string, std::set<std::string>> node_selector;
+  LabelSelector node_selector;
   // A node label: `anti_affinity` then requires different values of it. Empty: different nodes.
   std::string anti_affinity_by;
 
@@ -461,7 +463,7 @@ struct VmSettings {
   std::optional<Duration> migration_timeout;    // overrides MigrationSettings::timeout
   Setting<BackupPolicy> backup;
   std::optional<std::string> description{};
-  Setting<std::map<std::string, std::string>> labels{};  // for `clusterctl --selector`
+  Setting<std::map<std::string, std::string>> labels{};  // for selectors and roles
 
   CLUSTERD_KEYS(Key("priority", s.priority, as::count(0, 1'000'000)),
                 Key("requires", s.requires_, as::kName), Key("state", s.state),

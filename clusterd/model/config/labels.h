@@ -18,15 +18,21 @@ namespace clusterd {
   return found == node->labels.end() ? nullptr : &found->second;
 }
 
-// Returns the first label of `node_selector` that the node does not match, or null if it matches
-// all of them. `node` is null for an undeclared node, which has no labels.
-[[nodiscard]] inline const std::string* unmatched_label(const PlacementRules& rules,
-                                                        const NodeDeclaration* node) {
-  for (const auto& [label, accepted] : rules.node_selector) {
-    const std::string* const value = label_value(node, label);
-    if (value == nullptr || !accepted.contains(*value)) return &label;
+// Returns the first label of `selector` that `labels` do not match, or null if they match all.
+[[nodiscard]] inline const std::string* unmatched_label(
+    const LabelSelector& selector, const std::map<std::string, std::string>& labels) {
+  for (const auto& [label, accepted] : selector) {
+    const auto found = labels.find(label);
+    if (found == labels.end() || !accepted.contains(found->second)) return &label;
   }
   return nullptr;
+}
+
+// The same for `node_selector`. `node` is null for an undeclared node, which has no labels.
+[[nodiscard]] inline const std::string* unmatched_label(const PlacementRules& rules,
+                                                        const NodeDeclaration* node) {
+  return node != nullptr ? unmatched_label(rules.node_selector, node->labels)
+                         : unmatched_label(rules.node_selector, {});
 }
 
 // Maps each value of the label to the names of the declared nodes that have it.

@@ -201,14 +201,14 @@ struct BackupResult {
   std::uint32_t points_removed = 0;       // by a prune
   std::optional<Duration> healthy_after;  // test: from the start of the copy until it passed
   std::vector<TestedCheck> checks;        // test
-  bool untouched = false;                 // a failed restore has certainly written nothing
+  bool untouched = false;                 // a failed restore or prune has certainly changed nothing
   // restore: the disks that have lost their backing chains, and the drives whose media are missing.
   // They become recorded changes of the VM (R31), and are not kept in the job's outcome.
   DeviceChanges devices;
-  std::optional<RemainingPoint> remaining;  // delete
-  std::optional<CopyMark> copied;           // copy
-  std::string parent{};                     // backup: the id of the point on which it has built
-  std::uint64_t bytes_compared = 0;         // backup: the part of `bytes_read` that was compared
+  std::optional<RemainingPoint> remaining;     // delete
+  std::optional<CopyMark> copied;              // copy
+  std::string parent{};                        // backup: the id of the point on which it has built
+  std::uint64_t bytes_compared = 0;            // backup: the part of `bytes_read` that was compared
   std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
   RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
 
@@ -293,7 +293,7 @@ struct RunBackupJob {
   std::set<std::string> kept_points;  // prune: the ids of points that stay in any case
   std::optional<CopyMark> copied;     // copy: from the last successful one
   ClusterId cluster{};  // a backup marks its point with this, and a prune removes no other points
-  ComparisonSchedule comparison{};  // backup
+  ComparisonSchedule comparison{};            // backup
   std::map<VmId, ExpectedPoints> expected{};  // scan
   bool count_blobs = false;                   // scan
 

@@ -202,7 +202,7 @@ inline constexpr std::size_t kQueuedJobLimit = 1024;
 
 struct BackupState {
   std::map<OpId, BackupJob> jobs;
-  std::map<VmId, VmBackups> vms;        // one for each declared VM that has a policy
+  std::map<VmId, VmBackups> vms;  // one for each declared VM that has a policy
   std::map<std::string, RepositoryState> repositories;  // one for each declared repository
   std::map<VmId, FreezeIntent> freezes;
 
@@ -227,10 +227,11 @@ struct BackupCommandEntry {
   std::optional<OpId> cancel;  // the job to cancel; with `task.vm`, all jobs of that VM instead
   std::uint64_t command = 0;
   std::string by;
+  std::optional<ConfigVersion> authorized_for{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.task, s.cancel, s.command, s.by);
+    f(s.task, s.cancel, s.command, s.by, s.authorized_for);
   }
 };
 

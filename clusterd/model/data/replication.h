@@ -77,7 +77,7 @@ struct KeptVm {
   // obsolete. Disks that were activated in this term or a later one must not be written.
   PlanGeneration term;
   ClusterTime since;
-  bool receives = true;  // false: deltas are refused, and the VM waits for its activation
+  bool receives = true;    // false: deltas are refused, and the VM waits for its activation
   bool has_point = false;  // as in PlanVm; it is in a journal unless the origin is `handed_over`
 
   template <class Self, class F>

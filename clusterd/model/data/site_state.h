@@ -245,7 +245,7 @@ struct SiteCommand {
   bool use_old_disks = false;          // resume: from diverged disks, or in a disputed plan
   bool dry_run = false;                // only checks, except for the confirmations
   bool wait = true;
-  bool force = false;  // switchover, failback: a replica may be older than the plan's RPO
+  bool force = false;   // switchover, failback: a replica may be older than the plan's RPO
   bool newest = false;  // failover: each VM's newest point, even if the plan has shared instants
 
   template <class Self, class F>

@@ -112,10 +112,11 @@ struct SiteTestRequest {
   std::optional<ClusterTime> point{};
   bool keep = false;
   bool dry_run = false;
+  bool wait = true;  // false: the reply to a new test only names its task
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.plan, s.end, s.point, s.keep, s.dry_run);
+    f(s.plan, s.end, s.point, s.keep, s.dry_run, s.wait);
   }
 };
 

@@ -34,8 +34,8 @@ struct UndeclaredDomain {
 };
 inline constexpr std::size_t kUndeclaredLimit = 250;  // per node; further domains are not reported
 
-// The votes of one node, as its own Corosync reports them. They serve only status and forecasts;
-// the protocol uses the votes in ActiveView.
+// The votes of one node, as its own Corosync reports them. They serve the status, forecasts and
+// rule R22. The rest of the protocol uses the votes in ActiveView.
 struct VoteStatus {
   std::uint32_t votes = 0;
   std::uint32_t quorum = 0;        // votes that this node needs for quorum; 0: not reported yet

@@ -83,6 +83,8 @@ inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op
       sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}, true}),
       sample_of(LocksReleased{vm, op, {"192.0.2.1:0/7"}, "Permission denied"}),
       sample_of(CancelTaskEntry{{op, 1}, 9, "root"}),
+      sample_of(CredentialCommandEntry{
+          {"ci", {CredentialKind::token, {Role::operator_, {{"team", {"shop"}}}}, "0f"}}, 9}),
       sample_of(ExpireTask{{op}}),
       sample_of(EndDrain{{op}, {TaskOutcome::succeeded}}),
       sample_of(GuestRebooted{vm, "its watchdog device triggered a reset"})};

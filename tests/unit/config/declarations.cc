@@ -133,6 +133,20 @@ void expect_errors(const std::string& yaml, const std::vector<std::string>& expe
 
 }  // namespace
 
+TEST_CASE("a group's role is rejected if it would be less limited than it looks") {
+  const auto errors = [](const std::string& group) {
+    Folder folder;
+    folder.write("lab.yaml", "cluster: { name: a, access: { groups: { " + group + " } } }\n");
+    return Read(folder).lines.size();
+  };
+  CHECK(errors("shop: { role: operator, vm_selector: { team: [a, b] } }") == 0);
+  CHECK(errors("shop: { role: operator, vm_selector: null }") == 1);
+  CHECK(errors("shop: { role: operator, vm_selector: { team: [] } }") == 1);
+  CHECK(errors("shop: { role: operator, vm_selector: { node: n1 } }") == 1);
+  CHECK(errors("shop: { role: administrator, vm_selector: { team: a } }") == 1);
+  CHECK(errors("clusterd-operator: { role: operator, vm_selector: { team: a } }") == 1);
+}
+
 TEST_CASE("declarations: the keys of every section are read") {
   Folder folder;
   folder.write(

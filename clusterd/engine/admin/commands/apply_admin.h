@@ -18,6 +18,7 @@ std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const ClusterCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const PairSiteEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const AcceptState& body);
+std::optional<Notice> on(ApplyContext& entry, const CredentialCommandEntry& body);
 
 // Returns why the VM cannot be migrated, regardless of capacity, or nullopt. Precondition:
 // `state` contains the VM.

@@ -186,6 +186,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             request_job(context, event, entry_for(state, request), follow_task(request.wait));
           },
           [&](const PairSite& request) { enqueue(context, event, PairSiteEntry{request}); },
+          [&](const CredentialCommand& request) {
+            enqueue(context, event, CredentialCommandEntry{request});
+          },
           [&](const CancelBackup& request) {
             request_job(context, event, entry_for(state, request), {});
           },
@@ -194,7 +197,7 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
               return context.emit(Reply{client, preview_site_test(state, request)});
             }
             enqueue(context, event, SiteTestCommand{request},
-                    WaitForTask{request.end ? TaskGoal::end : TaskGoal::result});
+                    request.end ? WaitForTask{TaskGoal::end} : follow_task(request.wait));
           },
           [&](const CancelTask& request) {
             enqueue(context, event, CancelTaskEntry{request.id},
@@ -389,6 +392,9 @@ RequestTracker::Command* RequestTracker::enqueue(StepContext& context, const Cli
           entry.command = id;
           entry.by = event.user;
         }
+        if constexpr (requires { entry.authorized_for; }) {
+          entry.authorized_for = event.authorized_for;
+        }
       },
       body);
   return &(commands_[id] = Command{event.client, std::move(body), condition, Proposing{}, {}});
@@ -505,6 +511,7 @@ std::optional<ControlReply> RequestTracker::poll(StepContext& context, Command& 
   auto& reply = std::get<ControlReply>(outcome);
   const bool lasting = std::holds_alternative<ChangeConfiguration>(command.body) ||
                        std::holds_alternative<VmCommandEntry>(command.body) ||
+                       std::holds_alternative<CredentialCommandEntry>(command.body) ||
                        std::holds_alternative<ClusterCommandEntry>(command.body);
   if (lasting && state.view.authority == Authority::restricted && reply.code == ReplyCode::done) {
     reply.notices.push_back(notice::request_minority_only());

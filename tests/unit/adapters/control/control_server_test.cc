@@ -8,11 +8,17 @@
 #include <unistd.h>
 
 #include <condition_variable>
+#include <future>
 #include <set>
 
 #include "clusterd/adapters/control/control_client.h"
 #include "clusterd/adapters/control/peer_rights.h"
+#include "clusterd/adapters/metrics/metrics_exporter.h"
+#include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/daemon/control_service.h"
+#include "clusterd/notices/access.h"
 #include "clusterd/notices/core.h"
+#include "tests/support/access_table.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -164,71 +170,117 @@ ApplyConfiguration dry_run(std::size_t bytes = 1) {
   return apply;
 }
 
-TEST_CASE("control: every request type is accepted from exactly the roles in this table") {
-  struct Row {
-    ControlRequest request;
-    bool root, administrator, user;
-  };
-  const std::vector<Row> table = {
-      {GetStatus{}, true, true, true},
-      {GetConfiguration{}, true, true, true},
-      {ExplainVm{}, true, true, true},
-      {GetHistory{}, true, true, true},
-      {GetFailovers{}, true, true, true},
-      {WhatIf{}, true, true, true},
-      {CheckPlan{}, true, true, true},
-      {dry_run(), true, true, false},
-      {ExportConfiguration{}, true, true, false},
-      {ExportDomain{}, true, true, false},
-      {DescribeDomain{}, true, true, false},
-      {GetDiagnostics{}, true, true, false},
-      {TestFencing{}, true, true, false},
-      {InitCluster{}, true, true, false},
-      {ApplyConfiguration{}, true, true, false},
-      {VmCommand{}, true, true, false},
-      {NodeCommand{}, true, true, false},
-      {ClusterCommand{}, true, true, false},
-      {RecoverCluster{}, true, true, false},
-      {BackupCommand{}, true, true, false},
-      {CancelBackup{}, true, true, false},
-      {GetTasks{}, true, true, true},
-      {CancelTask{}, true, true, false},
-      {SiteTestRequest{"shop"}, true, true, false},
-      {PairSite{"south"}, true, true, false},
-      {SiteCommand{"shop"}, true, true, false},
-      {RestoreRequest{}, true, true, false},
-  };
-  Service service;
-  std::set<std::size_t> types;
-  for (const Row& row : table) {
-    types.insert(row.request.index());
-    for (const auto& [who, permitted] : {std::pair(kRoot, row.root), std::pair(kUser, row.user),
-                                         std::pair(kAdministrator, row.administrator)}) {
-      INFO("request type " << row.request.index() << " from uid " << who.uid);
-      const Seen before = service.seen();
-      CHECK(service.ask(who, row.request).code ==
-            (permitted ? ReplyCode::done : ReplyCode::rejected));
-      const Seen after = service.seen();
-      CHECK(after.requests.size() - before.requests.size() == (permitted ? 1 : 0));
-      if (!permitted) CHECK(after.faults.back() == ClientFault::not_permitted);
+// The daemon's ControlService on test::access_state(), with a main loop that accepts every request.
+class ServiceWithRoles {
+ public:
+  // The groups with the ids 1 to 4 on every Debian system get the roles, in the order of test::Who.
+  static Identity identity_of(test::Who who) { return {60000, 1 + static_cast<gid_t>(who)}; }
+
+  ServiceWithRoles() {
+    REQUIRE(::chmod(folder_.path.c_str(), 0755) == 0);
+    const std::array groups{"daemon", "bin", "sys", "adm"};
+    for (const auto& [who, principal] : test::access_principals()) {
+      state_.config.cluster.access_groups[groups.at(static_cast<std::size_t>(who))] =
+          principal.bindings.front();
     }
-    // The main loop never handles a request of an unprivileged user.
-    if (row.user) CHECK(classify(row.request).kind == RequestKind::state_query);
+    node_daemon::ControlService::Hooks hooks;
+    hooks.make_cache = [this] {
+      const auto source = [this] { return StateCache::Source{state_, {}, state_.time}; };
+      return std::make_unique<StateCache>(*loop_, source, kTimeout);
+    };
+    hooks.consume = [this](Event event) {
+      const auto* request = std::get_if<ClientRequest>(&event);
+      if (request == nullptr) return;
+      ++consumed;
+      bound_to_version = request->authorized_for == state_.config.version;
+      service_->reply(request->client, {});
+    };
+    hooks.warn = [](const std::string&) {};
+    hooks.state = [this]() -> const ClusterState& { return state_; };
+    service_.emplace(*loop_, metrics_, audit_, folder_.path, hooks);
+    service_->update_access(state_);
+    REQUIRE(service_->start().ok());
+    thread_ = std::thread([this] { loop_->run(); });
   }
-  INFO("a new request type needs a row here and in SECURITY.md");
+  ~ServiceWithRoles() {
+    loop_->post([this] { loop_->stop(); });
+    thread_.join();
+  }
+
+  ControlReply ask(Identity who, const ControlRequest& request) const {
+    const ActingAs acting(who);
+    const auto client = ControlClient::connect(folder_.path, kTimeout);
+    REQUIRE((client.ok() && client.value()->send(request, kTimeout).ok()));
+    return Service::next_reply(*client.value());
+  }
+
+  RequestGateway& gateway() { return *service_; }
+
+  std::atomic<int> consumed = 0;
+  std::atomic<bool> bound_to_version = false;
+
+ private:
+  test::TemporaryFolder folder_;
+  ClusterState state_ = test::access_state();
+  std::unique_ptr<qb::MainLoop> loop_ = qb::MainLoop::create().value();
+  metrics::MetricsExporter metrics_{"test"};
+  audit::AuditTrail audit_{*loop_, {folder_.path + "/audit.sqlite", "n1"}};
+  std::optional<node_daemon::ControlService> service_;
+  std::thread thread_;
+};
+
+TEST_CASE("control: every request is accepted from exactly the roles in the access table") {
+  using test::Who;
+  std::vector clients{std::pair(kRoot, Who::administrator), std::pair(kUser, Who::reader)};
+  for (const auto& one : test::access_principals()) {
+    clients.emplace_back(ServiceWithRoles::identity_of(one.who), one.who);
+  }
+  ServiceWithRoles service;
+  std::set<std::size_t> types;
+  for (const test::AccessCase& row : test::access_cases()) {
+    types.insert(row.request.index());
+    const RequestKind kind = classify(row.request).kind;
+    for (const auto& [identity, who] : clients) {
+      INFO(row.name << ", from gid " << identity.gid);
+      service.consumed = 0;
+      const ControlReply reply = service.ask(identity, row.request);
+      const bool denied = reply.code == ReplyCode::rejected && reply.payload.empty() &&
+                          reply.notices.at(0) == notice::access_denied;
+      CHECK(denied != row.permits(who));
+      if (denied) {
+        CHECK(service.consumed.load() == 0);
+      } else if (kind == RequestKind::change) {
+        CHECK(service.consumed.load() == 1);
+        CHECK(service.bound_to_version.load() == (who != Who::administrator));
+      }
+    }
+    // The main loop never handles a request of a reader.
+    if (row.permits(Who::reader)) CHECK(kind == RequestKind::state_query);
+  }
+  INFO("a new request type needs a row in the access table and in SECURITY.md");
   CHECK(types.size() == std::variant_size_v<ControlRequest>);
+}
+
+TEST_CASE("control: a submitted command is denied if its credential is gone when its turn comes") {
+  std::promise<ControlReply> reply;
+  ServiceWithRoles service;
+  const Principal revoked{"token ci", {RoleBinding{Role::administrator}}, "::1", OpId{}};
+  service.gateway().submit(revoked, VmCommand{"own"},
+                           [&](const ControlReply& last) { reply.set_value(last); });
+  CHECK(reply.get_future().get().notices.at(0) == notice::access_denied);
+  CHECK(service.consumed.load() == 0);
 }
 
 TEST_CASE("control: the peer is identified by the kernel's credentials") {
   Service service;
   for (const Identity who : {kRoot, kAdministrator, kUser}) service.ask(who, GetStatus{});
   const auto peers = service.seen().peers;
-  CHECK(peers.at(0).role == Role::root);
-  CHECK(peers.at(1).role == Role::administrator);
-  CHECK(peers.at(2).role == Role::user);
+  CHECK(peers.at(0).client_class == ClientClass::root);
+  CHECK(peers.at(1).client_class == ClientClass::administrator);
+  CHECK(peers.at(2).client_class == ClientClass::reader);
   CHECK(peers.at(2).uid == kUser.uid);
   CHECK(peers.at(2).pid == ::getpid());
-  CHECK(role_of(kAdministrator.uid, kAdministrator.gid, "no such group") == Role::user);
+  CHECK(groups_of(kAdministrator.uid, kAdministrator.gid) == std::set<std::string>{kGroup});
 }
 
 TEST_CASE("control: only root and the group can open the admin socket") {
@@ -314,7 +366,7 @@ TEST_CASE("control: invalid messages are rejected and counted") {
 TEST_CASE("control: the connections of one user, or of one role, do not lock others out") {
   Service service(ControlReply{}, {.request_timeout = Duration(600'000)});
   std::vector<Client> idle;
-  const auto exhaust = [&](Identity who, Role role) {
+  const auto exhaust = [&](Identity who, ClientClass role) {
     const RoleLimits limits = limits_of(role);
     for (std::size_t open = 0; open < limits.connections; ++who.uid) {
       for (std::size_t i = 0; i < limits.connections_per_uid; ++i, ++open) {
@@ -324,8 +376,8 @@ TEST_CASE("control: the connections of one user, or of one role, do not lock oth
     }
     CHECK_FALSE(service.connect(who));
   };
-  exhaust({61000, kUser.gid}, Role::user);
-  exhaust(kAdministrator, Role::administrator);
+  exhaust({61000, kUser.gid}, ClientClass::reader);
+  exhaust(kAdministrator, ClientClass::administrator);
   CHECK(service.ask(kRoot, VmCommand{}).code == ReplyCode::done);
   for (const ClientFault fault : service.seen().faults) {
     CHECK(fault == ClientFault::too_many_clients);
@@ -349,7 +401,7 @@ TEST_CASE("control: a client is dropped if it does not complete its request or r
 }
 
 TEST_CASE("control: the unread replies of one user are limited, and other users are served") {
-  const std::string json(limits_of(Role::user).buffered_bytes_per_uid, 'j');
+  const std::string json(limits_of(ClientClass::reader).buffered_bytes_per_uid, 'j');
   Service service(ControlReply{.payload = json}, {.reply_timeout = Duration(600'000)});
   const Client first = service.send(kUser, GetStatus{});
   const Client second = service.send(kUser, GetStatus{});

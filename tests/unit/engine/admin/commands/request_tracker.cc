@@ -29,8 +29,9 @@ class ProposingNode final : public FakeContext {
       : FakeContext(shared, {NodeId(id), {}, {}, Incarnation(std::uint64_t{id} * 1000)}),
         shared_(shared) {}
 
-  void request(ControlRequest what) {
-    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice"}, {}, replication);
+  void request(ControlRequest what, std::optional<ConfigVersion> authorized_for = {}) {
+    tracker_.on(*this, ClientRequest{ClientId(1), std::move(what), "alice", authorized_for}, {},
+                replication);
     step();
   }
   // Reconciles until the tracker requests no immediate step.
@@ -112,6 +113,15 @@ struct Proposers : ClusterBuilder {
 };
 
 }  // namespace
+
+TEST_CASE_METHOD(Proposers, "an operator's entry is bound to the configuration that permitted it") {
+  stopped("spare", gib(1));
+  first.request(start_request("spare"), state().config.version);
+  state().config.version = state().config.version.next();
+  first.deliver_all();
+  CHECK(first.reply.value().code == ReplyCode::rejected);
+  CHECK_FALSE(started("spare"));
+}
 
 TEST_CASE_METHOD(Proposers, "proposals: of two starts that fit only separately, one is admitted") {
   stopped("a", gib(4));
