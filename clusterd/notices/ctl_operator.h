@@ -41,8 +41,8 @@ CLUSTERD_NOTICE(
     "The editor failed, so nothing was applied. Set VISUAL or EDITOR to choose another");
 CLUSTERD_NOTICE(ctl_edit_unchanged, (), "The file is unchanged or empty, so nothing was applied");
 CLUSTERD_NOTICE(ctl_edit_conflict, (),
-                "The configuration was changed while the editor was open, so nothing was applied. "
-                "Run `clusterctl edit` again");
+                "The configuration was changed in the meantime, so nothing was applied. "
+                "Run the command again");
 CLUSTERD_NOTICE(ctl_edit_kept, (file), "Your changes are saved in {file}");
 CLUSTERD_NOTICE(ctl_batch_confirmation, (), "--not-on is a confirmation, and takes exactly one VM");
 CLUSTERD_NOTICE(ctl_batch_unmanaged, (vm), "{vm} was skipped because it is unmanaged");

@@ -145,6 +145,12 @@ groups:
           summary: "{{ $labels.instance }} cannot read the sensors of its BMC"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSensorsUnreadable.html
 
+      - alert: ClusterdAuditFailing
+        expr: clusterd:alarm{runbook="AuditFailing"}
+        annotations:
+          summary: "clusterd on {{ $labels.instance }} cannot write its audit trail or configuration history"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdAuditFailing.html
+
       - alert: ClusterdPacemakerRunning
         expr: clusterd:alarm{runbook="PacemakerRunning"}
         annotations:

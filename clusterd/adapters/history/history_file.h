@@ -8,9 +8,8 @@
 #include <mutex>
 #include <string>
 
+#include "clusterd/adapters/history/database.h"
 #include "clusterd/ports/archive.h"
-
-struct sqlite3;
 
 namespace clusterd::history {
 
@@ -32,17 +31,10 @@ class HistoryFile final : public Archive {
                                                       std::uint64_t end) override;
 
  private:
-  struct Close {
-    void operator()(sqlite3* database) const;
-  };
-  using Database = std::unique_ptr<sqlite3, Close>;
-
   HistoryFile(Database database, std::uint64_t last);
-  [[nodiscard]] static Result<std::unique_ptr<HistoryFile>> try_open(const std::string& file,
-                                                                     bool& damaged);
 
   std::mutex mutex_;  // guards database_
-  const Database database_;
+  Database database_;
   const std::uint64_t last_;
 };
 

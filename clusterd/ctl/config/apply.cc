@@ -4,15 +4,16 @@
 #include <algorithm>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/config/root_commands.h"
 #include "clusterd/ctl/cluster/forecast.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/config/config_history.h"
 #include "clusterd/ctl/config/config_yaml.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/remote.h"
-#include "clusterd/ctl/core/root_commands.h"
 #include "clusterd/ctl/vm/xml_changes.h"
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/model/config/merge.h"
@@ -63,7 +64,7 @@ Json root_commands_json(const Declarations& applied, const Json& changes) {
   std::vector<std::string> changed;
   for (const Json& change : changes) changed.push_back(field(change, "path"));
   Json commands = Json::array();
-  for (const RootCommand& one : root_commands(applied, changed)) {
+  for (const auto& one : config::root_commands(applied, changed)) {
     commands.push_back({{"path", one.path}, {"command", one.command}});
   }
   return commands;
@@ -72,8 +73,7 @@ Json root_commands_json(const Declarations& applied, const Json& changes) {
 std::string format_review(const Json& json) {
   if (json.at("changes").empty()) return "No changes\n";
   const auto review = read_report<ConfigurationReview>(json);
-  std::string text;
-  for (const Json& change : json.at("changes")) text += format_change(change);
+  std::string text = format_changes(json.at("changes"));
   for (const auto& [vm, profile] : review.through_profile) {
     text += fmt::format("~ {}: changed by profile {}\n", vm, profile);
   }
@@ -152,6 +152,17 @@ int apply_edited_file(const Options& options, const std::string& file, ConfigVer
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
   return review_and_apply(options, std::move(request), loaded, false, warnings, base);
+}
+
+int apply_rollback(const Options& options, const Rollback& rollback, bool dry_run) {
+  return review_and_apply(options, rollback.request, {}, dry_run, rollback.kept,
+                          rollback.request.base);
+}
+
+std::string format_changes(const Json& changes) {
+  std::string text;
+  for (const Json& change : changes) text += format_change(change);
+  return text;
 }
 
 Commands apply_commands() {

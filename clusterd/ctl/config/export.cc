@@ -1,6 +1,7 @@
 // `clusterctl config export`: writes the stored configuration as files that `apply` reads.
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/ctl/config/config_check.h"
+#include "clusterd/ctl/config/config_history.h"
 #include "clusterd/ctl/config/config_schema.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/config_errors.h"
@@ -10,8 +11,9 @@
 namespace clusterd::ctl {
 namespace {
 
-int export_to(const Options& options, const std::string& directory) {
-  const auto stored = fetch_configuration(options);
+int export_to(const Options& options, const std::string& directory,
+              std::optional<std::uint64_t> version) {
+  const auto stored = fetch_version(options, version);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return finish(options, *failed);
   const auto& config = std::get<Configuration>(stored);
   // VM names become file names, and a client other than clusterctl may have declared them.
@@ -34,16 +36,21 @@ int export_to(const Options& options, const std::string& directory) {
 
 Commands export_commands() {
   static std::string directory;
-  const Command export_files{"export",
-                             "Write the stored configuration as files that `apply` can read",
-                             {{.name = "--to",
-                               .target = &directory,
-                               .help = "Output directory, created if necessary",
-                               .required = true}},
-                             [](const Options& options) { return export_to(options, directory); }};
+  static std::optional<std::uint64_t> version;
+  const Command export_files{
+      "export",
+      "Write the stored configuration as files that `apply` can read",
+      {{.name = "--to",
+        .target = &directory,
+        .help = "Output directory, created if necessary",
+        .required = true},
+       {"--at", &version, "Export this version from `config history`"}},
+      [](const Options& options) { return export_to(options, directory, version); }};
   return {{.name = "config",
-           .help = "Export the stored configuration, check files, or print their schema",
-           .subcommands = {export_files, config_check_command(), config_schema_command()}}};
+           .help = "Export, compare or roll back the configuration, or check files",
+           .subcommands = {export_files, config_history_command(), config_diff_command(),
+                           config_rollback_command(), config_check_command(),
+                           config_schema_command()}}};
 }
 
 }  // namespace clusterd::ctl

@@ -7,6 +7,7 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
+#include "clusterd/ctl/status/audit.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -66,6 +67,17 @@ int follow_history(const Options& options, GetHistory query) {
 
 }  // namespace
 
+std::optional<ControlReply> parse_period(const std::string& since, const std::string& until,
+                                         std::optional<ClusterTime>& from,
+                                         std::optional<ClusterTime>& to) {
+  for (const auto& [text, time] : {std::pair(since, &from), {until, &to}}) {
+    *time = parse_time_or_age(text);
+    if (*time || text.empty()) continue;
+    return ControlReply{ReplyCode::usage, {notice::ctl_history_time_invalid(text)}};
+  }
+  return std::nullopt;
+}
+
 Commands history_commands() {
   static GetHistory query;
   static std::optional<std::uint64_t> after;
@@ -74,10 +86,8 @@ Commands history_commands() {
   static std::string until;
   static bool follow = false;
   const auto history = [](const Options& options) {
-    for (const auto& [text, time] : {std::pair(since, &query.since), {until, &query.until}}) {
-      *time = parse_time_or_age(text);
-      if (*time || text.empty()) continue;
-      return finish(options, {ReplyCode::usage, {notice::ctl_history_time_invalid(text)}});
+    if (const auto failed = parse_period(since, until, query.since, query.until)) {
+      return finish(options, *failed);
     }
     if (const auto failed = check_known_names(options, query.vm, query.node)) {
       return finish(options, *failed);

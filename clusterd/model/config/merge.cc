@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "clusterd/model/admin.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/config.h"
 
@@ -74,6 +75,18 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   });
   if (has_new_xml) merged.domain_xml.overlay(declared.domain_xml);
   return merged;
+}
+
+Configuration with_deletions(Configuration config, const ChangeConfiguration& change) {
+  for (const auto& name : change.delete_vms) config.vms.erase(name);
+  for (const auto& name : change.delete_nodes) config.nodes.erase(name);
+  for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
+  for (const auto& name : change.delete_profiles) config.profiles.erase(name);
+  for (const auto& name : change.delete_resources) config.resources.erase(name);
+  for (const auto& name : change.delete_repositories) config.repositories.erase(name);
+  for (const auto& name : change.delete_sites) config.sites.erase(name);
+  for (const auto& name : change.delete_recovery_plans) config.recovery_plans.erase(name);
+  return config;
 }
 
 Notice summarize_changes(const Configuration& before, const Configuration& after) {

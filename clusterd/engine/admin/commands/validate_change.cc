@@ -72,18 +72,6 @@ void erase_unused_xml(const Configuration& before, const Declarations& upsert,
   erase_if(next.domain_xml, [&](const auto& xml) { return unused.contains(xml.first); });
 }
 
-Configuration with_deletions(Configuration config, const ChangeConfiguration& change) {
-  for (const auto& name : change.delete_vms) config.vms.erase(name);
-  for (const auto& name : change.delete_nodes) config.nodes.erase(name);
-  for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
-  for (const auto& name : change.delete_profiles) config.profiles.erase(name);
-  for (const auto& name : change.delete_resources) config.resources.erase(name);
-  for (const auto& name : change.delete_repositories) config.repositories.erase(name);
-  for (const auto& name : change.delete_sites) config.sites.erase(name);
-  for (const auto& name : change.delete_recovery_plans) config.recovery_plans.erase(name);
-  return config;
-}
-
 // Returns the errors that follow from the cluster state and not from the configuration alone.
 std::vector<Finding> check_against_state(const ClusterState& state,
                                          const ChangeConfiguration& change) {

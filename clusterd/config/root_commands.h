@@ -1,4 +1,4 @@
-// Finds the programs that a declaration makes the nodes run as root, for `apply --dry-run`.
+// Finds the programs that a declaration makes the nodes run as root.
 #pragma once
 
 #include <string>
@@ -6,7 +6,7 @@
 
 #include "clusterd/model/config/declarations.h"
 
-namespace clusterd::ctl {
+namespace clusterd::config {
 
 struct RootCommand {
   std::string path;                  // of the key, as in the changes of a review
@@ -22,4 +22,4 @@ struct RootCommand {
 [[nodiscard]] std::vector<RootCommand> root_commands(const Declarations& declarations,
                                                      const std::vector<std::string>& changed);
 
-}  // namespace clusterd::ctl
+}  // namespace clusterd::config

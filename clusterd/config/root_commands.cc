@@ -1,4 +1,4 @@
-#include "clusterd/ctl/core/root_commands.h"
+#include "clusterd/config/root_commands.h"
 
 #include <algorithm>
 #include <pugixml.hpp>
@@ -6,7 +6,7 @@
 
 #include "clusterd/domain/foreign_domain.h"
 
-namespace clusterd::ctl {
+namespace clusterd::config {
 namespace {
 
 std::vector<std::string> with_options(const std::string& program,
@@ -107,4 +107,4 @@ std::vector<RootCommand> root_commands(const Declarations& declarations,
   return found;
 }
 
-}  // namespace clusterd::ctl
+}  // namespace clusterd::config

@@ -1,4 +1,4 @@
-#include "clusterd/ctl/core/root_commands.h"
+#include "clusterd/config/root_commands.h"
 
 #include "tests/support/catch.h"
 #include "tests/support/domain_text.h"
@@ -6,7 +6,7 @@
 namespace root_commands_test {
 
 using namespace clusterd;
-using namespace clusterd::ctl;
+using namespace clusterd::config;
 
 TEST_CASE("root commands: those of the changed objects are listed with their arguments") {
   Declarations all;

@@ -1,0 +1,124 @@
+#include "clusterd/ctl/config/config_history.h"
+
+#include "clusterd/codec/json_config.h"
+#include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/table.h"
+#include "clusterd/domain/xml_diff.h"
+#include "clusterd/model/serialization.h"
+#include "clusterd/model/vm/definition.h"
+#include "clusterd/notices/audit.h"
+#include "clusterd/notices/ctl.h"
+
+namespace clusterd::ctl {
+namespace {
+
+using VersionNumber = std::optional<std::uint64_t>;
+
+std::string format_versions(const Json& json) {
+  Table table({"VERSION", "TIME", "BY", "CHANGES"});
+  for (const Json& one : json.at("versions")) {
+    table.add({field(one, "version"), field(one, "at"), or_dash(field(one, "by")),
+               or_dash(field(one, "changes"))});
+  }
+  return table.str() + "\n" + render(notice::config_history_scope(field(json, "node"))) + "\n";
+}
+
+// Returns the exit code of `use`. By default, `to` is the current version, and `from` precedes it.
+int with_versions(const Options& options, VersionNumber from, VersionNumber to,
+                  const std::function<int(const Configuration&, const Configuration&)>& use) {
+  const auto second = fetch_version(options, to);
+  if (const auto* failed = std::get_if<ControlReply>(&second)) return finish(options, *failed);
+  const auto& later = std::get<Configuration>(second);
+  const auto first =
+      fetch_version(options, from.value_or(std::max<std::uint64_t>(later.version.value, 1) - 1));
+  if (const auto* failed = std::get_if<ControlReply>(&first)) return finish(options, *failed);
+  return use(std::get<Configuration>(first), later);
+}
+
+int print_version_diff(const Options& options, const Configuration& from, const Configuration& to) {
+  const Json changes = Json::parse(changes_json(from, to, domain::xml_diff));
+  if (options.json) {
+    print_json({{"from", from.version.value}, {"to", to.version.value}, {"changes", changes}});
+  } else {
+    print_text(changes.empty() ? "No changes\n" : format_changes(changes));
+  }
+  return 0;
+}
+
+int roll_back(const Options& options, bool dry_run, bool confirmed, const Configuration& earlier,
+              const Configuration& current) {
+  // The daemon rejects a new XML that names a disk which the running VM has left.
+  std::set<std::string> switched;
+  for (const auto& [name, vm] : current.vms) {
+    if (!earlier.vms.contains(name) || earlier.vms.at(name).domain.xml == vm.domain.xml) continue;
+    const ControlReply reply = send_request(options, ExportDomain{name});
+    if (reply.code != ReplyCode::done) return finish(options, reply);
+    const auto exported = from_bytes<ExportedDomain>(reply.payload);
+    if (!exported) return reject(options, notice::ctl_reply_unreadable());
+    for (const auto& [key, device] : exported->changes) {
+      if (key.starts_with(kDiskKey)) switched.insert(name);
+    }
+  }
+  const Rollback rollback = plan_rollback(current, earlier, switched);
+  if (dry_run || confirmed || rollback.changes_nothing()) {
+    return apply_rollback(options, rollback, dry_run);
+  }
+  // The review shows commands, whose passwords must not reach the log of a script.
+  if (!options.terminal || options.json) return reject(options, notice::rollback_unconfirmed());
+  if (const int code = apply_rollback(options, rollback, true); code != 0) return code;
+  const std::string entered = prompt(options, "Apply these changes? [y/N] ");
+  if (entered != "y" && entered != "yes") return reject(options, notice::rollback_unconfirmed());
+  ControlReply applied = send_request(options, rollback.request);
+  if (applied.code == ReplyCode::done) {
+    applied.notices.push_back(notice::ctl_apply_done(current.version.value + 1));
+  }
+  return finish(options, applied);
+}
+
+}  // namespace
+
+std::variant<Configuration, ControlReply> fetch_version(const Options& options,
+                                                        VersionNumber version) {
+  if (!version) return fetch_configuration(options);
+  const ControlReply reply =
+      send_request(options, GetConfigurationHistory{ConfigVersion(*version)});
+  if (reply.code != ReplyCode::done) return reply;
+  if (auto config = from_bytes<Configuration>(reply.payload)) return std::move(*config);
+  return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
+}
+
+Command config_history_command() {
+  return {
+      "history", "List the earlier versions of the configuration", {}, [](const Options& options) {
+        return run_query(options, GetConfigurationHistory{}, format_versions);
+      }};
+}
+
+Command config_diff_command() {
+  static VersionNumber from;
+  static VersionNumber to;
+  return {"diff",
+          "Show the differences between two versions of the configuration",
+          {{"from", &from, "The first version (default: the previous one)"},
+           {"to", &to, "The second version (default: the current one)"}},
+          [](const Options& options) {
+            return with_versions(options, from, to, std::bind_front(print_version_diff, options));
+          }};
+}
+
+Command config_rollback_command() {
+  static VersionNumber version;
+  static bool dry_run = false;
+  static bool confirmed = false;
+  return {"rollback",
+          "Return to an earlier configuration, but keep the current disks and access",
+          {{"version", &version, "A version from `config history`", true},
+           {"--dry-run", &dry_run, "Only show the changes and their consequences"},
+           {"--yes", &confirmed, "Do not ask for a confirmation"}},
+          [](const Options& options) {
+            return with_versions(options, version, {},
+                                 std::bind_front(roll_back, options, dry_run, confirmed));
+          }};
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,23 @@
+// `clusterctl config history`, `config diff` and `config rollback`.
+#pragma once
+
+#include "clusterd/ctl/config/rollback.h"
+#include "clusterd/ctl/core/command.h"
+
+namespace clusterd::ctl {
+
+[[nodiscard]] Command config_history_command();
+[[nodiscard]] Command config_diff_command();
+[[nodiscard]] Command config_rollback_command();
+
+// Returns that version of the configuration, or else the current one, or the failed reply.
+[[nodiscard]] std::variant<Configuration, ControlReply> fetch_version(
+    const Options& options, std::optional<std::uint64_t> version);
+
+// Returns the result of changes_json() as `apply` prints it.
+[[nodiscard]] std::string format_changes(const Json& changes);
+// Does what `apply` does for the request of a rollback, unless the configuration has changed since
+// it was planned. Returns the exit code.
+[[nodiscard]] int apply_rollback(const Options& options, const Rollback& rollback, bool dry_run);
+
+}  // namespace clusterd::ctl

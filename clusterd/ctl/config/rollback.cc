@@ -1,0 +1,287 @@
+#include "clusterd/ctl/config/rollback.h"
+
+#include <algorithm>
+#include <pugixml.hpp>
+#include <sstream>
+
+#include "clusterd/domain/domain.h"
+#include "clusterd/domain/xml_diff.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/audit.h"
+
+namespace clusterd::ctl {
+namespace {
+
+// Everything through which a guest can reach persistent data, and the passwords of its consoles.
+constexpr const char* kFixedElements =
+    "domain/devices/*[self::disk or self::filesystem or self::hostdev or self::lease or self::tpm "
+    "or self::pstore or self::memory[source/path] or self::graphics[@passwd]] | "
+    "domain/os/*[self::nvram or self::varstore or self::loader or self::cmdline] | "
+    "domain/*[contains(name(), ':') or @xmlns]";
+
+std::string printed_xml(const pugi::xml_node& node) {
+  std::ostringstream text;
+  node.print(text, "  ", pugi::format_indent | pugi::format_attribute_single_quote);
+  return text.str();
+}
+
+// Returns the fixed elements of a domain, without the tuning of its disks.
+std::string fixed_part(const pugi::xml_document& document) {
+  pugi::xml_document part;
+  pugi::xml_node root = part.append_child("fixed");
+  auto selected = document.select_nodes(kFixedElements);
+  selected.sort();
+  for (const pugi::xpath_node& one : selected) root.append_copy(one.node());
+  for (pugi::xml_node disk : root.children("disk")) {
+    disk.append_attribute("format") = disk.child("driver").attribute("type").value();
+    disk.remove_child("driver");
+    disk.remove_child("iotune");
+  }
+  return printed_xml(part);
+}
+
+// Returns whether one disk can replace the other without a conflict with further devices.
+bool has_same_slot(const pugi::xml_node& a, const pugi::xml_node& b) {
+  const auto slot = [](const pugi::xml_node& disk) {
+    std::string xml = "<slot>";
+    for (const char* child : {"target", "address", "boot"}) xml += printed_xml(disk.child(child));
+    return xml + disk.child("driver").attribute("iothread").value() + "</slot>";
+  };
+  return domain::xml_diff(slot(a), slot(b)).empty();
+}
+
+// Returns `earlier` with the disks of `current`, or nullopt if other fixed elements differ.
+std::optional<std::string> with_current_disks(const std::string& earlier,
+                                              const std::string& current) {
+  pugi::xml_document result;
+  pugi::xml_document now;
+  constexpr unsigned kParse = pugi::parse_default | pugi::parse_comments;
+  if (!result.load_string(earlier.c_str(), kParse) || !now.load_string(current.c_str(), kParse)) {
+    return std::nullopt;
+  }
+  const auto is_safe = [&] {
+    return domain::xml_diff(fixed_part(result), fixed_part(now)).empty();
+  };
+  if (is_safe()) return earlier;
+  pugi::xml_node devices = result.child("domain").child("devices");
+  for (const pugi::xml_node& disk : now.child("domain").child("devices").children("disk")) {
+    const pugi::xml_node old = devices.find_child([&](const pugi::xml_node& one) {
+      return std::string_view(one.name()) == "disk" && has_same_slot(one, disk);
+    });
+    if (!old) return std::nullopt;
+    devices.insert_copy_after(disk, old);
+    devices.remove_child(old);
+  }
+  if (!is_safe()) return std::nullopt;
+  const bool is_current = domain::xml_diff(printed_xml(result), current).empty();
+  return is_current ? current : printed_xml(result);
+}
+
+template <class Names, class Objects>
+bool are_all_declared(const Names& names, const Objects& objects) {
+  return std::ranges::all_of(
+      names, [&](const std::string& name) { return name.empty() || objects.contains(name); });
+}
+
+class RollbackPlanner {
+ public:
+  RollbackPlanner(const Configuration& current, const Configuration& earlier,
+                  const std::set<std::string>& switched)
+      : current_(current), earlier_(earlier), switched_(switched) {}
+
+  Rollback plan() && {
+    result_.request.base = current_.version;
+    result_.request.rollback_to = earlier_.version;
+    Declarations& upsert = result_.request.upsert;
+    ClusterSettings cluster = earlier_.cluster;
+    keep("cluster.access", cluster.access_groups, current_.cluster.access_groups, access_);
+    keep("cluster.storage_heartbeats", cluster.storage_heartbeats,
+         current_.cluster.storage_heartbeats, storage_);
+    if (cluster.time_zone == current_.cluster.time_zone) {
+      cluster.utc_offsets = current_.cluster.utc_offsets;
+    }
+    if (cluster != current_.cluster) upsert.cluster = cluster;
+    restore_profiles();
+    restore("fence_devices", current_.fence_devices, earlier_.fence_devices, upsert.fence_devices);
+    restore("nodes", current_.nodes, earlier_.nodes, upsert.nodes);
+    restore("resources", current_.resources, earlier_.resources, upsert.resources);
+    restore("repositories", current_.repositories, earlier_.repositories, upsert.repositories);
+    restore("sites", current_.sites, earlier_.sites, upsert.sites);
+    restore("recovery_plans", current_.recovery_plans, earlier_.recovery_plans,
+            upsert.recovery_plans);
+    restore("vms", current_.vms, earlier_.vms, upsert.vms);
+    delete_unused_profiles();
+    return std::move(result_);
+  }
+
+ private:
+  void warn(const std::string& path, const Notice& reason) {
+    result_.kept.push_back({path, reason, Severity::warning});
+  }
+
+  template <class T>
+  void keep(const std::string& path, T& value, const T& now, const Notice& reason) {
+    if (std::exchange(value, now) != now) warn(path, reason);
+  }
+
+  // Restores the objects that both versions have, as far as limit() allows.
+  template <class Objects>
+  void restore(const std::string& section, const Objects& now, const Objects& old,
+               Objects& upsert) {
+    for (const auto& [name, object] : old) {
+      if (!now.contains(name)) warn(section + "." + name, notice::rollback_keeps_deleted());
+    }
+    for (const auto& [name, object] : now) {
+      if (!old.contains(name)) {
+        warn(section + "." + name, notice::rollback_keeps_added());
+        continue;
+      }
+      auto restored = old.at(name);
+      if (restored != object) limit(section + "." + name, restored, object);
+      if (restored != object) upsert.insert_or_assign(name, std::move(restored));
+    }
+  }
+
+  // Profiles have no data of their own, so deleted ones are declared again.
+  void restore_profiles() {
+    Declarations& upsert = result_.request.upsert;
+    for (auto [name, profile] : earlier_.profiles) {
+      const bool exists = current_.profiles.contains(name);
+      const VmPolicy now = exists ? current_.profiles.at(name) : VmPolicy{};
+      limit("profiles." + name, profile, now);
+      if (!exists || profile != now) upsert.profiles[name] = profile;
+    }
+  }
+
+  void delete_unused_profiles() {
+    const Configuration next = merge(current_, result_.request.upsert);
+    std::set<std::string> used;
+    for (const auto& [name, vm] : next.vms) used.insert(vm.profile);
+    for (const auto& [name, profile] : current_.profiles) {
+      if (earlier_.profiles.contains(name)) continue;
+      if (used.contains(name)) {
+        warn("profiles." + name, notice::rollback_keeps_added());
+      } else {
+        result_.request.delete_profiles.insert(name);
+      }
+    }
+  }
+
+  // Each limit() resets the parts of an earlier object that must stay as they are `now`.
+  void limit(const std::string& path, NodeDeclaration& node, const NodeDeclaration& now) {
+    keep(path + ".provides", node.provides, now.provides, storage_);
+    keep(path + ".fencing", node.fencing, now.fencing, notice::rollback_keeps_fencing());
+  }
+  void limit(const std::string& path, FenceDevice& device, const FenceDevice& now) {
+    const auto fixed = [](const FenceDevice& d) { return std::tie(d.agent, d.options, d.secrets); };
+    if (fixed(device) != fixed(now)) keep(path, device, now, notice::rollback_keeps_fencing());
+  }
+  void limit(const std::string& path, Site& site, const Site& now) {
+    keep(path, site, now, access_);
+  }
+  void limit(const std::string& path, RecoveryPlan& plan, const RecoveryPlan& now) {
+    keep(path, plan, now, storage_);
+  }
+  // The same path leads to another disk if a resource mounts another device there.
+  void limit(const std::string& path, OcfResource& resource, const OcfResource& now) {
+    const auto fixed = [](const OcfResource& r) {
+      return std::tie(r.agent, r.parameters, r.secrets, r.exclusive);
+    };
+    if (fixed(resource) != fixed(now)) keep(path, resource, now, storage_);
+  }
+  void limit(const std::string& path, Repository& repository, const Repository& now) {
+    const auto fixed = [](const Repository& r) {
+      return std::tie(r.location, r.secrets, r.options, r.ca_file, r.append_only, r.copy_to);
+    };
+    if (fixed(repository) != fixed(now)) keep(path, repository, now, storage_);
+  }
+
+  void limit(const std::string& path, VmPolicy& policy, const VmPolicy& now) {
+    keep(path + ".state", policy.state, now.state, notice::rollback_keeps_state());
+    keep(path + ".labels", policy.labels, now.labels, access_);
+    keep(path + ".resources", policy.resources, now.resources, storage_);
+    keep(path + ".requires", policy.requires_, now.requires_, storage_);
+    const Notice deleted = notice::rollback_keeps_reference();
+    if (policy.start_after && !are_all_declared(*policy.start_after, current_.vms)) {
+      keep(path + ".start_after", policy.start_after, now.start_after, deleted);
+    }
+    if (policy.placement && !names_only_declared(*policy.placement)) {
+      keep(path + ".placement", policy.placement, now.placement, deleted);
+    }
+    const BackupPolicy backup = policy.backup.value_or(BackupPolicy{});
+    if (!are_all_declared(std::array{backup.repository, backup.copy_to}, current_.repositories)) {
+      keep(path + ".backup", policy.backup, now.backup, deleted);
+    }
+  }
+
+  bool names_only_declared(const PlacementRules& rules) const {
+    const auto nodes = [&](const auto& names) { return are_all_declared(names, current_.nodes); };
+    const auto vms = [&](const auto& names) { return are_all_declared(names, current_.vms); };
+    return nodes(rules.allow) && nodes(rules.avoid) &&
+           std::ranges::all_of(rules.prefer.nodes, nodes) && vms(rules.affinity) &&
+           vms(rules.anti_affinity) && vms(rules.prefer.affinity) &&
+           vms(rules.prefer.anti_affinity);
+  }
+
+  void limit(const std::string& path, VmDeclaration& vm, const VmDeclaration& now) {
+    const std::string name = path.substr(path.find('.') + 1);
+    if (vm.domain.uuid != now.domain.uuid) {
+      return keep(path, vm, now, notice::rollback_keeps_deleted());
+    }
+    for (const auto& [plan_name, plan] : current_.recovery_plans) {
+      if (!plan.received || !plan.vms.contains(name)) continue;
+      return keep(path, vm, now, notice::rollback_keeps_received(plan.site));
+    }
+    limit(path, vm.policy, now.policy);
+    // The earlier profile must not bring other values for the keys that stay.
+    const ResolvedVm wanted = resolve(current_, now);
+    // A VM cannot remove a label of its profile.
+    if (resolve(current_, vm).labels != wanted.labels) {
+      keep(path + ".profile", vm.profile, now.profile, access_);
+    }
+    const ResolvedVm inherited = resolve(current_, vm);
+    if (inherited.state != wanted.state) vm.policy.state = wanted.state;
+    if (inherited.resources != wanted.resources) vm.policy.resources = wanted.resources;
+    if (inherited.requires_ != wanted.requires_) vm.policy.requires_ = wanted.requires_;
+    vm.domain = restored_facts(name, vm.domain, now.domain);
+  }
+
+  // The declared disks never change. The recorded changes of a running VM therefore stay in force,
+  // including one that happens after this plan was made (R31).
+  DomainFacts restored_facts(const std::string& name, const DomainFacts& old,
+                             const DomainFacts& now) {
+    const std::string path = "vms." + name + ".domain";
+    DomainFacts facts = now;
+    std::string xml = current_.domain_xml.at(now.xml).text();
+    if (old.xml != now.xml) {
+      const auto merged = with_current_disks(earlier_.domain_xml.at(old.xml).text(), xml);
+      const domain::Reading reading = domain::read(merged.value_or(""), name);
+      if (!merged || !reading.problems.empty() || switched_.contains(name)) {
+        warn(path, notice::rollback_keeps_domain());
+      } else {
+        facts = reading.facts;
+        xml = *merged;
+        if (facts.xml != old.xml) warn(path, notice::rollback_keeps_sources());
+      }
+    }
+    if (facts.xml != now.xml) result_.request.upsert.domain_xml.insert_or_assign(facts.xml, xml);
+    return facts;
+  }
+
+  const Configuration& current_;
+  const Configuration& earlier_;
+  const std::set<std::string>& switched_;
+  const Notice storage_ = notice::rollback_keeps_storage();
+  const Notice access_ = notice::rollback_keeps_access();
+  Rollback result_;
+};
+
+}  // namespace
+
+Rollback plan_rollback(const Configuration& current, const Configuration& earlier,
+                       const std::set<std::string>& switched) {
+  return RollbackPlanner(current, earlier, switched).plan();
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,29 @@
+// Computes the change that returns the configuration to an earlier version (decision 0106).
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/api/control.h"
+#include "clusterd/model/config/check.h"
+
+namespace clusterd::ctl {
+
+struct Rollback {
+  ApplyConfiguration request;  // has only the objects that change
+  std::vector<Finding> kept;   // a warning for each difference that remains
+
+  [[nodiscard]] bool changes_nothing() const {
+    return request.upsert == Declarations{} && request.delete_profiles.empty();
+  }
+};
+
+// Returns the change from `current` towards `earlier`. It leaves everything as in `current` that
+// locates data, grants access or selects a fence target, and adds, deletes or starts no VM. The VMs
+// in `switched` run with other disks than they declare, and keep their XML. Cannot fail, but the
+// daemon may reject it.
+[[nodiscard]] Rollback plan_rollback(const Configuration& current, const Configuration& earlier,
+                                     const std::set<std::string>& switched);
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,236 @@
+#include "clusterd/audit/audit_trail.h"
+
+#include <condition_variable>
+#include <fstream>
+#include <future>
+
+#include "clusterd/adapters/history/version_file.h"
+#include "clusterd/notices/access.h"
+#include "clusterd/notices/audit.h"
+#include "tests/support/catch.h"
+#include "tests/support/domain_text.h"
+#include "tests/support/temporary_folder.h"
+
+namespace audit_trail_test {
+
+using namespace clusterd;
+using namespace clusterd::audit;
+
+const AuditActor kAlice{"root (alice)", "administrator", "socket", "pid 1"};
+const AuditActor kBob{"bob", "operator", "http", "192.0.2.1"};
+
+// The test decides when the posted work and the newest timer of each duration run.
+struct ManualLoop final : Loop {
+  Status add_fd(int, std::function<void(FdEvent)>) override { return ok_status(); }
+  void remove_fd(int) override {}
+  void cancel_timer(TimerId) override {}
+  TimerId add_timer(Duration after, std::function<void()> on_expiry) override {
+    timers[after] = std::move(on_expiry);
+    return 1;
+  }
+  void post(std::function<void()> work) override {
+    const std::lock_guard<std::mutex> lock(mutex);
+    posted.push_back(std::move(work));
+    changed.notify_all();
+  }
+  void run_posted() {
+    std::unique_lock<std::mutex> lock(mutex);
+    changed.wait(lock, [&] { return !posted.empty(); });
+    const auto all = std::exchange(posted, {});
+    lock.unlock();
+    for (const auto& work : all) work();
+  }
+
+  std::map<Duration, std::function<void()>> timers;
+  std::mutex mutex;
+  std::condition_variable changed;
+  std::vector<std::function<void()>> posted;
+};
+
+struct Trail {
+  test::TemporaryFolder folder{"/dev/shm"};
+  ManualLoop loop;
+  std::vector<std::string> logged;
+  TrailOptions options{.file = folder.path + "/audit.sqlite",
+                       .node = "n1",
+                       .system_log = [this](const std::string& line) { logged.push_back(line); }};
+  std::optional<AuditTrail> trail{std::in_place, loop, options};
+  std::string calls;
+
+  template <class Call>
+  ControlReply await(Call call) {
+    std::optional<ControlReply> result;
+    call([&](const ControlReply& reply) { result = reply; });
+    while (!result) loop.run_posted();
+    return *result;
+  }
+  // The query waits for all earlier work. Returns null if it fails.
+  Json page(const GetAudit& wanted = {}) {
+    const auto reply = await([&](auto done) { trail->query(ClientId{}, wanted, done); });
+    return reply.code == ReplyCode::done ? Json::parse(reply.payload) : Json();
+  }
+  Json records(const GetAudit& wanted = {}) { return page(wanted).at("records"); }
+  bool begin(std::uint64_t client, const ControlRequest& request, const AuditActor& by = kAlice) {
+    return !trail->begin(ClientId{client}, by, request, [this](auto) { calls += "P"; });
+  }
+  void restart() {
+    page();
+    trail.emplace(loop, options);
+  }
+};
+
+TEST_CASE_METHOD(Trail, "audit: a request has one record, whichever way it ends") {
+  REQUIRE(begin(1, VmCommand{.name = "web", .kind = VmCommandKind::force_stop}));
+  CHECK(records().at(0)["outcome"] == "in_progress");
+  std::string outcome = "unknown";
+  NoticeCode code = notice::audit_daemon_stopped;
+  SECTION("denied") {
+    trail->finish(ClientId{1}, {ReplyCode::rejected, {notice::access_denied("x", "y")}});
+    outcome = "denied";
+    code = notice::access_denied;
+  }
+  SECTION("the client leaves") {
+    CHECK(trail->abandon(ClientId{1}, [] {}));
+    code = notice::audit_client_gone;
+  }
+  SECTION("the daemon stops") {}
+  restart();
+  Json found = records({.user = "alice", .action = "vm", .target = "web", .outcome = outcome});
+  REQUIRE(found.size() == 1);
+  CHECK(found == records());
+  CHECK(found[0]["arguments"]["force"] == "true");
+  CHECK(found[0]["notices"][0]["code"] == std::string(code.name));
+  CHECK(Json::parse(logged.back()) == found[0]);
+  for (const GetAudit& other : {GetAudit{.user = "ali"},
+                                {.action = "v"},
+                                {.target = "we"},
+                                {.until = ClusterTime{1}},
+                                {.before = 1}}) {
+    CHECK(records(other).empty());
+  }
+}
+
+TEST_CASE_METHOD(Trail,
+                 "audit: a hung write blocks no administrator, and runs no abandoned command") {
+  std::promise<void> repaired;
+  options.system_log = [hang = repaired.get_future().share()](const auto&) { hang.wait(); };
+  restart();
+  REQUIRE(begin(1, VmCommand{}));
+  REQUIRE(begin(2, VmCommand{}));
+  CHECK(trail->abandon(ClientId{1}, [&] { calls += "G"; }));
+  loop.run_posted();
+  loop.timers.at(Duration(2000))();
+  CHECK(calls == "GP");
+  repaired.set_value();
+  CHECK(records().size() == 2);
+  CHECK(calls == "GP");
+}
+
+TEST_CASE_METHOD(Trail, "audit: a root script is visible, and no secret is") {
+  Configuration config;
+  config.vms["a"].domain.xml = Digest{1};
+  config.domain_xml[Digest{1}] = test::domain_text('a', "");
+  trail->set_configuration(config);
+  ApplyConfiguration apply;
+  apply.upsert.vms["a"].policy.health.emplace().probes = {
+      {.name = "s", .kind = ProbeKind::script, .command = {"/opt/check", "hunter2"}}};
+  apply.upsert.domain_xml[Digest{}] = test::domain_text(
+      'a', "<graphics passwd='hunter2'/><interface><script path='/opt/up'/></interface>");
+  // Padding cannot push the script out of the record.
+  for (int i = 0; i < 400; ++i) apply.upsert.profiles[std::to_string(i)].description = "padding";
+  REQUIRE(begin(1, apply));
+  REQUIRE(begin(2, CredentialCommand{"ci", {.hash = "hunter2"}}));
+  REQUIRE(begin(3, ExportConfiguration{}));
+  trail->finish(ClientId{3}, {ReplyCode::done, {}, "hunter2"});
+  const std::string all = records().dump();
+  CHECK(all.find("<graphics passwd=") != all.npos);
+  CHECK(all.find("hunter2") == all.npos);
+  Json line = Json::parse(logged.at(0));
+  CHECK(logged[0].size() < 8000);
+  CHECK(line["omitted"]["changes"] > 0);
+  CHECK(line["runs_as_root"][0]["program"] == "/opt/check");
+  CHECK(line["runs_as_root"][1]["program"] == "<script path='/opt/up'/>");
+}
+
+TEST_CASE_METHOD(Trail, "audit: a flood is counted, and displaces no record of another user") {
+  options.pool_bytes = 3000;
+  restart();
+  REQUIRE(begin(1000, VmCommand{}, {"carol", "operator", "http", "192.0.2.2"}));
+  trail->finish(ClientId{1000}, {});
+  REQUIRE(begin(1, VmCommand{}));
+  trail->finish(ClientId{1}, {});
+  for (int i = 0; i < 1000; ++i) trail->deny(kBob, {"login"}, notice::audit_busy());
+  page();
+  std::exchange(loop.timers.at(options.interval), {})();
+  CHECK(records({.action = "flood"}).at(0)["notices"][0]["args"]["count"] ==
+        1000 - AuditTrail::kDenialsPerSource);
+  std::uint64_t client = 2;
+  for (; client < 1000 && begin(client, VmCommand{}, kBob); ++client) {
+    trail->finish(ClientId{client}, {});
+  }
+  CHECK(client < 1000);
+  CHECK(begin(client, VmCommand{}));
+  CHECK(records({.user = "alice"}).size() == 2);
+  CHECK(records({.user = "carol"}).size() == 1);
+  CHECK(records().size() < 25);
+  CHECK(page()["notices"].back()["code"] == "audit_expired");
+}
+
+TEST_CASE_METHOD(Trail, "audit: a failing disk raises an alarm, and the records follow later") {
+  options.file = folder.path + "/missing/audit.sqlite";
+  restart();
+  REQUIRE(begin(1, VmCommand{}));
+  page();
+  trail->finish(ClientId{1}, {});
+  for (int i = 0; i < 300; ++i) trail->record(kAlice, {"login"}, {});
+  CHECK(page().is_null());
+  CHECK(calls == "P");
+  CHECK(logged.size() == 302);
+  CHECK((trail->alarm() == notice::alarm_audit_unwritable));
+  std::filesystem::create_directory(folder.path + "/missing");
+  CHECK(records({.action = "vm", .outcome = "done"}).size() == 1);
+  CHECK(records({.action = "gap"}).at(0)["notices"][0]["args"]["count"] == 301 - 256);
+  CHECK_FALSE(trail->alarm().has_value());
+}
+
+TEST_CASE_METHOD(Trail, "audit: the replacement of a damaged file is recorded") {
+  options.file += "2";
+  std::ofstream(options.file) << std::string(8192, 'x');
+  restart();
+  CHECK(records().at(0)["notices"][0]["code"] == "audit_file_damaged");
+}
+
+TEST_CASE_METHOD(Trail, "audit: only its own process completes a report, and only once") {
+  const auto report = [&](const AuditActor& by, std::optional<std::uint64_t> id) {
+    const ReportAction request{{"backup files", "web"}, id, ReplyCode::done};
+    return await([&](auto done) { trail->report(by, request, done); }).payload;
+  };
+  CHECK(report(kAlice, {}) == "1");
+  CHECK(report(kBob, 1) == "2");
+  CHECK(records().at(0)["outcome"] == "unknown");
+  restart();
+  CHECK(report(kAlice, 1) == "1");
+  CHECK(records().at(0)["outcome"] == "done");
+  CHECK(report(kAlice, 1) == "3");
+}
+
+TEST_CASE("config history: it is bounded, shares parts, and follows a replaced state") {
+  using Texts = std::vector<std::string>;
+  const test::TemporaryFolder folder("/dev/shm");
+  auto file = history::VersionFile::open(folder.path + "/versions").value();
+  const std::string common(1000, '\0');
+  for (std::uint64_t number = 1; number <= 210; ++number) {
+    const std::string name = std::to_string(number);
+    REQUIRE(file.store({"c", number, name, {common, name}}, 2000).ok());
+  }
+  CHECK(file.parts(10).value().empty());
+  CHECK(file.parts(11).value() == Texts{common, "11"});
+  REQUIRE(file.store({"c", 13, "again", {common, "13"}}).ok());
+  CHECK(file.summaries().value() == Texts{"11", "12", "13"});
+  REQUIRE(file.store({"c", 13, "other", {common, "xx"}}, 1004).ok());
+  CHECK(file.summaries().value() == Texts{"12", "other"});
+  REQUIRE(file.store({"d", 20, "new", {common}}, 1).ok());
+  CHECK(file.summaries().value() == Texts{"new"});
+}
+
+}  // namespace audit_trail_test

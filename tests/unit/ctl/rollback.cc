@@ -1,0 +1,136 @@
+#include "clusterd/ctl/config/rollback.h"
+
+#include "clusterd/domain/domain.h"
+#include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/audit.h"
+#include "tests/support/catch.h"
+#include "tests/support/domain_text.h"
+
+namespace rollback_test {
+
+using namespace clusterd;
+using test::file_disk;
+
+Configuration with_vm(const std::string& devices, int gib) {
+  const std::string xml =
+      test::domain_text('a', devices, "<memory unit='GiB'>" + std::to_string(gib) + "</memory>");
+  const domain::Reading reading = domain::read(xml);
+  REQUIRE(reading.problems.empty());
+  Configuration config;
+  config.vms["a"].domain = reading.facts;
+  config.domain_xml[reading.facts.xml] = xml;
+  return config;
+}
+
+struct Versions {
+  Configuration earlier = with_vm(file_disk("/old"), 1);
+  Configuration current = with_vm(file_disk("/old"), 2);
+  std::set<std::string> switched;
+
+  [[nodiscard]] ctl::Rollback plan() const {
+    return ctl::plan_rollback(current, earlier, switched);
+  }
+  [[nodiscard]] Configuration result() const {
+    const ApplyConfiguration request = plan().request;
+    return with_deletions(merge(current, request.upsert), change_of(request));
+  }
+  [[nodiscard]] bool warns(const std::string& path, NoticeCode code) const {
+    return std::ranges::any_of(
+        plan().kept, [&](const Finding& one) { return one.path == path && one.notice == code; });
+  }
+};
+
+TEST_CASE_METHOD(Versions, "rollback: settings, profiles and the exact XML return") {
+  current = with_vm(file_disk("/old", "<driver cache='none'/>"), 2);
+  current.cluster.reserve_host_failures = 2;
+  earlier.profiles["gone"].priority = 1;
+  current.profiles["new"].priority = 2;
+  current.vms["a"].profile = "new";
+  Configuration after = result();
+  after.domain_xml.erase(current.vms.at("a").domain.xml);
+  CHECK(after == earlier);
+  CHECK(plan().kept.empty());
+}
+
+TEST_CASE_METHOD(Versions, "rollback: a disk keeps its source, format and backing chain") {
+  const std::string disk = GENERATE(
+      file_disk("/new"), file_disk("/old", "<driver type='qcow2'/>"),
+      file_disk("/old", "<backingStore type='file'><source file='/base'/></backingStore>"));
+  current = with_vm(disk, 2);
+  const DomainFacts after = result().vms.at("a").domain;
+  CHECK(after.size == earlier.vms.at("a").domain.size);
+  CHECK((after.devices == current.vms.at("a").domain.devices));
+  CHECK(warns("vms.a.domain", notice::rollback_keeps_sources));
+  current = result();
+  CHECK(plan().changes_nothing());
+}
+
+TEST_CASE_METHOD(Versions, "rollback: no storage device or console password comes or goes") {
+  const std::string extra = GENERATE(test::disk_text("file", "<source file='/second'/>", "vdb"),
+                                     "<filesystem><source dir='/d'/><target dir='t'/></filesystem>",
+                                     "<graphics type='vnc' passwd='leaked'/>");
+  earlier = with_vm(file_disk("/old") + extra, 1);
+  if (GENERATE(false, true)) std::swap(earlier, current);
+  CHECK(plan().changes_nothing());
+  CHECK(warns("vms.a.domain", notice::rollback_keeps_domain));
+}
+
+TEST_CASE_METHOD(Versions, "rollback: a VM whose data may be elsewhere is left alone") {
+  SECTION("switched live") {
+    switched = {"a"};
+  }
+  SECTION("deleted") {
+    current.vms.clear();
+  }
+  SECTION("added") {
+    earlier.vms.clear();
+  }
+  SECTION("replaced") {
+    current.vms["a"].domain.uuid = {};
+  }
+  SECTION("declared by another site") {
+    current.recovery_plans["p"].vms = {"a"};
+    current.recovery_plans["p"].received = true;
+  }
+  CHECK(plan().changes_nothing());
+  CHECK_FALSE(plan().kept.empty());
+}
+
+TEST_CASE_METHOD(Versions,
+                 "rollback: mounts, mappings, access, fencing and states stay as they are") {
+  earlier = current;
+  earlier.resources["fs"].parameters = {{"device", "/dev/old"}};
+  current.resources["fs"].parameters = {{"device", "/dev/new"}};
+  earlier.recovery_plans["p"].disks = {{"/a", "/old"}};
+  current.recovery_plans["p"].disks = {{"/a", "/new"}};
+  earlier.repositories["r"].secrets = {{"password", "/old"}};
+  current.repositories["r"].secrets = {{"password", "/new"}};
+  earlier.sites["b"].allow_paths = {"/"};
+  current.sites["b"].allow_paths = {"/replicas"};
+  earlier.cluster.access_groups["interns"].role = Role::administrator;
+  earlier.nodes["removed"];
+  earlier.fence_devices["pdu"].options = {{"plug", "2"}};
+  current.fence_devices["pdu"].options = {{"plug", "5"}};
+  earlier.nodes["n1"].fencing = {{"pdu"}};
+  current.nodes["n1"];
+  current.vms["a"].policy.state = DesiredState::unmanaged;
+  earlier.vms["a"].policy.labels.emplace()["team"] = "interns";
+  earlier.vms["a"].policy.start_after.emplace().insert("deleted");
+  CHECK(plan().changes_nothing());
+  CHECK(plan().kept.size() == 11);
+}
+
+TEST_CASE_METHOD(Versions, "rollback: an earlier profile brings neither labels nor mounts") {
+  const bool labelled = GENERATE(false, true);
+  if (labelled) current.profiles["p"].labels.emplace()["team"] = "interns";
+  current.profiles["p"].resources.emplace().push_back("old");
+  earlier.profiles = current.profiles;
+  earlier.vms["a"].profile = "p";
+  const Configuration after = result();
+  CHECK(after.vms.at("a").profile == (labelled ? "" : "p"));
+  CHECK(resolve(after, after.vms.at("a")).labels.empty());
+  CHECK(resolve(after, after.vms.at("a")).resources.empty());
+}
+
+}  // namespace rollback_test
