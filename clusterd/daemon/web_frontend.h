@@ -14,11 +14,13 @@ namespace clusterd::node_daemon {
 
 class WebFrontend {
  public:
-  // `node` is this node's name. HttpListener describes `on_change`.
+  // Site describes `node` and `with_actions`, and HttpListener describes `on_change`.
   WebFrontend(Loop& loop, std::unique_ptr<StateCache> cache, const std::string& node,
-              http::HttpServerOptions options, std::function<void(const std::string&)> on_change)
+              bool with_actions, http::HttpServerOptions options,
+              std::function<void(const std::string&)> on_change)
       : cache_(std::move(cache)),
-        site_(node, [this] { return cache_->responder(); }),
+        site_(
+            node, [this] { return cache_->responder(); }, with_actions),
         listener_(loop, site_, std::move(options), "web_listen", std::move(on_change)) {}
   // The loop has stopped, so the server's thread must stop waiting for it before it can be joined.
   ~WebFrontend() { cache_->close(); }

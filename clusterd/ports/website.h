@@ -1,7 +1,9 @@
-// Website: read-only content that adapters/http serves. All calls come from the server's thread.
+// What adapters/http serves: a Website, which is read-only and the same for all clients, and the
+// handlers of POST requests. All calls come from the server's thread.
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -22,6 +24,36 @@ struct HttpResponse {
   std::string body;
   // If set, the response is an event stream that begins after this event, and has no body.
   std::optional<std::uint64_t> stream = std::nullopt;
+};
+
+// Only the path has been validated, like that of an HttpRequest. An absent header is empty.
+struct HttpPost {
+  std::string path;
+  std::string address;  // the client's IP address
+  std::string token;    // the bearer token
+  std::string session;  // the header Clusterd-Session
+  std::string type;     // the header Content-Type
+  std::string body;
+  // Calls `is_correct`, which checks a password, and returns true. After recent wrong passwords it
+  // only returns false. It is valid until the handler returns.
+  std::function<bool(const std::function<bool()>& is_correct)> try_password;
+};
+
+// The server passes a request on only if it uses TLS or comes from the loopback interface.
+struct PostHandler {
+  using Respond = std::function<void(HttpResponse)>;
+
+  std::function<bool(const std::string& path)> serves;
+  // Called before the body is read. An accepted token replaces basic authentication.
+  std::function<bool(const std::string& token)> accepts_token;
+  // Must not wait for another thread. Unless it throws, `respond` must be called exactly once,
+  // within a bounded time. Any thread may do so, also after the server's destruction.
+  std::function<void(const HttpPost& post, Respond respond)> handle;
+  std::size_t max_body = 256 * 1024;  // bytes
+  std::size_t max_waiting = 32;       // requests for which `respond` has not been called
+  // The tokens may also read the Website. A client without a token reaches `handle` if it may read
+  // the Website, so `handle` must authenticate it.
+  bool for_users = false;
 };
 
 class Website {

@@ -98,6 +98,13 @@ AlertWebhook::AlertWebhook(Loop& loop, ClientId first_client,
       state_(std::move(state)),
       consume_(std::move(consume)) {}
 
+PostHandler AlertWebhook::handler(std::string token) {
+  return {
+      [](const std::string& path) { return path == kPath; },
+      [token](const std::string& given) { return is_same_secret(given, token); },
+      [this](const HttpPost& post, Respond respond) { receive(post.body, std::move(respond)); }};
+}
+
 void AlertWebhook::receive(std::string_view body, Respond respond) {
   auto parsed = parse_alerts(body);
   if (const auto* problem = std::get_if<Notice>(&parsed)) return respond(api_error(400, *problem));

@@ -29,7 +29,7 @@ class AlertWebhook {
  public:
   static constexpr const char* kPath = "/api/v1/alerts";
   static constexpr Duration kTimeout{10'000};
-  using Respond = std::function<void(HttpResponse)>;
+  using Respond = PostHandler::Respond;
 
   // `state` and `consume` are called on the loop. `consume` receives ClientRequest and ClientGone
   // events, with clients that are numbered upwards from `first_client`. `loop` outlives the
@@ -37,6 +37,8 @@ class AlertWebhook {
   AlertWebhook(Loop& loop, ClientId first_client, std::function<const ClusterState&()> state,
                std::function<void(Event)> consume);
 
+  // Returns the handler for a server, which must not outlive this object. It requires `token`.
+  [[nodiscard]] PostHandler handler(std::string token);
   // Handles one notification. Any thread may call it, and it does not block. `respond` is called
   // once: with 200 when all commands are applied, with 400 or 404 if none was issued, and with 503
   // if one has failed or kTimeout has passed.

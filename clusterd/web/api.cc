@@ -25,7 +25,8 @@ std::vector<std::string> split_path(const std::string& path) {
   return parts;
 }
 
-// Returns the values of the route's path parameters, or nullopt if the path does not match.
+}  // namespace
+
 std::optional<Parameters> match_route(const Route& route, const std::string& path) {
   const auto wanted = split_path(route.path);
   const auto given = split_path(path);
@@ -41,17 +42,20 @@ std::optional<Parameters> match_route(const Route& route, const std::string& pat
   return found;
 }
 
-std::optional<Notice> check_parameters(const Route& route, const HttpRequest& request) {
+std::variant<ControlRequest, Notice> route_request(const Route& route, Parameters from_path,
+                                                   const Parameters& given) {
   const auto& known = route.parameters;
-  for (const auto& [name, value] : request.query) {
+  for (const auto& [name, value] : given) {
     if (std::find(known.begin(), known.end(), name) == known.end()) {
       return notice::api_unknown_parameter(name, known);
     }
   }
-  return std::nullopt;
+  from_path.insert(from_path.end(), given.begin(), given.end());
+  Arguments arguments(std::move(from_path));
+  ControlRequest result = route.request(arguments);
+  if (arguments.rejection()) return *arguments.rejection();
+  return result;
 }
-
-}  // namespace
 
 std::string Arguments::text(const char* name) const {
   const auto found = std::find_if(all_.begin(), all_.end(),
@@ -126,24 +130,31 @@ std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& reques
   for (const Route& route : routes()) {
     auto parameters = match_route(route, request.path);
     if (!parameters) continue;
-    if (const auto rejection = check_parameters(route, request)) return api_error(400, *rejection);
-    parameters->insert(parameters->end(), request.query.begin(), request.query.end());
-    Arguments arguments(std::move(*parameters));
-    ControlRequest result = route.request(arguments);
-    if (arguments.rejection()) return api_error(400, *arguments.rejection());
-    return result;
+    auto result = route_request(route, std::move(*parameters), request.query);
+    if (const auto* rejection = std::get_if<Notice>(&result)) return api_error(400, *rejection);
+    return std::get<ControlRequest>(std::move(result));
   }
   return api_error(404, notice::api_unknown_path());
 }
 
-HttpResponse api_error(int status, const Notice& cause) {
-  const nlohmann::json body{{"code", cause.code()}, {"error", render(cause)}};
+HttpResponse json_response(int status, const nlohmann::json& body) {
   return {status, "application/json",
           body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
 }
 
+HttpResponse api_error(int status, const Notice& cause) {
+  return json_response(status, {{"code", cause.code()}, {"error", render(cause)}});
+}
+
 Notice rejection_of(const ControlReply& reply) {
   return reply.notices.empty() ? notice::external_message("") : reply.notices.front();
+}
+
+bool is_same_secret(std::string_view a, std::string_view b) {
+  if (a.size() != b.size()) return false;
+  volatile int difference = 0;  // keeps the compiler from ending the loop early
+  for (std::size_t i = 0; i < a.size(); ++i) difference = difference | (a[i] ^ b[i]);
+  return difference == 0;
 }
 
 }  // namespace clusterd::web

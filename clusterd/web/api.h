@@ -3,6 +3,7 @@
 // schemas of their responses.
 #pragma once
 
+#include <nlohmann/json_fwd.hpp>
 #include <set>
 #include <string>
 #include <variant>
@@ -28,6 +29,7 @@ class Arguments {
   [[nodiscard]] std::optional<ClusterTime> time(const char* name);
   [[nodiscard]] std::optional<TaskId> task(const char* name);
 
+  void reject(Notice cause) { rejection_ = std::move(cause); }
   [[nodiscard]] const std::optional<Notice>& rejection() const { return rejection_; }
 
  private:
@@ -43,14 +45,28 @@ struct Route {
 
 [[nodiscard]] const std::vector<Route>& routes();
 
+// Returns the values of the route's path parameters, or nullopt if the path does not match.
+[[nodiscard]] std::optional<Parameters> match_route(const Route& route, const std::string& path);
+
+// Returns the route's request, or why a parameter is invalid or one of `given` is unknown.
+[[nodiscard]] std::variant<ControlRequest, Notice> route_request(const Route& route,
+                                                                 Parameters from_path,
+                                                                 const Parameters& given);
+
 // Returns the request for the daemon, or an error response: 404 for an unknown path, and 400 for an
 // unknown or invalid parameter.
 [[nodiscard]] std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& request);
+
+// Returns a response with this body. Invalid UTF-8 is replaced.
+[[nodiscard]] HttpResponse json_response(int status, const nlohmann::json& body);
 
 // Returns a response with the body {"code": ..., "error": the text of `cause`}.
 [[nodiscard]] HttpResponse api_error(int status, const Notice& cause);
 
 // Returns the cause of a reply that has no payload.
 [[nodiscard]] Notice rejection_of(const ControlReply& reply);
+
+// Compares two secrets in a time that depends only on their lengths.
+[[nodiscard]] bool is_same_secret(std::string_view a, std::string_view b);
 
 }  // namespace clusterd::web

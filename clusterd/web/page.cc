@@ -13,11 +13,13 @@
 #include "clusterd/base/text.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/web.h"
 #include "clusterd/web/advice.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
+#include "clusterd/web/view_actions.h"
 
 namespace clusterd::web {
 namespace {
@@ -27,6 +29,7 @@ using kainjow::mustache::data;
 constexpr std::size_t kMaxPageEvents = 40;
 constexpr std::string_view kVmPath = "/vms/";
 constexpr std::string_view kNodePath = "/nodes/";
+constexpr std::string_view kConfirmPath = "/confirm/";
 constexpr std::string_view kRunbookPath = "/runbooks/";
 
 // The user's selection, from the URL. Each form changes its own part and preserves the others.
@@ -101,6 +104,18 @@ Json hidden_fields(const Parameters& parameters) {
   return fields;
 }
 
+// Escapes a template variable, and marks the parts between backticks as code. The tags have no
+// quotes, so they cannot end an attribute.
+std::string html_of(const std::string& text) {
+  std::string html = kainjow::mustache::html_escape(text);
+  for (auto open = html.find('`'); open != html.npos; open = html.find('`', open)) {
+    const std::size_t close = html.find('`', open + 1);
+    if (close == html.npos) break;
+    html.replace(close, 1, "</code>").replace(open, 1, "<code>");
+  }
+  return html;
+}
+
 // Converts JSON to template data. Null and "" become false, so that their sections are skipped.
 data data_of(const Json& json) {
   switch (json.type()) {
@@ -163,10 +178,7 @@ Json rejection_view(const Notice& cause) {
 
 Json selected_forecast(const Selection& selection, const Query& query) {
   if (selection.down.empty() && selection.drain.empty()) return nullptr;
-  const ControlReply reply = query(WhatIf{selection.down, selection.drain});
-  if (!reply.payload.empty()) return forecast_view(Json::parse(reply.payload));
-  const Notice cause = rejection_of(reply);
-  return {{"tone", css_class(Tone::warn)}, {"code", cause.code()}, {"headline", render(cause)}};
+  return what_if_view(query(WhatIf{selection.down, selection.drain}));
 }
 
 Json selected_history(const Selection& selection, const std::string& now, const Query& query) {
@@ -262,6 +274,19 @@ const char* add_node(const Json& status, const std::string& name, const Query& q
   return "node.html";
 }
 
+// `action` is a path below the root of the API, such as "vms/web1/stop".
+const char* add_confirmation(const Json& status, const std::string& action, const Query& query,
+                             Json& view) {
+  const auto target = find_action(fmt::format("{}/{}", kApiRoot, action));
+  if (target && view.at("with_actions") == true) {
+    view["confirmation"] = confirmation_view(*target, status, query);
+  }
+  if (view["confirmation"].is_null()) return add_error(notice::page_nothing_to_confirm(), view);
+  view["confirmation"]["path"] = "/" + action;
+  view["title"] = fmt::format("{}: {}", target->action->title, target->subject);
+  return "confirm.html";
+}
+
 // Returns the nodes that the page offers when `local` no longer responds, the online ones first.
 std::string other_nodes(const Json& status, const std::string& local) {
   std::string names;
@@ -283,21 +308,24 @@ struct Page::Template {
   HttpResponse respond(const char* content, const Json& view) {
     data root = data_of(view);
     root.set("content_partial", data{std::string(asset(content))});
-    for (const std::string name :
-         {"advice", "alarms", "backups", "events", "group", "names", "shape", "sites"}) {
+    for (const std::string name : {"advice", "alarms", "backups", "buttons", "events", "forecast",
+                                   "group", "names", "shape", "sites"}) {
       root.set(name + "_partial", data{std::string(asset(name + ".html"))});
     }
     return {view.contains("error") ? 404 : 200, "text/html; charset=utf-8", page.render(root)};
   }
 };
 
-Page::Page(std::string node) : node_(std::move(node)), template_(std::make_unique<Template>()) {
+Page::Page(std::string node, bool with_actions)
+    : node_(std::move(node)), with_actions_(with_actions), template_(std::make_unique<Template>()) {
   CLUSTERD_ASSERT(template_->page.is_valid());
+  template_->page.set_custom_escape(html_of);
 }
 Page::~Page() = default;
 
 bool Page::shows_status(const std::string& path) {
-  return path == "/" || path == "/vms" || path.starts_with(kVmPath) || path.starts_with(kNodePath);
+  return path == "/" || path == "/vms" || path.starts_with(kVmPath) ||
+         path.starts_with(kNodePath) || path.starts_with(kConfirmPath);
 }
 
 HttpResponse Page::get(const HttpRequest& request, const Query& query) {
@@ -310,6 +338,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   const std::string cluster_name = cluster.at("name");
   Json view;
   view["served_by"] = node_;
+  view["with_actions"] = with_actions_;
   view["other_nodes"] = other_nodes(status, node_);
   view["time"] = clock_of(text_at(cluster, "time"));
   view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
@@ -321,6 +350,8 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   const char* content = nullptr;
   if (path == "/") {
     content = add_overview(status, selection_of(request), query, view);
+  } else if (path.starts_with(kConfirmPath)) {
+    content = add_confirmation(status, path.substr(kConfirmPath.size()), query, view);
   } else if (path.starts_with(kNodePath)) {
     content = add_node(status, path.substr(kNodePath.size()), query, view);
   } else if (path.starts_with(kVmPath) && path != kVmPath) {
@@ -328,6 +359,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   } else {
     content = add_vm_table(status, selection_of(request), view);
   }
+  if (with_actions_) add_buttons(view);
   return template_->respond(content, view);
 }
 

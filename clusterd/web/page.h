@@ -17,11 +17,12 @@ using Query = std::function<ControlReply(const ControlRequest& request)>;
 
 class Page {
  public:
-  // `node` is the name of the node that serves the page.
-  explicit Page(std::string node);
+  // `node` is the name of the node that serves the page. `with_actions` adds the login and the
+  // buttons.
+  Page(std::string node, bool with_actions);
   ~Page();
 
-  // Returns whether `path` is "/", "/vms", "/vms/NAME" or "/nodes/NAME".
+  // Returns whether `path` is "/", "/vms", "/vms/NAME" or "/nodes/NAME", or is below "/confirm/".
   [[nodiscard]] static bool shows_status(const std::string& path);
   // Returns the page at such a path. The status is 404 if the VM or node does not exist, and 503 if
   // the cluster status is unavailable.
@@ -33,6 +34,7 @@ class Page {
   struct Template;
 
   const std::string node_;
+  const bool with_actions_;
   const std::unique_ptr<Template> template_;
 };
 

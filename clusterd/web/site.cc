@@ -6,6 +6,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_schemas.h"
+#include "clusterd/web/actions.h"
 #include "clusterd/web/api.h"
 #include "clusterd/web/assets.h"
 
@@ -18,12 +19,31 @@ struct File {
 };
 constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/page.js", "text/javascript; charset=utf-8"},
+                           {"/actions.js", "text/javascript; charset=utf-8"},
                            {"/icon.svg", "image/svg+xml"}};
 constexpr const char* kStream = "/api/v1/events";
+
+nlohmann::ordered_json openapi_operation(const Action& action) {
+  auto operation = nlohmann::ordered_json::parse(asset("openapi-action.json"));
+  operation["summary"] = action.title;
+  operation["description"] =
+      fmt::format("{} Requires the role {}.", action.effect, yaml_value(role_for(action)));
+  auto& schema = operation["requestBody"]["content"]["application/json"]["schema"];
+  const auto all = std::exchange(schema["properties"], nlohmann::ordered_json::object());
+  for (const char* key : action.route.parameters) schema["properties"][key] = all.at(key);
+  if (schema["properties"].contains("confirm")) {
+    schema["required"].push_back("confirm");
+    operation["requestBody"]["required"] = true;
+  }
+  return operation;
+}
 
 std::string openapi_document() {
   auto document = nlohmann::ordered_json::parse(asset("openapi.json"));
   document.at("components").at("schemas").update(nlohmann::ordered_json::parse(api_schemas()));
+  for (const Action& action : actions()) {
+    document["paths"][action.route.path]["post"] = openapi_operation(action);
+  }
   return document.dump(2);
 }
 
@@ -36,8 +56,8 @@ HttpResponse response_of(ControlReply reply) {
 
 }  // namespace
 
-Site::Site(std::string node, TakeSnapshot take_snapshot)
-    : take_snapshot_(std::move(take_snapshot)), page_(std::move(node)) {}
+Site::Site(std::string node, TakeSnapshot take_snapshot, bool with_actions)
+    : take_snapshot_(std::move(take_snapshot)), page_(std::move(node), with_actions) {}
 
 HttpResponse Site::get(const HttpRequest& request) {
   if (Page::shows_status(request.path)) return page_.get(request, take_snapshot_());

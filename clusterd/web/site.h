@@ -12,8 +12,8 @@ using TakeSnapshot = std::function<Query()>;
 
 class Site final : public Website {
  public:
-  // `node` is the name of the local node.
-  Site(std::string node, TakeSnapshot take_snapshot);
+  // `node` is the name of the local node. `with_actions` is true if the server has an ActionApi.
+  Site(std::string node, TakeSnapshot take_snapshot, bool with_actions = false);
 
   [[nodiscard]] HttpResponse get(const HttpRequest& request) override;
   [[nodiscard]] std::string events_after(std::uint64_t& seen) override;

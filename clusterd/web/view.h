@@ -7,6 +7,7 @@
 #include <string>
 
 #include "clusterd/base/units.h"
+#include "clusterd/model/api/control.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/api/vm_filter.h"
 
@@ -71,6 +72,8 @@ struct VmOrder {
 [[nodiscard]] Json failovers_view(const Json& failovers, const std::string& now);
 // Takes the JSON of `what-if`.
 [[nodiscard]] Json forecast_view(const Json& forecast);
+// Takes the reply to WhatIf. A rejection becomes the headline.
+[[nodiscard]] Json what_if_view(const ControlReply& reply);
 // Returns at most `limit` of an array of history events, newest first.
 [[nodiscard]] Json events_view(const Json& events, std::size_t limit);
 // Takes the JSON of `status` and of `explain vm`.

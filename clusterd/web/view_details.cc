@@ -3,6 +3,8 @@
 
 #include <algorithm>
 
+#include "clusterd/notices/render.h"
+#include "clusterd/web/api.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
 
@@ -131,6 +133,12 @@ Json forecast_view(const Json& forecast) {
           {"steps", steps},
           {"unplaced", unplaced_view(forecast.at("unplaced"))},
           {"reserve_after", reserve_view(forecast.at("reserve"))}};
+}
+
+Json what_if_view(const ControlReply& reply) {
+  if (!reply.payload.empty()) return forecast_view(Json::parse(reply.payload));
+  const Notice cause = rejection_of(reply);
+  return {{"tone", css_class(Tone::warn)}, {"code", cause.code()}, {"headline", render(cause)}};
 }
 
 Json events_view(const Json& events, std::size_t limit) {

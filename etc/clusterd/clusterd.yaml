@@ -5,7 +5,8 @@
 # libvirt_uri: qemu:///system
 # virt_type: kvm                   # use qemu on a host without KVM
 # metrics_listen: 127.0.0.1:9465
-# web_listen: 127.0.0.1:9466       # the read-only web page; none disables it
+# web_listen: 127.0.0.1:9466       # the web page; none disables it
+# web_actions: false               # logins and actions; they need TLS except on loopback
 # site_listen: "[::]:7443"         # for paired sites; nothing listens until a site is paired
 # link_probe_port: 5404            # UDP, the same on all nodes; 0 disables the link probes
 # state_dir: /var/lib/clusterd

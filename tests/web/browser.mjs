@@ -29,7 +29,7 @@ export async function openBrowser() {
 }
 
 // Opens a page. Its `finish()` closes it, and throws if it logged a warning or an error, or sent a
-// request to another origin.
+// request to another origin. It ignores the messages that match its optional argument.
 export async function openPage(browser, origin, address = "/", options = {}) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 900 }, ...options });
   const page = await context.newPage();
@@ -43,8 +43,8 @@ export async function openPage(browser, origin, address = "/", options = {}) {
   });
   const response = await page.goto(origin + address);
   assert.equal(response.status(), 200);
-  page.finish = async () => {
-    assert.deepEqual(problems, []);
+  page.finish = async (expected) => {
+    assert.deepEqual(problems.filter((problem) => !expected?.test(problem)), []);
     await context.close();
   };
   return page;
@@ -58,6 +58,21 @@ export async function violations(page) {
   return found.violations
     .filter(({ impact }) => impact === "serious" || impact === "critical")
     .map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join(" ").slice(0, 300)}`);
+}
+
+// Throws if the page is inaccessible or too wide, or has clipped text, a narrow column of sentences
+// or Markdown's backticks.
+export async function checkLayout(page, label) {
+  assert.deepEqual(await violations(page), [], label);
+  const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  assert.ok(wide <= 0, `${label}: ${wide} pixels wider than the window`);
+  const cramped = await page.locator("main :not(input, svg, svg *)").evaluateAll((all) => all
+    .filter((one) => one.clientWidth > 0 && (
+      (getComputedStyle(one).overflowX !== "visible" && one.scrollWidth > one.clientWidth) ||
+      (one.matches(".reason") && one.clientWidth < 300)))
+    .map((one) => one.outerHTML));
+  assert.deepEqual(cramped, [], label);
+  assert.doesNotMatch(await page.locator("body").innerText(), /`/, label);
 }
 
 // Saves a screenshot for the documentation if CLUSTERD_PICTURES names a folder.

@@ -3,7 +3,9 @@
 // Tests the page in a real browser, with the synthetic cluster states of states.cc.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { openBrowser, openPage, picture, violations, whatIfCheckbox } from "./browser.mjs";
+import {
+  checkLayout, openBrowser, openPage, picture, violations, whatIfCheckbox,
+} from "./browser.mjs";
 
 // Serves one state while `work(origin, server)` runs.
 async function serving(state, work) {
@@ -24,12 +26,6 @@ const displays = {
   dark: { colorScheme: "dark" },
   narrow: { viewport: { width: 390, height: 844 } },
 };
-
-async function checkLayout(page, label) {
-  assert.deepEqual(await violations(page), [], label);
-  const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-  assert.ok(wide <= 0, `${label}: ${wide} pixels wider than the window`);
-}
 
 async function checkAllDisplays(browser, state, code, subjects, firstAlarm) {
   await serving(state, async (origin) => {
@@ -157,6 +153,8 @@ async function detectionTime(browser) {
     const headline = await page.locator("#failovers h3").innerText();
     // states.cc: detection takes 2.2 s, and the last VM runs 5.3 s after the new ring.
     assert.deepEqual(headline.match(/[\d.]+(?= s\b)/g).map(Number), [7.5, 2.2], headline);
+    await page.setViewportSize(displays.narrow.viewport);
+    await checkLayout(page, "large, narrow");
     await page.finish();
     console.log("large: the failover headline includes the detection time");
   });
@@ -277,6 +275,9 @@ try {
     ["#node [data-code=alarm_node_fencing]", "[data-device=bmc-n1]"]);
   await checkDetails(browser, "duplicate", "/vms", ["#vms tr:first-child#vm-db2"]);
   await checkDetails(browser, "healthy", "/runbooks/ClusterdBackupFailing", [".runbook table"]);
+  await checkDetails(browser, "healthy", "/confirm/nodes/n1/drain", ["#forecast"]);
+  await checkDetails(browser, "standby", "/confirm/plans/shop/failover",
+    ["#points div:has-text('shop2')", "[name=confirm]", "#confirm [data-needs=administrator]"]);
   await runbookLink(browser);
   await silentNode(browser);
   await vmTable(browser);

@@ -169,7 +169,8 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   local.group = {NodeId(2)};
   local.detection = Duration(2200);
   StateCache cache(*loop.value(), [&] { return StateCache::Source{state, local, state.time}; });
-  web::Site site("n2", [&] { return cache.responder(); });
+  const auto snapshot = [&] { return cache.responder(); };
+  web::Site site("n2", snapshot, true);  // with the pages of the actions, but nothing executes them
   http::HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;
   options.names = {"n1", "n2"};

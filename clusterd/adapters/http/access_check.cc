@@ -1,20 +1,25 @@
 #include "clusterd/adapters/http/access_check.h"
 
-#include <crypt.h>
+#include <fmt/core.h>
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 #include <gnutls/x509.h>
 #include <microhttpd.h>
+#include <netdb.h>
 #include <netinet/in.h>
 
 #include <algorithm>
 #include <memory>
 #include <stdexcept>
 
+#include "clusterd/adapters/credentials/hashes.h"
+
 namespace clusterd::http {
 namespace {
 
 constexpr int kPauseFactor = 4;  // the pause, as a multiple of the time that the failed check took
+constexpr std::chrono::seconds kLeastLoginPause{1};
+constexpr std::size_t kMaxKnown = 1024;
 constexpr std::size_t kMaxSuspects = 256;
 constexpr std::chrono::seconds kSuspectFor{60};  // after its last wrong password
 
@@ -54,20 +59,34 @@ std::string source_of(MHD_Connection* connection) {
   return ipv4.front() == IN_LOOPBACKNET ? "loopback" : ipv4;
 }
 
-bool is_hash_of(const std::string& hash, const std::string& password) {
-  const auto work = std::make_unique<crypt_data>();
-  const char* made = ::crypt_rn(password.c_str(), hash.c_str(), work.get(), sizeof(crypt_data));
-  return made != nullptr && hash.size() == std::string_view(made).size() &&
-         gnutls_memcmp(made, hash.data(), hash.size()) == 0;
+std::array<unsigned char, 32> random_key() {
+  std::array<unsigned char, 32> key{};
+  if (gnutls_rnd(GNUTLS_RND_KEY, key.data(), key.size()) < 0) {
+    throw std::runtime_error("GnuTLS cannot generate random numbers");
+  }
+  return key;
 }
 
 }  // namespace
 
-AccessCheck::AccessCheck(const WebAccess& access) : access_(access) {
-  if (gnutls_rnd(GNUTLS_RND_KEY, salt_.data(), salt_.size()) < 0) {
-    throw std::runtime_error("GnuTLS cannot generate random numbers");
-  }
+std::string address_of(MHD_Connection* connection) {
+  const sockaddr* address =
+      MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+  const socklen_t size =
+      address->sa_family == AF_INET6 ? sizeof(sockaddr_in6) : sizeof(sockaddr_in);
+  char text[NI_MAXHOST];
+  const bool known =
+      ::getnameinfo(address, size, text, sizeof text, nullptr, 0, NI_NUMERICHOST) == 0;
+  return known ? text : "unknown";
 }
+
+std::string random_secret() {
+  std::string text;
+  for (const unsigned char byte : random_key()) text += fmt::format("{:02x}", byte);
+  return text;
+}
+
+AccessCheck::AccessCheck(const WebAccess& access) : access_(access), salt_(random_key()) {}
 
 Access AccessCheck::of(MHD_Connection* connection) {
   if (!access_.tls.client_ca.empty() && !has_valid_certificate(connection))
@@ -80,19 +99,19 @@ Access AccessCheck::of(MHD_Connection* connection) {
   return check_password(user.get(), password.get(), source_of(connection));
 }
 
-Access AccessCheck::of_bearer(MHD_Connection* connection, const std::string& token) const {
+Access AccessCheck::of_transport(MHD_Connection* connection) const {
   if (access_.tls.certificates.empty() && source_of(connection) != "loopback") {
     return Access::clear_text;
   }
   if (!access_.tls.client_ca.empty() && !has_valid_certificate(connection)) {
     return Access::no_certificate;
   }
-  const char* header = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Authorization");
-  const std::string_view given = header == nullptr ? "" : header;
-  const std::string expected = "Bearer " + token;
-  const bool equal = given.size() == expected.size() &&
-                     gnutls_memcmp(given.data(), expected.data(), given.size()) == 0;
-  return equal ? Access::granted : Access::wrong_token;
+  return Access::granted;
+}
+
+Access AccessCheck::check_login(MHD_Connection* connection,
+                                const std::function<bool()>& is_correct) {
+  return throttle(source_of(connection), kLeastLoginPause, is_correct);
 }
 
 Access AccessCheck::check_password(const std::string& user, const std::string& password,
@@ -103,27 +122,38 @@ Access AccessCheck::check_password(const std::string& user, const std::string& p
                        credentials.size(), digest.data()) < 0) {
     return Access::later;
   }
-  const auto known = known_.find(user);
+  // The cache must not let an attacker test guesses during a pause. An entry is therefore valid
+  // only for one source, and until that source sends another password for the user.
+  const std::string key = user + ":" + source;
+  const auto known = known_.find(key);
   if (known != known_.end() &&
       gnutls_memcmp(known->second.data(), digest.data(), digest.size()) == 0) {
     return Access::granted;
   }
+  known_.erase(key);
+  // An unknown user takes just as long, so that timing does not reveal which users exist.
+  const auto entry = access_.users.find(user);
+  const bool exists = entry != access_.users.end();
+  const std::string& hash = exists ? entry->second : access_.users.begin()->second;
+  const Access access =
+      throttle(source, {}, [&] { return credentials::is_hash_of(hash, password) && exists; });
+  if (access != Access::granted) return access;
+  if (known_.size() >= kMaxKnown) known_.erase(known_.begin());
+  known_[key] = digest;
+  return access;
+}
+
+Access AccessCheck::throttle(const std::string& source, Clock::duration least_pause,
+                             const std::function<bool()>& is_correct) {
   const auto begin = Clock::now();
   while (!suspects_.empty() && suspects_.front().until <= begin) suspects_.pop_front();
   const auto is_source = [&](const Suspect& other) { return other.source == source; };
   const bool suspect = std::ranges::any_of(suspects_, is_source);
   Clock::time_point& next_guess = suspect ? next_of_suspects_ : next_of_others_;
   if (begin < next_guess) return Access::later;
-  // An unknown user takes just as long, so that timing does not reveal which users exist.
-  const auto entry = access_.users.find(user);
-  const bool exists = entry != access_.users.end();
-  const std::string& hash = exists ? entry->second : access_.users.begin()->second;
-  if (is_hash_of(hash, password) && exists) {
-    known_[user] = digest;
-    return Access::granted;
-  }
+  if (is_correct()) return Access::granted;
   const auto end = Clock::now();
-  next_guess = end + kPauseFactor * (end - begin);
+  next_guess = end + std::max(least_pause, kPauseFactor * (end - begin));
   std::erase_if(suspects_, is_source);
   suspects_.push_back({source, end + kSuspectFor});
   if (suspects_.size() > kMaxSuspects) suspects_.pop_front();

@@ -4,6 +4,7 @@
 #include <array>
 #include <chrono>
 #include <deque>
+#include <functional>
 #include <map>
 #include <string>
 
@@ -21,8 +22,14 @@ enum class Access {
   wrong_password,
   later,        // not checked, because of too many recent wrong passwords
   wrong_token,  // or none
-  clear_text,   // a token must not cross the network without TLS
+  clear_text,   // a token or a login must not cross the network without TLS
 };
+
+// Returns the client's IP address as text.
+[[nodiscard]] std::string address_of(MHD_Connection* connection);
+
+// Returns 256 random bits in hexadecimal. Throws if GnuTLS cannot generate them.
+[[nodiscard]] std::string random_secret();
 
 // Checking a password with bcrypt takes 0.1 s or more, and one thread serves all clients. Each
 // wrong password therefore starts a pause in which no password is checked, which limits guessing to
@@ -35,9 +42,13 @@ class AccessCheck {
   explicit AccessCheck(const WebAccess& access);
 
   [[nodiscard]] Access of(MHD_Connection* connection);
-  // Like of(), but requires the bearer token instead of a password, and TLS unless the client is on
-  // the loopback interface. A token is too long to guess, so a wrong one starts no pause.
-  [[nodiscard]] Access of_bearer(MHD_Connection* connection, const std::string& token) const;
+  // Returns whether the connection may carry a secret. That requires the client certificate, and
+  // TLS unless the client is on the loopback interface.
+  [[nodiscard]] Access of_transport(MHD_Connection* connection) const;
+  // Checks a login with `is_correct`, and returns the same values as check_password(). A login
+  // permits changes, so its pause lasts at least a second, and no cache bypasses it.
+  [[nodiscard]] Access check_login(MHD_Connection* connection,
+                                   const std::function<bool()>& is_correct);
   // Checks the password of a client at the address `source`. Returns granted, wrong_password, or
   // later if the password was not checked because of a pause.
   [[nodiscard]] Access check_password(const std::string& user, const std::string& password,
@@ -50,6 +61,9 @@ class AccessCheck {
     std::string source;
     Clock::time_point until;
   };
+
+  [[nodiscard]] Access throttle(const std::string& source, Clock::duration least_pause,
+                                const std::function<bool()>& is_correct);
 
   const WebAccess& access_;
   Digest salt_{};

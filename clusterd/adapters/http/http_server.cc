@@ -48,10 +48,10 @@ std::string text_or_nothing(const char* text) {
 }
 
 // Returns true for a fetch by a page of another site. Following a link to this server is allowed.
-bool is_foreign_fetch(MHD_Connection* connection) {
+bool is_foreign_fetch(MHD_Connection* connection, bool is_post) {
   const std::string site = text_or_nothing(header(connection, "Sec-Fetch-Site"));
   return (site == "cross-site" || site == "same-site") &&
-         text_or_nothing(header(connection, "Sec-Fetch-Mode")) != "navigate";
+         (is_post || text_or_nothing(header(connection, "Sec-Fetch-Mode")) != "navigate");
 }
 
 // Returns libmicrohttpd's TLS options, which point into `tls`.
@@ -94,8 +94,8 @@ struct HttpServer::Callbacks {
     } else if (!client.post) {
       keep = server.respond(connection, url);
     } else if (*size > 0) {
-      client.post->body.append(data, std::exchange(*size, 0));
-      keep = client.post->body.size() <= server.options_.webhook->max_body;
+      client.post->request.body.append(data, std::exchange(*size, 0));
+      keep = client.post->request.body.size() <= client.post->handler->max_body;
     } else {
       keep = server.finish_post(connection, client);
     }
@@ -117,7 +117,7 @@ struct HttpServer::Callbacks {
 
   static void completed(void*, MHD_Connection* connection, void**, MHD_RequestTerminationCode) {
     Client& client = client_of(connection);
-    client.responding = client.streaming = false;
+    client.responding = client.streaming = client.needs_password = false;
     client.post.reset();
     client.since = Clock::now();
   }
@@ -273,7 +273,7 @@ bool HttpServer::connections_are_scarce() const {
 // libmicrohttpd's idle timeout never expires for a client that sends a byte now and then.
 void HttpServer::close_slow_clients(Clock::time_point now) {
   for (const Client& client : clients_) {
-    if (client.streaming) continue;
+    if (client.streaming || (client.post && client.post->suspended)) continue;
     const Duration timeout =
         client.responding ? options_.response_timeout : options_.request_timeout;
     if (now - client.since > (connections_are_scarce() ? timeout / 10 : timeout))
@@ -335,59 +335,92 @@ Access HttpServer::access_of(MHD_Connection* connection) {
   const char* host = header(connection, "Host");
   const bool host_allowed =
       options_.any_name || (host != nullptr && is_own_host(host, options_.names));
-  if (!host_allowed || is_foreign_fetch(connection)) return Access::foreign_host;
-  if (!Callbacks::client_of(connection).post) return check_.of(connection);
-  return check_.of_bearer(connection, options_.webhook->token);
+  const std::optional<Post>& post = Callbacks::client_of(connection).post;
+  if (!host_allowed || is_foreign_fetch(connection, post.has_value())) return Access::foreign_host;
+  const std::string token = bearer_token(text_or_nothing(header(connection, "Authorization")));
+  const PostHandler* handler = post ? post->handler : nullptr;
+  if (!post && !token.empty() && !options_.access.users.empty()) {
+    const auto found = std::ranges::find_if(options_.handlers, &PostHandler::for_users);
+    if (found != options_.handlers.end()) handler = &*found;
+  }
+  if (handler == nullptr) return check_.of(connection);
+  if (const Access access = check_.of_transport(connection); access != Access::granted) {
+    return access;
+  }
+  if (token.empty()) return handler->for_users ? check_.of(connection) : Access::wrong_token;
+  // A token is too long to guess, so a wrong one starts no pause.
+  return handler->accepts_token(token) ? Access::granted : Access::wrong_token;
 }
 
 bool HttpServer::begin_request(MHD_Connection* to, std::string_view method, const char* url) {
-  if (method == "POST" && options_.webhook && options_.webhook->path == url) return begin_post(to);
+  if (method == "POST") {
+    const auto path = decode_url(url);
+    for (const PostHandler& handler : options_.handlers) {
+      if (path && handler.serves(*path)) return begin_post(to, handler, *path);
+    }
+    return reject(to, 405, "not_permitted",
+                  "this path accepts no POST request, or web_actions or alert_token_file is not "
+                  "set in clusterd.yaml");
+  }
   const bool body = text_or_nothing(header(to, "Content-Length")) > "0" ||
                     header(to, "Transfer-Encoding") != nullptr;
   if ((method == "GET" || method == "HEAD") && !body) return true;
   return reject(to, 405, "not_permitted", "only GET and HEAD requests without a body are allowed");
 }
 
-// The body is read only after the client has authenticated. libmicrohttpd cannot respond in the
+// The body is read only after access has been granted. libmicrohttpd cannot respond in the
 // middle of a body, so its size must be known in advance.
-bool HttpServer::begin_post(MHD_Connection* to) {
-  Callbacks::client_of(to).post = Post{};
+bool HttpServer::begin_post(MHD_Connection* to, const PostHandler& handler,
+                            const std::string& path) {
+  Callbacks::client_of(to).post =
+      Post{&handler,
+           {.path = path,
+            .address = address_of(to),
+            .token = bearer_token(text_or_nothing(header(to, "Authorization"))),
+            .session = text_or_nothing(header(to, "Clusterd-Session")),
+            .type = text_or_nothing(header(to, "Content-Type"))}};
   if (const Access access = access_of(to); access != Access::granted) {
     return deny_access(to, access);
   }
   const std::string length = text_or_nothing(header(to, "Content-Length"));
   std::size_t size = 0;
   const auto parsed = std::from_chars(length.data(), length.data() + length.size(), size);
-  if (parsed.ec != std::errc{} || header(to, "Transfer-Encoding") != nullptr) {
+  if ((!length.empty() && parsed.ec != std::errc{}) || header(to, "Transfer-Encoding") != nullptr) {
     return reject(to, 411, "malformed", "a Content-Length header is required");
   }
-  if (size <= options_.webhook->max_body) return true;
-  return reject(to, 413, "malformed", "the body is too large: send smaller groups of alerts");
+  if (size <= handler.max_body) return true;
+  return reject(to, 413, "malformed", "the body is too large");
 }
 
 // This is called when the body is complete, and again when the handler has responded.
 bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
   Post& post = *client.post;
   if (post.response) {
-    if (post.response->status / 100 == 4) options_.on_rejected("malformed");
+    const int status = post.response->status;
+    if (status == 400 || status == 404) options_.on_rejected("malformed");
+    if (status == 401 || status == 403) options_.on_rejected("not_permitted");
     return send(to, std::move(*post.response));
   }
-  const auto waits = [](const Client& other) { return other.post && other.post->suspended; };
-  if (std::cmp_greater_equal(std::ranges::count_if(clients_, waits),
-                             options_.webhook->max_waiting)) {
+  const auto waits = [&](const Client& other) {
+    return other.post && other.post->suspended && other.post->handler == post.handler;
+  };
+  if (std::cmp_greater_equal(std::ranges::count_if(clients_, waits), post.handler->max_waiting)) {
     return reject(to, 503, "too_many_clients", "the server is busy: try again later");
   }
+  post.request.try_password = [this, to](const std::function<bool()>& is_correct) {
+    const Access access = check_.check_login(to, is_correct);
+    if (access == Access::wrong_password) options_.on_rejected("wrong_password");
+    return access != Access::later;
+  };
   try {
-    options_.webhook->handle(post.body,
-                             [responses = responses_, waiting = &post](HttpResponse response) {
-                               responses->post({waiting, std::move(response)});
-                             });
+    post.handler->handle(post.request,
+                         [responses = responses_, waiting = &post](HttpResponse response) {
+                           responses->post({waiting, std::move(response)});
+                         });
   } catch (const std::exception& error) {
-    options_.log(std::string("Cannot handle a request to the webhook: ") + error.what());
+    options_.log(std::string("Cannot handle a POST request: ") + error.what());
     return reject(to, 500, "failed", "internal error: see the log of clusterd");
   }
-  client.responding = true;
-  client.since = Clock::now();
   post.suspended = to;
   MHD_suspend_connection(to);
   return true;
@@ -396,6 +429,7 @@ bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
 void HttpServer::resume_posts() {
   for (auto& [post, response] : responses_->take()) {
     post->response = std::move(response);
+    Callbacks::client_of(post->suspended).since = Clock::now();
     MHD_resume_connection(std::exchange(post->suspended, nullptr));
   }
 }
@@ -438,6 +472,10 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
 
 bool HttpServer::deny_access(MHD_Connection* to, Access why) {
   constexpr const char* kText = "text/plain; charset=utf-8";
+  Callbacks::client_of(to).needs_password = why != Access::wrong_token;
+  if (why == Access::wrong_token || why == Access::wrong_password) {
+    options_.on_wrong_secret(address_of(to));
+  }
   switch (why) {
     case Access::foreign_host:
       return reject(to, 403, "foreign_host",
@@ -445,10 +483,11 @@ bool HttpServer::deny_access(MHD_Connection* to, Access why) {
                     "clusterd.yaml");
     case Access::clear_text:
       return reject(to, 403, "not_permitted",
-                    "the webhook requires TLS except on the loopback interface: set web_config in "
-                    "clusterd.yaml, and replace the token");
+                    "this request requires TLS except on the loopback interface: set web_config in "
+                    "clusterd.yaml, and replace the token or password");
     case Access::wrong_token:
-      return reject(to, 401, "wrong_password", "the bearer token is missing or incorrect");
+      return reject(to, 401, "wrong_password",
+                    "the bearer token is missing, incorrect, expired or revoked");
     case Access::no_certificate:
       return reject(to, 403, "no_certificate",
                     "a client certificate signed by this server's client CA is required");
@@ -475,7 +514,9 @@ bool HttpServer::send(MHD_Connection* to, HttpResponse content) {
 bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedResponse>& content) {
   const int status = content->status();
   const std::string& tag = content->tag();
-  const bool known = status == 200 && text_or_nothing(header(to, "If-None-Match")) == tag;
+  const Client& client = Callbacks::client_of(to);
+  const bool known =
+      !client.post && status == 200 && text_or_nothing(header(to, "If-None-Match")) == tag;
   const bool use_gzip = !known && accepts_gzip(text_or_nothing(header(to, "Accept-Encoding")));
   const std::string* compressed = use_gzip ? content->compressed() : nullptr;
   auto body =
@@ -488,11 +529,11 @@ bool HttpServer::send(MHD_Connection* to, const std::shared_ptr<PreparedResponse
   MHD_add_response_header(response, "Content-Type", content->type());
   MHD_add_response_header(response, "Vary", "Accept-Encoding");
   if (compressed != nullptr) MHD_add_response_header(response, "Content-Encoding", "gzip");
-  MHD_add_response_header(response, "Cache-Control", "no-cache");
-  MHD_add_response_header(response, "ETag", tag.c_str());
+  MHD_add_response_header(response, "Cache-Control", client.post ? "no-store" : "no-cache");
+  if (!client.post) MHD_add_response_header(response, "ETag", tag.c_str());
   if (status == 401) {
     MHD_add_response_header(response, "WWW-Authenticate",
-                            Callbacks::client_of(to).post ? "Bearer" : R"(Basic realm="clusterd")");
+                            client.needs_password ? R"(Basic realm="clusterd")" : "Bearer");
   }
   if (status == 429) MHD_add_response_header(response, "Retry-After", "1");
   if (status == 405) MHD_add_response_header(response, "Allow", "GET, HEAD");

@@ -3,7 +3,7 @@
 // One separate thread serves all connections, so clients cannot delay the main loop. The numbers of
 // connections and streams, the duration of requests and responses, the size of a request and the
 // memory for unsent responses are all bounded. Only GET and HEAD without a body are accepted,
-// and POST for the webhook. A stream is a long-lived response that carries server-sent events.
+// and POST for the handlers. A stream is a long-lived response that carries server-sent events.
 #pragma once
 
 #include <atomic>
@@ -16,6 +16,7 @@
 #include <set>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "clusterd/adapters/http/access_check.h"
 #include "clusterd/adapters/http/listen_socket.h"
@@ -31,25 +32,12 @@ struct MHD_Response;
 
 namespace clusterd::http {
 
-// A path that accepts POST requests from clients that have a bearer token.
-struct Webhook {
-  using Respond = std::function<void(HttpResponse)>;
-
-  std::string path;
-  std::string token;
-  // Called on the server's thread, and must not block. Unless it throws, `respond` must be called
-  // exactly once. Any thread may do so, also after the server's destruction.
-  std::function<void(const std::string& body, Respond respond)> handle;
-  std::size_t max_body = 256 * 1024;  // bytes
-  std::size_t max_waiting = 32;       // requests for which `respond` has not been called
-};
-
 struct HttpServerOptions {
   std::string listen = "127.0.0.1:9466";  // IP address and port; see listen_at()
   std::set<std::string> names;  // accepted in the Host header, besides localhost and IP addresses
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
-  std::optional<Webhook> webhook;
+  std::vector<PostHandler> handlers;
   std::size_t max_connections = 256;
   std::size_t max_streams = 64;               // a further stream replaces the oldest one
   std::size_t max_unsent = 64 * 1024 * 1024;  // bytes of all unsent responses
@@ -62,6 +50,8 @@ struct HttpServerOptions {
   // Called on the server's thread with one of: malformed, foreign_host, no_certificate,
   // wrong_password, not_permitted, too_many_clients, slow_client, failed.
   std::function<void(const char* kind)> on_rejected = [](const char*) {};
+  // Also called for a wrong bearer token, or a wrong password of basic authentication.
+  std::function<void(const std::string& address)> on_wrong_secret = [](const std::string&) {};
   std::function<void(const std::string& line)> log = [](const std::string&) {};
 };
 
@@ -81,9 +71,9 @@ class HttpServer final {
 
  private:
   using Clock = std::chrono::steady_clock;
-  // A request to the webhook.
   struct Post {
-    std::string body;
+    const PostHandler* handler = nullptr;
+    HttpPost request;
     MHD_Connection* suspended = nullptr;  // until the handler responds; it cannot close meanwhile
     std::optional<HttpResponse> response;
   };
@@ -92,7 +82,8 @@ class HttpServer final {
     int fd = -1;
     bool responding = false;  // false while a request is being received
     bool streaming = false;
-    Clock::time_point since;  // when the current phase began
+    bool needs_password = false;  // a 401 asks for basic authentication instead of a token
+    Clock::time_point since;      // when the current phase began
     std::optional<Post> post;
   };
   struct Stream {
@@ -124,7 +115,8 @@ class HttpServer final {
 
   // These return false if the connection must be closed.
   [[nodiscard]] bool begin_request(MHD_Connection* to, std::string_view method, const char* url);
-  [[nodiscard]] bool begin_post(MHD_Connection* to);
+  [[nodiscard]] bool begin_post(MHD_Connection* to, const PostHandler& handler,
+                                const std::string& path);
   [[nodiscard]] bool finish_post(MHD_Connection* to, Client& client);
   [[nodiscard]] bool respond(MHD_Connection* to, const char* url);
   [[nodiscard]] bool deny_access(MHD_Connection* to, Access why);

@@ -69,4 +69,10 @@ bool accepts_gzip(std::string_view header) {
   return false;
 }
 
+std::string bearer_token(std::string_view header) {
+  constexpr std::string_view kScheme = "bearer ";
+  if (lower_ascii(header.substr(0, kScheme.size())) != kScheme) return "";
+  return trimmed(header.substr(kScheme.size()));
+}
+
 }  // namespace clusterd::http

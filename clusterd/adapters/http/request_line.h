@@ -21,4 +21,7 @@ namespace clusterd::http {
 // not.
 [[nodiscard]] bool accepts_gzip(std::string_view header);
 
+// Returns the token of an Authorization header, or an empty string unless its scheme is Bearer.
+[[nodiscard]] std::string bearer_token(std::string_view header);
+
 }  // namespace clusterd::http

@@ -91,6 +91,7 @@ document.addEventListener("click", (event) => {
 });
 
 document.addEventListener("submit", (event) => {
+  if (event.target.method !== "get") return; // see actions.js
   event.preventDefault();
   const address = new URL(event.target.action);
   address.search = new URLSearchParams([...new FormData(event.target)].filter(([, value]) => value));

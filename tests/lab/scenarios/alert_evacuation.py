@@ -64,24 +64,34 @@ def endpoint(cluster, name):
     return f"{cluster.node(name).plan.address('c')}:{configs.WEB_PORT}"
 
 
-def enable_webhook(cluster):
-    """Gives all nodes the token, and RECEIVERS a certificate, which is returned."""
+def tls_files(cluster, names):
+    """Returns {name: text} of web.yml and its files, with one certificate for these nodes."""
     pem, key = (pathlib.Path(cluster.topology.directory, name) for name in ("web.pem", "web.key"))
-    addresses = ",".join(f"IP:{cluster.node(name).plan.address('c')}" for name in RECEIVERS)
+    addresses = ",".join(f"IP:{cluster.node(name).plan.address('c')}" for name in names)
     system.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
                 "ec_paramgen_curve:P-256", "-nodes", "-days", "365", "-subj", "/CN=lab", "-addext",
                 f"subjectAltName={addresses}", "-keyout", str(key), "-out", str(pem)])
-    files = {"alert-token": TOKEN, "web.pem": pem.read_text(), "web.key": key.read_text(),
-             "web.yml": "tls_server_config: { cert_file: web.pem, key_file: web.key }\n"}
+    return {"web.pem": pem.read_text(), "web.key": key.read_text(),
+            "web.yml": "tls_server_config: { cert_file: web.pem, key_file: web.key }\n"}
+
+
+def restart_with(cluster, name, settings, files):
+    """Restarts a daemon with additional settings, and with {name: text} in /etc/clusterd."""
+    node = cluster.node(name)
+    for file, text in {**files, "clusterd.yaml": configs.CLUSTERD_YAML + settings}.items():
+        system.write_file(node.disk(f"/etc/clusterd/{file}"), text, 0o600)
+    node.kill_service("clusterd")
+    wait_online(cluster)
+
+
+def enable_webhook(cluster):
+    """Gives all nodes the token, and RECEIVERS a certificate, which is returned."""
+    files = {"alert-token": TOKEN, **tls_files(cluster, RECEIVERS)}
     for name in (*RECEIVERS, CLIENT):
-        node = cluster.node(name)
-        settings = configs.CLUSTERD_YAML + "alert_token_file: /etc/clusterd/alert-token\n"
+        settings = "alert_token_file: /etc/clusterd/alert-token\n"
         settings += "web_config: /etc/clusterd/web.yml\n" if name in RECEIVERS else ""
-        for file, text in {**files, "clusterd.yaml": settings}.items():
-            system.write_file(node.disk(f"/etc/clusterd/{file}"), text, 0o600)
-        node.kill_service("clusterd")
-        wait_online(cluster)
-    return pem.read_text()
+        restart_with(cluster, name, settings, files)
+    return files["web.pem"]
 
 
 def example_configuration(cluster):

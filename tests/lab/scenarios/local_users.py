@@ -179,8 +179,9 @@ def api_equals_clusterctl(scenario, cluster):
     }
     number = str(failovers[0]["id"]) if failovers else "1"
     commands["/api/v1/failovers/{id}"] = ("", ["failover", "show", number])
-    routes = set(json.loads(get(node, configs.WEB_PORT, "/api/v1/openapi.json"))["paths"])
-    expect(routes - set(commands) <= {"/api/v1/alerts", "/api/v1/events", "/api/v1/openapi.json"},
+    paths = json.loads(get(node, configs.WEB_PORT, "/api/v1/openapi.json"))["paths"]
+    routes = {path for path, methods in paths.items() if "get" in methods}
+    expect(routes - set(commands) <= {"/api/v1/events", "/api/v1/openapi.json"},
            f"every route has a command: {routes}")
 
     def difference(route):

@@ -38,7 +38,8 @@ def body(scenario):
     initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=2)
     hostile_clients(scenario, cluster)
     forecast = cluster.ctl("n3", "what-if", "--down", LOST, "--json")["actions"]
-    with browser(cluster) as next_report:
+    origins = [f"http://{node.address('c')}:{WEB_PORT}" for node in cluster.topology.nodes]
+    with browser(cluster, "failover.mjs", LOST, *origins) as next_report:
         for name in cluster.nodes:
             loaded = next_report()["loaded"]
             scenario.step(f"the page of {name}: {loaded}")
@@ -83,14 +84,12 @@ def memory_mib(pid):
 
 
 @contextlib.contextmanager
-def browser(cluster):
-    """Runs the browser script in the lab's network. Yields a function that reads its next
+def browser(cluster, name, *arguments):
+    """Runs a script of tests/web in the lab's network. Yields a function that reads its next
     report."""
-    topology = cluster.topology
-    origins = [f"http://{node.address('c')}:{WEB_PORT}" for node in topology.nodes]
     script = subprocess.Popen(
-        [*network.enter(topology.switch_namespace),
-         "node", os.path.join(REPOSITORY, "tests/web/failover.mjs"), LOST, *origins],
+        [*network.enter(cluster.topology.switch_namespace),
+         "node", os.path.join(REPOSITORY, "tests/web", name), *arguments],
         stdout=subprocess.PIPE, text=True)
 
     def next_report():

@@ -128,4 +128,14 @@ TEST_CASE_METHOD(WebhookBench, "webhook: the response is 200 only if every comma
   CHECK(!timer);
 }
 
+TEST_CASE("webhook: only the exact token is accepted") {
+  WebhookBench bench;
+  const PostHandler handler = bench.webhook.handler("secret");
+  CHECK(handler.accepts_token("secret"));
+  for (const char* wrong : {"", "s", "Secret", "secreT", "secrets"}) {
+    CHECK_FALSE(handler.accepts_token(wrong));
+  }
+  CHECK_FALSE(handler.for_users);
+}
+
 }  // namespace alert_webhook_test

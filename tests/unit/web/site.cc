@@ -8,6 +8,7 @@
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/runtime/read_requests.h"
+#include "clusterd/web/actions.h"
 #include "clusterd/web/api.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
@@ -159,7 +160,7 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
   for (const auto& [path, item] : document.at("paths").items()) {
     INFO(path);
     CHECK(item.size() == 1);
-    if (path == "/api/v1/alerts") continue;  // the only POST, which AlertWebhook serves
+    if (item.contains("post")) continue;
     const auto query =
         path == "/api/v1/what-if" ? web::Parameters{{"down", "n2"}} : web::Parameters{};
     const HttpResponse serve_query = fixture.get(with_path_parameters(path), query);
@@ -182,6 +183,30 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
     }
     CHECK(described == std::set<std::string>(route.parameters.begin(), route.parameters.end()));
   }
+}
+
+TEST_CASE("web: openapi.json describes every action and the keys of its body") {
+  const Json paths = description().at("paths");
+  for (const web::Action& action : web::actions()) {
+    const Json& body = paths.at(action.route.path).at("post").at("requestBody");
+    CHECK(body.at("content").at("application/json").at("schema").at("properties").size() ==
+          action.route.parameters.size());
+  }
+}
+
+TEST_CASE("web: by default, the page has no login and no actions") {
+  SiteFixture fixture;
+  CHECK(fixture.get("/confirm/vms/db1/stop").status == 404);
+  for (const char* part : {"actions.js", "data-needs", "<dialog"}) {
+    CHECK(fixture.get("/vms/db1").body.find(part) == std::string::npos);
+  }
+}
+
+TEST_CASE("web: text between backticks is shown as code, and is still escaped") {
+  SiteFixture fixture;
+  fixture.cluster.state().tasks.ended.front().result->notices = {
+      notice::external_message("run `a <b>` or `c")};
+  CHECK(fixture.get("/").body.find("run <code>a &lt;b&gt;</code> or `c") != std::string::npos);
 }
 
 TEST_CASE("web: openapi.json describes a recovery plan, and the page shows it") {

@@ -117,6 +117,12 @@ std::string https_get(int port, const std::string& ca, const Certified* own = nu
 
 const std::string kBearer = "Authorization: Bearer secret\r\n";
 
+PostHandler hook(decltype(PostHandler::handle) handle) {
+  return {[](const std::string& path) { return path == "/hook"; },
+          [](const std::string& token) { return token == "secret"; },
+          std::move(handle), 100, 1};
+}
+
 std::string post_of(const std::string& body, const std::string& headers = kBearer) {
   return "POST /hook HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" + headers +
          "Content-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body;
@@ -409,6 +415,19 @@ TEST_CASE("http server: wrong passwords from one address do not lock out a first
   CHECK(check.check_password("alice", "wonder land", "192.0.2.1") == Access::granted);
 }
 
+TEST_CASE("http server: the cache of passwords confirms no guess during a pause") {
+  WebAccess access;
+  access.users = {{"alice", hash_of("wonder land")}};
+  AccessCheck check(access);
+  REQUIRE(check.check_password("alice", "wonder land", "loopback") == Access::granted);
+  bool paused = false;
+  for (int i = 0; i < 100 && !paused; ++i) {
+    CHECK(check.check_password("alice", "guess", "loopback") != Access::granted);
+    paused = check.check_password("alice", "wonder land", "loopback") == Access::later;
+  }
+  CHECK(paused);
+}
+
 TEST_CASE("http server: an invalid or occupied address is an error") {
   Served served;
   Echo site;
@@ -441,11 +460,11 @@ TEST_CASE("http: the webhook requires its token and a bounded body, and the toke
   std::atomic<int> handled = 0;
   Served served([&](HttpServerOptions& options) {
     options.access.users["alice"] = hash_of("secret");
-    const auto echo = [&](const std::string& body, const Webhook::Respond& respond) {
+    const auto echo = [&](const HttpPost& post, const PostHandler::Respond& respond) {
       ++handled;
-      respond({200, "text/plain", body});
+      respond({200, "text/plain", post.body});
     };
-    options.webhook = Webhook{"/hook", "secret", echo, 100};
+    options.handlers = {hook(echo)};
   });
   for (const char* wrong : {"", "Authorization: Bearer secreT\r\n", "Authorization: Bearer s\r\n",
                             "Authorization: Basic YWxpY2U6c2VjcmV0\r\n"}) {
@@ -464,16 +483,16 @@ TEST_CASE("http: the webhook requires its token and a bounded body, and the toke
 }
 
 TEST_CASE("http: a request that waits for the webhook delays neither other clients nor the end") {
-  std::promise<Webhook::Respond> called;
+  std::promise<PostHandler::Respond> called;
   Served served([&](HttpServerOptions& options) {
-    const auto keep = [&](const std::string&, const Webhook::Respond& respond) {
+    const auto keep = [&](const HttpPost&, const PostHandler::Respond& respond) {
       called.set_value(respond);
     };
-    options.webhook = Webhook{"/hook", "secret", keep, 100, 1};
+    options.handlers = {hook(keep)};
   });
   const HttpClient client(served.port());
   REQUIRE(client.write(post_of("a")));
-  const Webhook::Respond respond = called.get_future().get();
+  const PostHandler::Respond respond = called.get_future().get();
   CHECK(http_get(served.port(), "/page").status == 200);
   CHECK(reply_to(served.port(), post_of("b")).status == 503);
   SECTION("the handler responds") {

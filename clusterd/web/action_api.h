@@ -1,0 +1,66 @@
+// ActionApi: serves logins and actions (decision 0107). It authenticates the client; the gateway
+// authorizes and audits each command.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "clusterd/model/state.h"
+#include "clusterd/ports/access.h"
+#include "clusterd/ports/audit.h"
+#include "clusterd/ports/loop.h"
+#include "clusterd/web/actions.h"
+#include "clusterd/web/sessions.h"
+
+namespace clusterd::web {
+
+class ActionApi {
+ public:
+  static constexpr Duration kTimeout{20'000};    // without a reply or progress
+  static constexpr Duration kTaskTimeout{5000};  // for an accepted migration to begin
+
+  // The objects outlive the ActionApi, and the loop does not run after its destruction.
+  struct Ports {
+    Loop& loop;
+    const Authenticator& authenticator;
+    RequestGateway& gateway;
+    Audit& audit;
+    std::function<const ClusterState&()> state;  // called on the loop
+    std::function<Instant()> now;                // called on the server's thread
+    std::function<std::string()> new_secret;     // likewise; returns an unguessable text
+  };
+  explicit ActionApi(Ports ports) : ports_(std::move(ports)) {}
+
+  // Returns the handler for one server, which must not outlive this object.
+  [[nodiscard]] PostHandler handler();
+
+ private:
+  struct Command {
+    ActionTarget target;
+    PostHandler::Respond respond;
+    OpId after;  // the last log entry before the command
+    ClientId client{};
+    Loop::TimerId timer = Loop::kNoTimer;
+  };
+
+  // These run on the server's thread.
+  void receive(const HttpPost& post, const PostHandler::Respond& respond);
+  [[nodiscard]] HttpResponse log_in(const HttpPost& post);
+  [[nodiscard]] std::optional<Principal> authenticate(const HttpPost& post);
+
+  // These run on the loop.
+  void submit(Principal principal, ControlRequest request, Command command);
+  void restart_timer(std::uint64_t id);
+  void on_reply(std::uint64_t id, const ControlReply& reply);
+  void respond_with_task(const Command& command, const ControlReply& reply, Duration waited);
+
+  const Ports ports_;
+  Sessions sessions_;                          // only the server's thread uses it
+  std::map<std::uint64_t, Command> commands_;  // without a final reply; only the loop uses it
+  std::uint64_t next_command_ = 0;
+};
+
+}  // namespace clusterd::web

@@ -1,0 +1,48 @@
+// The actions of the HTTP API and the page. Each one maps a POST request to a command that
+// clusterctl also sends. No other command, and thus no configuration change, is possible over HTTP.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <string_view>
+#include <variant>
+#include <vector>
+
+#include "clusterd/web/api.h"
+
+namespace clusterd::web {
+
+inline constexpr std::string_view kApiRoot = "/api/v1";
+
+// What the page shows before it asks for a confirmation. With `none`, it does not ask.
+enum class Preview { none, vm, targets, drain, death, failover, task };
+
+struct Action {
+  Route route;  // its parameters are the keys of the body
+  const char* title;
+  const char* effect;  // for the page and the OpenAPI description
+  Preview preview = Preview::none;
+  std::optional<TaskKind> task{};  // set if the command leads to a task that its reply omits
+};
+
+[[nodiscard]] const std::vector<Action>& actions();
+
+struct ActionTarget {
+  const Action* action;
+  std::string subject;  // the VM, node, plan or task, which need not exist
+};
+// Returns the action at a path such as "/api/v1/vms/web1/start", or nullopt.
+[[nodiscard]] std::optional<ActionTarget> find_action(const std::string& path);
+
+// Returns the members of a JSON object, or nullopt unless all are strings without control
+// characters. An empty body has no members.
+[[nodiscard]] std::optional<Parameters> parse_body(std::string_view body);
+
+// Returns the command, or why the body is invalid or lacks a confirmation. It checks no permission.
+[[nodiscard]] std::variant<ControlRequest, Notice> action_request(const ActionTarget& target,
+                                                                  std::string_view body);
+
+// Returns the lowest role that may use the action.
+[[nodiscard]] Role role_for(const Action& action);
+
+}  // namespace clusterd::web

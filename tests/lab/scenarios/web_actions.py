@@ -1,0 +1,90 @@
+#!/usr/bin/python3
+# ctest: full
+"""Actions over HTTP, with a token and in a real browser.
+
+n1 requires TLS and basic authentication. In its page an operator logs in, migrates a VM and drains
+a node, and is then revoked. An administrator confirms the death of a node that cannot be fenced.
+The audit trail must show each step. n2 has no TLS and n3 the default settings, so neither acts.
+"""
+
+import json
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from alert_evacuation import endpoint, restart_with, tls_files  # noqa: E402
+from clusterlab import capabilities, network, system  # noqa: E402
+from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.view import initialize_and_wait, wait_vms  # noqa: E402
+from web_page import browser  # noqa: E402
+
+PASSWORD = "correct horse battery"  # also in tests/web/actions.mjs
+PASSWORD_HASH = "$2b$04$abcdefghijklmnopqrstuuqREtd3VJD2QVZbuFskFSLk6eRIrQoOS"
+STEPS = [("user alice", "login"), ("user alice", "vm migrate"), ("user alice", "node drain"),
+         ("user alice", "node undrain"), ("user ada", "login"), ("user ada", "node confirm-dead"),
+         ("user ada", "logout")]
+
+
+def body(scenario):
+    cluster = scenario.cluster
+    with scenario.witness() as witness:
+        initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], vms_per_node=1,
+                            migration="{ transport: tcp }")
+        files = tls_files(cluster, ["n1"])
+        files["web.yml"] += f"basic_auth_users: {{ viewer: '{PASSWORD_HASH}' }}\n"
+        restart_with(cluster, "n1", "web_actions: true\nweb_config: /etc/clusterd/web.yml\n", files)
+        restart_with(cluster, "n2", "web_actions: true\n", {})
+        with_token(scenario, cluster)
+        in_browser(scenario, cluster)
+    scenario.require_no_duplicates(witness)
+
+
+def with_token(scenario, cluster):
+    scenario.step("a token acts only where actions are enabled, with TLS, and until it is revoked")
+    token = cluster.ctl("n3", "token", "create", "ci", "--role", "operator").strip()
+
+    def check(expected, node, path, *options):
+        url = f"{'https' if node == 'n1' else 'http'}://{endpoint(cluster, node)}/api/v1/{path}"
+        output = system.run([*network.enter(cluster.topology.switch_namespace), "curl", "-sk",
+                             "--noproxy", "*", "-H", "@-", "-w", "%{http_code}", *options, url],
+                            stdin_text=f"Authorization: Bearer {token}").stdout
+        expect(output.endswith(str(expected)), f"{url} returns {expected}: {output}")
+
+    check(405, "n3", "vms/vm1/start", "-XPOST")
+    check(403, "n2", "vms/vm1/start", "-XPOST")
+    check(202, "n1", "vms/vm1/start", "-XPOST")
+    check(409, "n1", "vms/vm1/migrate", "-d", '{"to": "n1"}')
+    check(403, "n1", "nodes/n2/confirm-dead", "-d", '{"confirm": "n2"}')
+    check(200, "n1", "tasks")
+    cluster.ctl("n3", "token", "revoke", "ci")
+    check(401, "n1", "vms/vm1/start", "-XPOST")
+    check(401, "n1", "tasks")
+
+
+def in_browser(scenario, cluster):
+    scenario.step("an operator logs in, migrates vm1 to n2, and drains n2")
+    for user, role in (("alice", "operator"), ("ada", "administrator")):
+        cluster.node("n3").run(["clusterctl", "user", "create", user, "--role", role],
+                               stdin_text=PASSWORD + "\n")
+    with browser(cluster, "actions.mjs", f"https://{endpoint(cluster, 'n1')}") as next_report:
+        wait_vms(cluster, "n1", {"vm1": next_report()["forecast"]})
+        scenario.step("the operator is revoked, and an administrator confirms that n2 is dead")
+        cluster.ctl("n3", "user", "revoke", "alice")
+        cluster.bmc("n2").stop()
+        cluster.node("n2").power_cut()
+        expect(next_report()["done"], "the administrator has logged out")
+    scenario.step(cluster.ctl("n1", "audit"))
+    records = cluster.ctl("n1", "audit", "--json")["records"]
+    expect(PASSWORD not in json.dumps(records), "the audit trail has no password")
+    done = [(record["user"], record["action"]) for record in records
+            if record["interface"] == "http" and record["outcome"] == "done"]
+    expect(done == [("token ci", "vm start"), *STEPS], f"the audit trail has each step: {done}")
+    denied = {record["action"] for record in records if record["outcome"] == "denied"}
+    expect({"authenticate", "login", "node confirm-dead"} <= denied,
+           f"the audit trail has the denials: {denied}")
+
+
+if __name__ == "__main__":
+    run(body, node_count=3, programs=capabilities.WEB_PROGRAMS | {"curl": "curl"})

@@ -1,0 +1,341 @@
+// Tests logins and actions over real HTTP, with the real credentials and the real authorization.
+#include "clusterd/web/action_api.h"
+
+#include <atomic>
+#include <mutex>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "clusterd/adapters/credentials/access_directory.h"
+#include "clusterd/adapters/credentials/hashes.h"
+#include "clusterd/adapters/http/http_server.h"
+#include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/base/overloaded.h"
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/admin/commands/authorize.h"
+#include "clusterd/runtime/state_cache.h"
+#include "clusterd/web/site.h"
+#include "tests/support/access_table.h"
+#include "tests/support/catch.h"
+#include "tests/support/http_client.h"
+
+namespace action_api_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using Json = nlohmann::json;
+
+namespace {
+
+const std::string kJson = "Content-Type: application/json\r\n";
+
+std::string bearer(const std::string& name) {
+  return "Authorization: Bearer token-of-" + name + "\r\n";
+}
+
+std::string login_body(const std::string& user, const std::string& password = "secret") {
+  return Json{{"user", user}, {"password", password}}.dump();
+}
+
+// Each of access_principals() has a token, and a user with the password "secret".
+class Console final : public RequestGateway, public Audit {
+ public:
+  explicit Console(bool basic_authentication = false) {
+    const std::string password = credentials::hash_password("secret").value();
+    for (const auto& [who, principal] : access_principals()) {
+      const auto add = [&, binding = principal.bindings.front()](
+                           const std::string& name, CredentialKind kind, const std::string& hash) {
+        table[name] = {kind, binding, hash, {}, {Epoch(1), LogIndex(table.size() + 1)}};
+      };
+      const std::string token = "token-of-" + principal.name;
+      add(principal.name, CredentialKind::user, password);
+      add(token, CredentialKind::token, credentials::hash_token(token).value());
+    }
+    directory.update(table, {});
+    state_.position.epoch = Epoch(5);
+    state_.position.index = LogIndex(100);
+    http::HttpServerOptions options;
+    options.listen = "127.0.0.1:0";
+    options.handlers = {api_.handler()};
+    options.cache_lifetime = Duration(0);
+    if (basic_authentication) options.access.users["alice"] = password;
+    server_ = http::HttpServer::open(site_, std::move(options)).value();
+    thread_ = std::thread([this] { loop_->run(); });
+  }
+  ~Console() override {
+    server_.reset();
+    loop_->post([this] { loop_->stop(); });
+    thread_.join();
+  }
+
+  HttpReply post(const std::string& path, const std::string& headers,
+                 const std::string& body = "") {
+    const HttpClient client(server_->port());
+    REQUIRE(client.write("POST /api/v1" + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers +
+                         "Connection: close\r\nContent-Length: " + std::to_string(body.size()) +
+                         "\r\n\r\n" + body));
+    return parse_reply(client.read());
+  }
+  HttpReply get(const std::string& path, const std::string& headers) {
+    return http_get(server_->port(), "/api/v1" + path, "Host: localhost\r\n" + headers);
+  }
+  // Returns the header of the new session.
+  std::string log_in(const std::string& user, const std::string& headers = "") {
+    const HttpReply reply = post("/login", kJson + headers, login_body(user));
+    REQUIRE(reply.status == 200);
+    CHECK(reply.head.find("Cache-Control: no-store") != std::string::npos);
+    return "Clusterd-Session: " + Json::parse(reply.body).at("session").get<std::string>() + "\r\n";
+  }
+  // Returns the encodings of the requests that have passed authorization since the last call.
+  std::string take_executed() {
+    const std::lock_guard lock(mutex_);
+    return std::exchange(executed_, {});
+  }
+
+  // Like the cluster, it opens the task of a migration only after its reply.
+  ClientId submit(Principal principal, ControlRequest request, OnReply on_reply) override {
+    if (const auto denial = authorize(state_, principal, request)) {
+      on_reply({ReplyCode::rejected, {*denial}});
+      return {};
+    }
+    if (const auto* vm = std::get_if<VmCommand>(&request);
+        vm && vm->kind == VmCommandKind::migrate) {
+      loop_->add_timer(Duration(10), [this, name = vm->name] {
+        state_.tasks.ended.push_back({.id = {{Epoch(5), LogIndex(102)}},
+                                      .kind = TaskKind::migration,
+                                      .subject = name,
+                                      .result = TaskResult{},
+                                      .ended = state_.time});
+      });
+    }
+    const std::lock_guard lock(mutex_);
+    executed_ += to_bytes(request);
+    on_reply({.more = true});
+    on_reply({outcome, {}, std::holds_alternative<BackupCommand>(request) ? "5.101" : ""});
+    return {};
+  }
+  void abandon(ClientId) override {}
+  void record(AuditActor, AuditAction, const ControlReply&) override {}
+  void deny(AuditActor, AuditAction, const Notice&) override { ++denials; }
+
+  CredentialTable table;
+  credentials::AccessDirectory directory;
+  std::atomic<int> minutes = 0;
+  std::atomic<int> denials = 0;
+  std::atomic<ReplyCode> outcome = ReplyCode::done;
+
+ private:
+  std::mutex mutex_;
+  std::string executed_;
+  ClusterState state_ = access_state();
+  const std::unique_ptr<qb::MainLoop> loop_ = qb::MainLoop::create().value();
+  StateCache cache_{*loop_,
+                    [this] {
+                      return StateCache::Source{state_, {}, state_.time};
+                    },
+                    Duration(60'000)};
+  web::Site site_{"n1", [this] { return cache_.responder(); }, true};
+  web::ActionApi api_{
+      {*loop_, directory, *this, *this, [this]() -> const ClusterState& { return state_; },
+       [this] { return Instant{} + Duration(60'000 * minutes); }, http::random_secret}};
+  std::unique_ptr<http::HttpServer> server_;
+  std::thread thread_;
+};
+
+struct HttpForm {
+  std::string path;  // empty if HTTP cannot express the request
+  Json body = Json::object();
+};
+
+template <class Kind>
+HttpForm form_for(const std::string& object, Kind kind, const std::map<Kind, std::string>& verbs) {
+  return {verbs.contains(kind) ? object + "/" + verbs.at(kind) : ""};
+}
+
+// Returns the POST request for a command, and changes the command to what the API must submit.
+HttpForm to_http(ControlRequest& request) {
+  return std::visit(
+      overloaded{
+          [](VmCommand& vm) -> HttpForm {
+            using enum VmCommandKind;
+            if (vm.group || (!vm.to.empty() && vm.kind != migrate)) return {};
+            vm.wait = false;
+            HttpForm form = form_for(
+                "/vms/" + vm.name, vm.kind,
+                {{start, "start"}, {stop, "stop"}, {restart, "restart"}, {migrate, "migrate"}});
+            if (!vm.to.empty()) form.body["to"] = vm.to;
+            return form;
+          },
+          [](BackupCommand& job) -> HttpForm {
+            if (!(job.repository + job.point + job.point_name).empty()) return {};
+            return form_for(
+                "/vms/" + job.vm, job.kind,
+                {{BackupJobKind::backup, "backup"}, {BackupJobKind::test, "test-backup"}});
+          },
+          [](NodeCommand& node) -> HttpForm {
+            using enum NodeCommandKind;
+            if (node.force) return {};
+            HttpForm form =
+                form_for("/nodes/" + node.name, node.kind,
+                         {{drain, "drain"}, {undrain, "undrain"}, {confirm_dead, "confirm-dead"}});
+            if (node.kind == confirm_dead) form.body["confirm"] = node.name;
+            return form;
+          },
+          [](SiteTestRequest& plan_test) -> HttpForm {
+            plan_test.wait = false;
+            return {plan_test.end || plan_test.keep ? "" : "/plans/" + plan_test.plan + "/test"};
+          },
+          [](SiteCommand& site) -> HttpForm {
+            if (site.kind != SiteOpKind::failover) return {};
+            site.wait = false;
+            site.confirm_down = "south";
+            return {"/plans/" + site.plan + "/failover", {{"confirm", "south"}}};
+          },
+          [](CancelTask& cancel) -> HttpForm {
+            cancel.wait = false;
+            return {"/tasks/" + cancel.id.str() + "/cancel"};
+          },
+          [](auto&) { return HttpForm{}; }},
+      request);
+}
+
+}  // namespace
+
+TEST_CASE("actions: every role may send exactly its requests, with a token and with a session") {
+  Console console;
+  std::vector<std::pair<Who, std::string>> clients;
+  for (const auto& [who, principal] : access_principals()) {
+    clients.emplace_back(who, bearer(principal.name));
+    clients.emplace_back(who, console.log_in(principal.name));
+  }
+  std::set<const web::Action*> covered;
+  for (AccessCase& one : access_cases()) {
+    const HttpForm form = to_http(one.request);
+    if (form.path.empty()) continue;
+    INFO(one.name << ": " << form.path);
+    covered.insert(web::find_action("/api/v1" + form.path).value().action);
+    CHECK(console.post(form.path, "", form.body.dump()).status == 401);
+    CHECK(console.get(form.path, bearer("administrator")).status == 404);
+    for (const auto& [who, header] : clients) {
+      INFO("principal " << static_cast<int>(who));
+      CHECK(console.post(form.path, header, form.body.dump()).status ==
+            (one.permits(who) ? 202 : 403));
+      CHECK(console.take_executed() == (one.permits(who) ? to_bytes(one.request) : ""));
+    }
+  }
+  CHECK(covered.size() == web::actions().size());  // so the skipped commands have no path
+}
+
+TEST_CASE("actions: not even an administrator can add an option or omit a confirmation") {
+  Console console;
+  const std::vector<std::pair<const char*, std::string>> invalid{
+      {"/vms/own/start", R"({"to": "n2"})"},
+      {"/vms/own/stop", R"({"name": "other"})"},
+      {"/vms/own/backup", R"({"repository": "far"})"},
+      {"/vms/own/migrate", R"({"to": 2})"},
+      {"/vms/own/migrate", "to=n2"},
+      {"/vms/own/migrate", std::string(2000, '[') + std::string(2000, ']')},
+      {"/nodes/n1/drain", R"({"force": "true"})"},
+      {"/nodes/n1/drain", R"({"reason": "\u001b"})"},
+      {"/nodes/n1/confirm-dead", ""},
+      {"/nodes/n1/confirm-dead", R"({"confirm": "n2"})"},
+      {"/plans/shop/failover", "{}"},
+      {"/tasks/x/cancel", ""}};
+  for (const auto& [path, body] : invalid) {
+    INFO(path << " " << body);
+    CHECK(console.post(path, bearer("administrator"), body).status == 400);
+  }
+  CHECK(std::cmp_equal(console.denials.load(), invalid.size()));
+  CHECK(console.post("/nodes/n1/fence", bearer("administrator")).status == 405);
+  CHECK(console.take_executed().empty());
+}
+
+TEST_CASE("actions: the response names the new task, and an unknown result is no rejection") {
+  Console console;
+  const auto task_of = [&](const std::string& path) -> Json {
+    return Json::parse(console.post(path, bearer("operator")).body).at("task");
+  };
+  CHECK(task_of("/vms/own/backup") == "5.101");
+  CHECK(task_of("/vms/own/migrate") == "5.102");  // not the VM's earlier migration
+  CHECK(task_of("/vms/own/stop").is_null());
+  for (const auto& [code, status] : {std::pair{ReplyCode::rejected, 409},
+                                     {ReplyCode::unavailable, 503},
+                                     {ReplyCode::unknown, 504}}) {
+    console.outcome = code;
+    CHECK(console.post("/vms/own/stop", bearer("operator")).status == status);
+  }
+}
+
+TEST_CASE("actions: a session ends") {
+  Console console;
+  const std::string session = console.log_in("operator");
+  REQUIRE(console.post("/vms/own/stop", session).status == 202);
+  SECTION("with a logout") {
+    CHECK(console.post("/logout", session).status == 200);
+  }
+  SECTION("without actions, although the page is open") {
+    console.minutes = 29;
+    CHECK(console.post("/whoami", session).status == 200);
+    console.minutes = 30;
+  }
+  SECTION("after its lifetime, although it is used") {
+    while ((console.minutes += 20) < 8 * 60) {
+      CHECK(console.post("/vms/own/stop", session).status == 202);
+    }
+  }
+  SECTION("when its user is revoked, even if the name is used again") {
+    console.table.at("operator").id = {Epoch(2), LogIndex(1)};
+    console.directory.update(console.table, {});
+  }
+  SECTION("when its user has too many others") {
+    const std::string other = console.log_in("reader");
+    for (std::size_t i = 0; i < web::Sessions::kMaxPerUser; ++i) console.log_in("operator");
+    CHECK(console.post("/whoami", other).status == 200);
+  }
+  CHECK(Json::parse(console.post("/vms/own/stop", session).body).at("code") == "api_session_ended");
+}
+
+TEST_CASE("actions: another site can neither act nor try a password") {
+  Console console;
+  const std::string session = console.log_in("operator");
+  for (const std::string site : {"cross-site", "same-site"}) {
+    const std::string form = "Sec-Fetch-Mode: navigate\r\nSec-Fetch-Site: " + site + "\r\n";
+    CHECK(console.post("/vms/own/stop", session + form).status == 403);
+  }
+  CHECK(console.post("/login", "Content-Type: text/plain\r\n", login_body("operator")).status ==
+        400);
+  CHECK(console.take_executed().empty());
+}
+
+TEST_CASE("actions: while passwords are guessed, even a recently used one is not checked") {
+  Console console;
+  const std::string session = console.log_in("operator");
+  bool throttled = false;
+  for (int i = 0; i < 20 && !throttled; ++i) {
+    CHECK(console.post("/login", kJson, login_body("operator", "guess")).status == 403);
+    throttled = console.post("/login", kJson, login_body("operator")).status == 429;
+  }
+  CHECK(throttled);
+  CHECK(console.post("/vms/own/stop", session).status == 202);
+}
+
+TEST_CASE("actions: basic authentication gives no role, and only a token replaces it") {
+  Console console(true);
+  const std::string basic = "Authorization: Basic YWxpY2U6c2VjcmV0\r\n";  // alice:secret
+  CHECK(console.post("/vms/own/stop", basic).status == 401);
+  CHECK(console.post("/login", kJson, login_body("operator")).status == 401);
+  const std::string session = console.log_in("operator", basic);
+  CHECK(console.post("/vms/own/stop", session).status == 401);
+  CHECK(console.post("/vms/own/stop", session + basic).status == 202);
+  CHECK(console.post("/vms/own/stop", bearer("operator")).status == 202);
+  for (const char* path :
+       {"/status", "/history", "/failovers", "/tasks", "/vms/other/explain", "/what-if?down=n1"}) {
+    INFO(path);
+    CHECK(console.get(path, bearer("unknown")).status == 401);
+    for (const auto& one : access_principals()) {
+      CHECK(console.get(path, bearer(one.principal.name)).status == 200);
+    }
+  }
+}
+
+}  // namespace action_api_test
