@@ -8,10 +8,12 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/ctl/cluster/credentials.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/import/import.h"
+#include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -46,6 +48,7 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
   group("Placement commands", {plan_commands, rebalance_commands});
   group("Backup and disaster recovery commands", {backup_commands, site_commands});
   group("Cluster commands", {cluster_commands});
+  group("Access commands", {credential_commands, audit_commands});
   group("Troubleshooting commands",
         {doctor_commands, fence_test_commands, support_bundle_commands});
   group(kOtherCommands, {version_commands});
@@ -260,7 +263,7 @@ int run(int argc, char** argv) {
     if (!options.host.empty()) {
       return run_against_host(options, *selected, parsed_path(app), arguments);
     }
-    return selected->run(options);
+    return run_audited(options, *selected, parsed_path(app));
   } catch (const Json::exception&) {
     // The commands parse replies and read their keys without checks of their own.
     return reject(options, notice::ctl_reply_unreadable());

@@ -44,10 +44,10 @@ bool is_path_given(const Command& command, const std::string& name) {
 // form of a plugin. None of these commands may inspect the host on which it runs.
 bool runs_on_this_host(const Command& command, const std::string& path) {
   static const std::set<std::string> kLocal{
-      "config export", "discover",  "edit",
-      "health",        "help",      "import pacemaker",
-      "site join",     "site pair", "site replace-certificates",
-      "vm diagnostics"};
+      "config export", "discover",    "edit",
+      "health",        "help",        "import pacemaker",
+      "site join",     "site pair",   "site replace-certificates",
+      "token create",  "user create", "vm diagnostics"};
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }

@@ -11,7 +11,7 @@
 namespace clusterd::ctl::pacemaker {
 namespace {
 
-constexpr Duration kStonithTimeout{60000};  // Pacemaker's default
+constexpr Duration kStonithTimeout{60000};            // Pacemaker's default
 constexpr const char* kIpmiPlugin = "external/ipmi";  // of cluster-glue
 
 // A stonith resource can serve several nodes, and becomes one fence device for each of them.

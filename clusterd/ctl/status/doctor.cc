@@ -47,7 +47,6 @@
 namespace clusterd::ctl {
 namespace {
 
-
 enum class CheckResult : std::uint8_t { ok, warning, problem };
 
 // The results of all checks, in the order in which they ran.
