@@ -133,7 +133,7 @@ void expect_errors(const std::string& yaml, const std::vector<std::string>& expe
 
 }  // namespace
 
-TEST_CASE("a group's role is rejected if it would be less limited than it looks") {
+TEST_CASE("declarations: a selector that would not limit a group's role is rejected") {
   const auto errors = [](const std::string& group) {
     Folder folder;
     folder.write("lab.yaml", "cluster: { name: a, access: { groups: { " + group + " } } }\n");
