@@ -1,6 +1,7 @@
 #include "clusterd/ctl/vm/create.h"
 
 #include <fmt/core.h>
+#include <pwd.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -19,6 +20,7 @@
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/vm_create.h"
 #include "clusterd/os/mounts.h"
+#include "clusterd/os/trusted_path.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -94,6 +96,16 @@ std::optional<Notice> check_create_usage(const CreateArguments& given) {
   if (stores && !std::filesystem::is_directory(given.storage, unusable)) {
     return notice::create_needs_storage();
   }
+  return std::nullopt;
+}
+
+// Another user could replace a new disk with a link to any file, which root would then overwrite.
+std::optional<Notice> check_storage_trusted(const std::string& storage) {
+  if (storage.empty()) return std::nullopt;
+  const passwd* qemu = ::getpwnam("libvirt-qemu");
+  const auto untrusted =
+      check_path(std::filesystem::absolute(storage), qemu != nullptr ? qemu->pw_uid : 0);
+  if (untrusted) return notice::create_file_unusable(storage, untrusted->message());
   return std::nullopt;
 }
 
@@ -400,6 +412,7 @@ Command vm_create_command() {
           return finish(options, {ReplyCode::usage, {*problem}});
         }
         if (::geteuid() != 0) return reject(options, notice::create_needs_root());
+        if (const auto risk = check_storage_trusted(given.storage)) return reject(options, *risk);
         return finish_apply(options, VmCreation(options, given).run());
       }};
 }
