@@ -60,6 +60,7 @@ try {
   report({ ready: true });
   report(await watch(page));
   assert.deepEqual(await violations(page), []);
+  await page.setViewportSize({ width: 1280, height: 1080 }); // includes the timeline
   await picture(page, "web-failover");
   await orphan.locator("#offline a").first().waitFor();
   const offered = await orphan.locator("#offline a").allInnerTexts();
