@@ -62,7 +62,8 @@ void put_changed_keys(YAML::Node into, const Section& section) {
   const Section defaults;
   schema::for_each_key(section, defaults, [&]<class T>(const auto& key, const T& default_value) {
     if constexpr (!std::is_same_v<T, DomainFacts>) {
-      if (key.value != default_value) put_dotted(into, key.path(), to_yaml(key.value, key.format));
+      if (key.value == default_value && !key.format.is_required) return;
+      put_dotted(into, key.path(), to_yaml(key.value, key.format));
     }
   });
 }
