@@ -7,6 +7,7 @@
 
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
