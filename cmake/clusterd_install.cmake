@@ -64,9 +64,9 @@ install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automat
 install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/examples/migration-certificates
   DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
-install(FILES docs/README.md SECURITY.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs/tutorial docs/how-to docs/reference docs/explanation docs/runbooks
-  docs/pictures docs/decisions DESTINATION ${CMAKE_INSTALL_DOCDIR})
+install(CODE "
+  execute_process(COMMAND \"${packaging}/install-docs\"
+    \"\$ENV{DESTDIR}/usr/${CMAKE_INSTALL_DOCDIR}\" COMMAND_ERROR_IS_FATAL ANY)")
 
 # --- clusterctl and the simulator -----------------------------------------------------------------
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Builds the documentation site, which checks every link, every anchor and the navigation. Also
-checks that the pages and the decisions that any file names exist.
+checks that the pages and the decisions that any file names exist, and that the links of the
+installed pages resolve.
 
   docs.py             prints each problem; exits with 1 if there is any
   docs.py --selftest  checks that each kind of problem is detected
@@ -17,6 +18,8 @@ from layers import REPOSITORY, files_of  # noqa: E402
 
 PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference)/[a-z./\d-]+\.md")
 DECISIONS = re.compile(r"ecisions?[\s/#]+(0\d{3}(?:(?:,|\sand)\s0\d{3})*)")
+LINK = re.compile(r"\]\(([^#:)]+)[#)]")
+CODE = re.compile(r"(`+).*?\1", re.S)
 NUMBER = re.compile(r"\d{4}")
 
 
@@ -38,6 +41,16 @@ def problems(root, paths):
         for number in NUMBER.findall(" ".join(DECISIONS.findall(text))):
             if number not in recorded:
                 yield f"{path} cites decision {number}, which has no heading in docs/decisions"
+
+
+def installed_problems():
+    """Yields the links that lead to no file in the installed documentation."""
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([pathlib.Path(REPOSITORY, "packaging/install-docs"), folder], check=True)
+        for page in sorted(pathlib.Path(folder).rglob("*.md")):
+            for path in LINK.findall(CODE.sub("", page.read_text("utf-8"))):
+                if not (page.parent / path).is_file():
+                    yield f"the installed {page.relative_to(folder)} has a broken link to {path}"
 
 
 def selftest():
@@ -65,7 +78,7 @@ def selftest():
 def main():
     if sys.argv[1:] == ["--selftest"]:
         return selftest()
-    found = list(problems(pathlib.Path(REPOSITORY), files_of(REPOSITORY)))
+    found = [*problems(pathlib.Path(REPOSITORY), files_of(REPOSITORY)), *installed_problems()]
     for problem in found:
         print(problem)
     return 1 if found else 0
