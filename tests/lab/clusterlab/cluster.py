@@ -25,6 +25,7 @@ from . import declarations, freezer, hosts, image, network, notices, platforms, 
 from .qdevice import QuorumDevice
 from .bmc import Bmc
 from .metrics import Metrics
+from .shared_mount import mount_shared
 from .system import CommandFailed, LabError, ProcessId, all_pids, namespace_inode, run
 from .topology import DEFAULT_BIN, MAX_NODES, Topology, directory_of
 from .wait import wait_until
@@ -76,7 +77,7 @@ class Cluster:
     @staticmethod
     def up(prefix="lab", node_count=4, *, guests=True, qdevice=False, last_host=False,
            token_ms=1000, bin_directory=DEFAULT_BIN, hold_clusterd=False, own_folders=(),
-           services=(), tier="namespaces", full_root=False, platform=""):
+           services=(), tier="namespaces", full_root=False, platform="", shared_files=False):
         """Creates a lab and boots its nodes, after removing any earlier lab with this name.
 
         Returns when Corosync and libvirtd are ready on every node. Use `wait_formed` to wait for
@@ -90,6 +91,7 @@ class Cluster:
             booted. With `full_root`, they have the optional software of tests/packaging/chroot.
         platform: the Debian release whose software the nodes run; see platforms.py. Several, joined
             by "+", go to the nodes in turn.
+        shared_files: mount the shared directory so that VMs with image files can migrate.
         """
         if platform and tier != "namespaces":
             raise LabError(f"the tier {tier} takes no platform; use tests/packaging/release")
@@ -122,6 +124,8 @@ class Cluster:
         topology.save()
         cluster = Cluster(topology)
         network.build(topology)
+        if shared_files:
+            mount_shared(topology, topology.shared_directory)
         if cluster.qdevice:
             cluster.qdevice.start()
         for node in cluster.nodes.values():
@@ -280,6 +284,8 @@ def down(prefix):
         cluster._each(lambda name: cluster.nodes[name].power_cut())
         for bmc in cluster.bmcs.values():
             bmc.stop()
+    for path in _mounts(directory, "fuse.glusterfs"):
+        run(["umount", "--lazy", "--no-canonicalize", path])
     _end_strays(prefix)
     _detach_loop_devices(directory)
     network.remove(prefix)
@@ -298,9 +304,13 @@ def remaining_resources(prefix):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cmdline", "rb") as file:
             if f"{directory}/".encode() in file.read() and pid != os.getpid():
                 found.append(f"process {pid}")
+    return found + [f"mount {path}" for path in _mounts(directory)]
+
+
+def _mounts(directory, file_system=""):
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
-        found += [f"mount {line.split()[4]}" for line in file if f" {directory}/" in line]
-    return found
+        return [line.split()[4] for line in file
+                if f" {directory}/" in line and f" - {file_system}" in line]
 
 
 def _loop_devices(directory):

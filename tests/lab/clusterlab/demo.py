@@ -20,6 +20,10 @@ NAME = "demo"
 LOST, VIA, BACKUP = "n1", "n2", "n4"
 HOMES = {f"vm{number}": f"n{(number + 2) // 3}" for number in range(1, 10)}
 AFFECTED = {name for name, home in HOMES.items() if home == LOST}
+# A loop device has no identity, so clusterd could not verify that all nodes see the same disk.
+LAB = {"node_count": 4, "shared_files": True}
+IMAGE_FILES = dict.fromkeys(HOMES, {"block": False})
+PROGRAMS = {"bindfs": "bindfs"}
 WITNESS_MESSAGES = {
     "appeared": "QEMU process of {name} started on {node} (pid {pid})",
     "vanished": "QEMU process of {name} ended on {node} (pid {pid})",
@@ -75,7 +79,7 @@ def main():
     parser.add_argument("--bin", default=DEFAULT_BIN, help=argparse.SUPPRESS)
     options = parser.parse_args()
     complete_path()
-    capabilities.require()
+    capabilities.require(programs=PROGRAMS)
     try:
         (run_disaster if options.disaster else run_demo)(options)
         return 0
@@ -90,11 +94,18 @@ def main():
 
 def run_demo(options):
     announce("Starting four nodes on this machine, each with Corosync, libvirt and an IPMI BMC")
-    cluster = Cluster.up(NAME, 4, bin_directory=options.bin)
+    cluster = Cluster.up(NAME, **LAB, bin_directory=options.bin)
     cluster.wait_formed()
+    show_failover(cluster)
+    print(NEXT_STEPS if options.keep else
+          "Removing the cluster. Run the demo with --keep to explore it yourself.", flush=True)
+
+
+def show_failover(cluster):
     with WitnessProcess(cluster) as witness:
         announce(f"Booting three VMs each on n1, n2 and n3. {BACKUP} is the backup node")
-        cluster.initialize(via=VIA, workers=["n1", "n2", "n3"], backup=BACKUP, migration=MIGRATION)
+        cluster.initialize(via=VIA, workers=["n1", "n2", "n3"], backup=BACKUP, migration=MIGRATION,
+                           hardware=IMAGE_FILES)
         wait_online(cluster)
         wait_vms(cluster, VIA, HOMES)
         wait_agents(cluster, HOMES)
@@ -115,8 +126,6 @@ def run_demo(options):
     show_command(cluster, "failover", "show", str(failover["id"]))
     announce(f"No VM ran twice (the witness checked {summary['scans']} times, at most"
              f" {summary['longest_gap']} s apart)")
-    print(NEXT_STEPS if options.keep else
-          "Removing the cluster. Run the demo with --keep to explore it yourself.", flush=True)
 
 
 def run_disaster(options):

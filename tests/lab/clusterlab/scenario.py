@@ -99,7 +99,8 @@ def expect(condition, text):
 
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
-        full_root=False, recovery_nodes=0, own_folders=(), services=(), platform=""):
+        full_root=False, recovery_nodes=0, own_folders=(), services=(), platform="",
+        shared_files=False):
     """Runs a scenario and exits. `bin_directory` and `platform` override their options.
     `recovery_nodes` adds a second site with that many nodes. For `programs`, see
     capabilities.require, and for the other parameters, see Cluster.up."""
@@ -114,7 +115,8 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
             token_ms=token_ms, bin_directory=bin_directory or options.bin,
             hold_clusterd=hold_clusterd, tier=tier, full_root=full_root,
-            own_folders=own_folders, services=services, platform=platform or options.platform)
+            own_folders=own_folders, services=services, platform=platform or options.platform,
+            shared_files=shared_files)
         if tier == "namespaces":
             cluster.wait_formed()
         sites = Sites.add_recovery_site(cluster, recovery_nodes) if recovery_nodes else None

@@ -2,7 +2,7 @@
 # ctest: full
 """The status and the forecasts report what the hosts know without the help of a guest.
 
-vm1 is declared as in the demo, and can be migrated. vm2 has a local image file, and cannot. Neither
+vm1 is on a block device, and can be migrated. vm2 has a local image file, and cannot. Neither
 has health checks. The guests do not have to boot.
 """
 
@@ -34,14 +34,15 @@ def body(scenario):
     doctor_uses_the_running_disks(scenario, cluster)
     (_, qemu), = cluster.qemu_pids()[vms(cluster, "n1")["vm2"]["uuid"]]
     os.kill(qemu, signal.SIGSTOP)  # it takes up to 50 s to be noticed, which the next steps use
-    demo_vm_is_drained(scenario, cluster)
+    movable_vm_is_drained(scenario, cluster)
     failed_fence_is_shown(scenario, cluster)
     hung_qemu_raises_an_alarm(scenario, cluster, qemu)
 
 
 def declaration(migration):
     return {"workers": ["n1", "n2"], "backup": "n3", "vms_per_node": 1, "migration": migration,
-            "hardware": {"vm2": {"block": False}}, "fence_timeout": "5s"}
+            "hardware": {"vm2": {"block": False}}, "fence_timeout": "5s",
+            "health": dict.fromkeys(("vm1", "vm2"), "{ default_check: { enabled: false } }")}
 
 
 def guests_are_unchecked(scenario, cluster):
@@ -91,7 +92,7 @@ def doctor_uses_the_running_disks(scenario, cluster):
     expect(has(checks, "locks_shareable_disks"), f"the new disk has no lock: {checks}")
 
 
-def demo_vm_is_drained(scenario, cluster):
+def movable_vm_is_drained(scenario, cluster):
     scenario.step("n1 drains itself, as it does before a shutdown")
     reply = cluster.ctl_json("n1", "node", "drain", "--this-node", timeout=DEADLINE)
     expect(reply.has("reply_drain_done", node="n1"), f"vm1 has left: {reply}")
