@@ -52,8 +52,14 @@ def guest_image():
     def build(folder):
         extract_kernel(f"/boot/vmlinuz-{version}", os.path.join(folder, "vmlinux"))
         _build_initramfs(version, os.path.join(folder, "initramfs.cpio"))
-    folder = _cached("busybox", [*_boot_inputs(), GUEST_INIT, _agent_program()], build)
+    folder = cached("busybox", [*_boot_inputs(), GUEST_INIT, _agent_program()], build)
     return GuestImage(os.path.join(folder, "vmlinux"), os.path.join(folder, "initramfs.cpio"))
+
+
+def debian_root():
+    """Returns a root directory with the packages of the database guest. Change only a copy."""
+    bootstrap = os.path.join(DATABASE_RECIPE, "bootstrap")
+    return cached("debian", [bootstrap], lambda root: run([bootstrap, root], timeout=1200))
 
 
 def database_image():
@@ -63,9 +69,8 @@ def database_image():
                                   for name in ("bootstrap", "configure", "init"))
 
     def build(folder):
-        packages = _cached("debian", [bootstrap], lambda root: run([bootstrap, root], timeout=1200))
         with tempfile.TemporaryDirectory(dir=folder) as root:
-            run(["cp", "-aT", packages, root], timeout=300)
+            run(["cp", "-aT", debian_root(), root], timeout=300)
             run([configure, root, os.path.join(folder, "disk.qcow2")], timeout=300)
             shutil.move(os.path.join(root, "usr"), folder)
         with tempfile.TemporaryDirectory() as root:
@@ -74,15 +79,18 @@ def database_image():
             _install(init, root, "init")
             _install_modules(newest_kernel(), AGENT_MODULES + OTHER_MODULES, root, "all")
             _pack(root, os.path.join(folder, "database.cpio"))
-    return _cached("database", [*_boot_inputs(), bootstrap, configure, init], build)
+    return cached("database", [*_boot_inputs(), bootstrap, configure, init], build)
 
 
-def _cached(kind, inputs, build):
-    """Returns the folder that `build(folder)` has filled for the contents of the files `inputs`."""
+def cached(kind, inputs, build, text=""):
+    """Returns the folder that `build(folder)` has filled for the contents of the files `inputs`,
+    and for the further input `text`."""
     digest = hashlib.sha256()
     for path in inputs:
         with open(path, "rb") as file:
             digest.update(hashlib.sha256(file.read()).digest())
+    if text:
+        digest.update(hashlib.sha256(text.encode()).digest())
     prefix = os.path.join(CACHE_DIRECTORY, kind)
     folder = f"{prefix}-{digest.hexdigest()[:12]}"
     with file_lock(f"{prefix}.lock"):
