@@ -151,6 +151,9 @@ class VmCreation {
   std::string xml_name() const { return "domains/" + name_ + ".xml"; }
   std::string xml_path() const { return absolute_path_in(given_.to, xml_name()); }
   std::string yaml_path() const { return absolute_path_in(given_.to, name_ + ".yaml"); }
+  std::string seed_path() const {
+    return absolute_path_in(given_.storage, name_ + "-cloud-init.qcow2");
+  }
 
   std::string yaml() const {
     return fmt::format(
@@ -163,7 +166,7 @@ class VmCreation {
   std::vector<std::string> new_paths() const {
     std::vector<std::string> paths{yaml_path(), xml_path()};
     for (const auto& [disk, source] : new_disks_) paths.push_back(disk.path);
-    if (domain_.seed) paths.push_back(domain_.seed->path);
+    if (given_.has_seed()) paths.push_back(seed_path());
     return paths;
   }
 
@@ -227,7 +230,7 @@ class VmCreation {
     const auto generated = generate_domain(node, domain_);
     if (!generated) return notice::create_step_failed(generated.error().message);
     generated_ = generated.value();
-    if (!domain_.seed) return std::nullopt;
+    if (!given_.has_seed()) return std::nullopt;
     const auto seed = make_cloud_init_seed(given_.cloud_init, name_, generated_.uuid);
     if (const auto* problem = std::get_if<Notice>(&seed)) return *problem;
     seed_ = std::get<std::string>(seed);
@@ -275,9 +278,9 @@ class VmCreation {
       if (const auto* problem = std::get_if<Notice>(&examined)) return *problem;
       domain_.isos.push_back(std::get<ImageFile>(examined));
     }
-    if (given_.has_seed()) {
-      domain_.seed = ImageFile{absolute_path_in(given_.storage, name_ + "-cloud-init.iso"), "raw"};
-    }
+    // Unlike a CD-ROM, a disk is backed up and replicated. A guest that boots without this data can
+    // reset its host keys and its network.
+    if (given_.has_seed()) domain_.disks.push_back({.path = seed_path()});
     return std::nullopt;
   }
 
@@ -300,8 +303,16 @@ class VmCreation {
     for (const auto& [disk, source] : new_disks_) {
       if (done) done = created_.create_disk(options_, disk, source);
     }
-    if (done && domain_.seed) done = created_.write(domain_.seed->path, seed_);
+    if (done && given_.has_seed()) done = write_seed();
     return done ? created_.write(yaml_path(), yaml()) : done;
+  }
+
+  Status write_seed() {
+    TemporaryDirectory directory;
+    if (Status added = directory.add("seed.iso", seed_); !added) return added;
+    const std::uint64_t whole_mebibytes = ((seed_.size() >> 20) + 1) << 20;
+    return created_.create_disk(options_, {.path = seed_path(), .size = whole_mebibytes},
+                                ImageFile{directory.path() + "/seed.iso", "raw", seed_.size()});
   }
 
   // `apply` would replace a VM that has taken the name during the copy, so the change is bound to a

@@ -75,10 +75,6 @@ std::vector<std::string> virt_install_command(const config::NodeSettings& node,
   for (const ImageFile& iso : wanted.isos) {
     add_drive(iso, "device=cdrom", &iso == &wanted.isos.front());
   }
-  if (wanted.seed) {  // the kernel of Debian's cloud images has no driver for SATA
-    add_drive(*wanted.seed, "device=cdrom,bus=scsi", false);
-    add("controller", "scsi,model=virtio-scsi");
-  }
   for (const std::string& network : wanted.networks) {
     add("network", is_name(network) && network != "none" ? "bridge=" + network : network);
   }
@@ -93,7 +89,6 @@ std::vector<std::string> virt_install_command(const config::NodeSettings& node,
 Status replace_placeholder_disks(pugi::xml_node root, const NewDomain& wanted) {
   std::vector<ImageFile> images = wanted.disks;
   images.insert(images.end(), wanted.isos.begin(), wanted.isos.end());
-  if (wanted.seed) images.push_back(*wanted.seed);
   pugi::xml_node disk = root.child("devices").child("disk");
   for (const ImageFile& image : images) {
     pugi::xml_attribute source = disk.child("source").first_attribute();

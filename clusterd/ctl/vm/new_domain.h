@@ -22,7 +22,6 @@ struct NewDomain {
   std::uint64_t max_vcpus = 0;
   std::vector<ImageFile> disks;  // the first one boots; the files need not exist
   std::vector<ImageFile> isos;   // the first one boots if that disk cannot
-  std::optional<ImageFile> seed;
   std::vector<std::string> networks;  // names of bridges, or values of virt-install's --network
   std::vector<std::string> extra;     // further options of virt-install, as OPTION=VALUE
 };

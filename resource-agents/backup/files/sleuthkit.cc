@@ -129,7 +129,7 @@ Result<std::map<std::string, std::uint64_t>> volumes_of(const ParserOptions& opt
 }  // namespace
 
 Result<FoundVolumes> open_with_sleuthkit(const ParserOptions& options, const DiskPaths& images) {
-  const std::set<std::string> supported{"ext2", "ext3", "ext4", "ntfs", "vfat"};
+  const std::set<std::string> supported{"ext2", "ext3", "ext4", "iso9660", "ntfs", "vfat"};
   FoundVolumes found;
   for (const auto& [target, image] : images) {
     const auto volumes = volumes_of(options, target, image);

@@ -2,8 +2,8 @@
 # ctest: full timeout=1200
 """`clusterctl vm create`: the commands of two guides, the rejections, and failures midway.
 
-The BusyBox guest reads the cloud-init image, but has no cloud-init. created_database.py covers a
-real guest and the failover.
+The BusyBox guest reads the cloud-init disk, but has no cloud-init. cloud_init.py and
+created_database.py cover real guests and the failover.
 """
 
 import glob
@@ -94,7 +94,7 @@ class Steps:
             (self.home / name).write_text(text)
         drivers = self.storage / "drivers, 'quoted' & raw"
         needed = system.run(["modprobe", "-S", newest_kernel(), "--show-depends", "-a",
-                             "virtio_scsi", "sr_mod", "isofs"]).stdout.split()
+                             "isofs"]).stdout.split()
         with tarfile.open(drivers, "w", format=tarfile.USTAR_FORMAT) as archive:
             for number, path in enumerate(dict.fromkeys(x for x in needed if ".ko" in x)):
                 archive.add(path, f"tmp/{number:02}-{os.path.basename(path)}")
@@ -103,10 +103,10 @@ class Steps:
                     f"--disk={drivers}")
         self.shell("web1", "until tar -xf /dev/vdb -C /; do sleep 1; done; mkdir /seed;"
                    " for module in /tmp/*.ko*; do insmod $module; done;"
-                   " until mount -rt iso9660 /dev/sr0 /seed; do sleep 1; done")
+                   " until mount -rt iso9660 /dev/vdc /seed; do sleep 1; done")
         self.cluster.ctl("n1", "vm", "migrate", "web1", timeout=DEADLINE)
         found = self.shell("web1", "nproc; cat /sys/block/vda/size /seed/user-data"
-                           " /seed/network-config; dd if=/dev/sr0 bs=1 skip=32808 count=6")
+                           " /seed/network-config; dd if=/dev/vdc bs=1 skip=32808 count=6")
         expect(found == f"2\n{(20 << 30) // 512}\n{USER_DATA}{NETWORK_CONFIG}cidata", found)
         vm = view.vms(self.cluster, "n1")["web1"]
         meta = json.loads(self.shell("web1", "cat /seed/meta-data"))
@@ -202,6 +202,9 @@ class Steps:
             print(self.cluster.ctl("n1", *words, timeout=DEADLINE))
         expect(self.size("copy") == (128 << 20, 1), "the copy has the size of the original")
         self.stop("copy")
+        self.cluster.ctl("n1", "backup", "files", "saved", "first", "/meta-data", "--to",
+                         f"{self.home}/files", timeout=DEADLINE)
+        expect(KEY in (self.home / "files/meta-data").read_text(), "cloud-init data is backed up")
 
     def rejections(self):
         """unsafe requests are rejected, and leave nothing behind"""
