@@ -47,6 +47,7 @@ find_package(CURL REQUIRED)
 find_package(PNG REQUIRED)
 find_package(ZLIB REQUIRED)
 find_library(CCTZ cctz REQUIRED)
+find_library(WSLAY wslay REQUIRED)
 find_library(RADOS rados REQUIRED)
 find_library(RBD rbd REQUIRED)
 find_package(yaml-cpp REQUIRED)
@@ -95,7 +96,9 @@ clusterd_layer(adapters_host clusterd/adapters/host DEPENDS ${edge} os
 clusterd_layer(adapters_metrics clusterd/adapters/metrics DEPENDS ${edge}
   LIBS prometheus-cpp::core)
 clusterd_layer(adapters_http clusterd/adapters/http DEPENDS ${edge} adapters_credentials
-  LIBS PkgConfig::microhttpd PkgConfig::gnutls ZLIB::ZLIB Threads::Threads)
+  LIBS PkgConfig::microhttpd PkgConfig::gnutls ZLIB::ZLIB ${WSLAY} Threads::Threads)
+clusterd_layer(adapters_console clusterd/adapters/console
+  DEPENDS ${edge} os adapters_control adapters_credentials LIBS PkgConfig::gnutls Threads::Threads)
 clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
 clusterd_layer(audit clusterd/audit DEPENDS ${edge} codec config domain os adapters_history
   LIBS nlohmann_json::nlohmann_json)
@@ -197,7 +200,7 @@ clusterd_layer(daemon clusterd/daemon
   DEPENDS base model engine codec config ports runtime web audit
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
-          adapters_credentials agent_backup agent_site site_link
+          adapters_console adapters_credentials agent_backup agent_site site_link
           agent_probes agent_disks agent_load agent_readiness
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
@@ -243,7 +246,8 @@ clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
 target_sources(clusterd-qemu-hook PRIVATE
   resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
   resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc
-  resource-agents/libvirt/block_options.cc resource-agents/libvirt/tpm_state.cc)
+  resource-agents/libvirt/block_options.cc resource-agents/libvirt/tpm_state.cc
+  resource-agents/libvirt/snapshot_files.cc)
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook

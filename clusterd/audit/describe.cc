@@ -53,9 +53,15 @@ struct Describer {
   AuditAction operator()(const CheckPlan& r) const { return {"site check", r.plan}; }
   AuditAction operator()(const GetAudit&) const { return {"audit"}; }
   AuditAction operator()(const InitCluster& r) const { return {"init", r.name}; }
-  AuditAction operator()(const RecoverCluster& r) const { return {"recover", r.node}; }
+  AuditAction operator()(const RecoverCluster& r) const {
+    return {"recover",
+            r.node,
+            {{"keep_credentials", shown(r.credentials == RecoveredCredentials::keep)},
+             {"revoke_credentials", shown(r.credentials == RecoveredCredentials::revoke)}}};
+  }
   AuditAction operator()(const TestFencing& r) const { return {"fence-test", r.node}; }
   AuditAction operator()(const DescribeDomain& r) const { return {"discover", r.name}; }
+  AuditAction operator()(const OpenConsole& r) const { return {"vm console", r.vm}; }
   AuditAction operator()(const ExportDomain& r) const { return {"vm export", r.name}; }
   AuditAction operator()(const ExportConfiguration&) const { return {"config export"}; }
   AuditAction operator()(const CancelTask& r) const { return {"task cancel", r.id.str()}; }

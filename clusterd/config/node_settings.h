@@ -33,6 +33,7 @@ struct NodeSettings {
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
   std::string site_listen;  // for other sites; empty: the default port on all addresses
   std::uint16_t link_probe_port = 5404;  // UDP, the same on all nodes; 0 disables the probes
+  std::uint16_t console_port = 5404;     // TCP, the same on all nodes; 0 disables the relay
   bool web_actions = false;              // enables logins and actions at web_listen
   // The keys of these members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
@@ -56,6 +57,7 @@ struct NodeSettings {
                 Key("detect_hung_io", s.detect_hung_io),
                 Key("site_listen", s.site_listen, as::text(limits::kDetail)),
                 Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),
+                Key("console_port", s.console_port, as::count(1, 65535).or_zero()),
                 Key("web_listen", s.web_listen, as::text(limits::kDetail)),
                 Key("web_actions", s.web_actions), Key("web_names", s.web_names, as::kName));
 };

@@ -172,6 +172,10 @@ void ControlService::execute(ClientId client, const Principal& principal, const 
     }
     const ClusterState& state = hooks_.state();
     if (auto denial = authorize(state, principal, request)) return deny(client, lane, *denial);
+    if (const auto* wanted = std::get_if<OpenConsole>(&request)) {
+      const auto uid = lane.uid == kNoUid ? std::nullopt : std::optional(lane.uid);
+      return hooks_.open_console(client, principal, uid, *wanted);
+    }
     ClientRequest event{client, std::move(request), principal.name};
     if (!administers) event.authorized_for = state.config.version;
     hooks_.consume(std::move(event));

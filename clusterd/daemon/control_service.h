@@ -35,6 +35,9 @@ class ControlService final : public Control, public RequestGateway {
     std::function<void(const std::string& line)> warn;                    // on the main loop
     std::function<void(ClientId, const ControlReply&)> reply_to_webhook;  // on the main loop
     std::function<const ClusterState&()> state;                           // on the main loop
+    // On the main loop, for an authorized request. An HTTP client has no uid.
+    std::function<void(ClientId, const Principal&, std::optional<uid_t>, const OpenConsole&)>
+        open_console;
   };
 
   // The references outlive the service, and the loop does not run after its destruction.
@@ -52,7 +55,9 @@ class ControlService final : public Control, public RequestGateway {
   void relay_alert(Event event);
   // Adopts the credentials and the declared groups. Call it whenever the state may have changed.
   void update_access(const ClusterState& state) {
-    directory_.update(state.credentials, state.config.cluster.access_groups);
+    static const CredentialTable kNone;  // an untrusted state may lack a revocation (R10)
+    directory_.update(state.is_accepted() ? state.credentials : kNone,
+                      state.config.cluster.access_groups);
   }
   [[nodiscard]] const Authenticator& authenticator() const { return directory_; }
   // Returns the number of open connections.

@@ -11,6 +11,7 @@
 #include <optional>
 #include <thread>
 
+#include "clusterd/adapters/console/viewer_socket.h"
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/corosync_group.h"
 #include "clusterd/adapters/corosync/corosync_settings.h"
@@ -25,6 +26,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/daemon/bridge_watch.h"
 #include "clusterd/daemon/calendar_watch.h"
+#include "clusterd/daemon/console_service.h"
 #include "clusterd/daemon/control_service.h"
 #include "clusterd/daemon/group_links.h"
 #include "clusterd/daemon/heap.h"
@@ -137,7 +139,7 @@ class Daemon {
   std::unique_ptr<audit::ConfigArchive> versions_;
   std::unique_ptr<ControlService> control_;
   std::unique_ptr<MetricsCollector> collector_;
-  std::unique_ptr<ProgramQueue> notify_;      // null if no `notify` program is configured
+  std::unique_ptr<ProgramQueue> notify_;             // null if no `notify` program is configured
   std::unique_ptr<store::FileRecording> recording_;  // null if recording is disabled
   std::unique_ptr<Recorder> recorder_;
   std::unique_ptr<Driver> driver_;
@@ -151,6 +153,7 @@ class Daemon {
       [this](Event event) { control_->relay_alert(std::move(event)); }};
   std::unique_ptr<web::ActionApi> actions_;  // null unless web_actions is set
   std::unique_ptr<WebFrontend> web_;         // null if web_listen is `none`
+  std::unique_ptr<ConsoleService> consoles_;
 };
 
 void Daemon::consume(Event event) {
@@ -236,6 +239,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
     if (listener != nullptr && listener->problem()) local.alarms.push_back(*listener->problem());
   }
   if (const auto& problem = adapters_->site_link().problem()) local.alarms.push_back(*problem);
+  if (consoles_ && consoles_->problem()) local.alarms.push_back(*consoles_->problem());
   return local;
 }
 
@@ -410,6 +414,7 @@ void Daemon::make_control() {
   hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
   hooks.state = [this]() -> const ClusterState& { return driver_->controller().state(); };
   hooks.reply_to_webhook = std::bind_front(&web::AlertWebhook::reply, &alerts_);
+  hooks.open_console = [this](const auto&... arguments) { consoles_->open(arguments...); };
   control_ = std::make_unique<ControlService>(loop_, *metrics_, *audit_, settings_.run_dir,
                                               std::move(hooks));
 }
@@ -514,6 +519,8 @@ void Daemon::make_web(const std::string& name) {
         [this]() -> const ClusterState& { return driver_->controller().state(); },
         watchdog::boottime, http::random_secret});
     options.handlers.push_back(actions_->handler());
+    options.web_socket_path = web::kConsoleSocketPath;
+    options.redeem = std::bind_front(console::redeem_ticket, settings_.run_dir);
   }
   web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
                                        settings_.web_actions, std::move(options),
@@ -528,6 +535,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   if (const Status made = make_driver(self); !made) return made.error();
   if (const Status started = control_->start(); !started) return started.error();
   make_web(name);
+  consoles_ = std::make_unique<ConsoleService>(loop_, driver_->controller(), *control_, settings_,
+                                               on_listener_change());
   for (const int signal : {SIGTERM, SIGINT}) {
     const Status set = loop_.on_signal(signal, [this] { consume(StopRequested{}); });
     if (!set) return set.error();

@@ -285,6 +285,10 @@ class DomainFilter {
   void add_graphics(Node graphics, const Node& from) {
     copy_children(graphics, from, {"clipboard", "filetransfer"});
     const Node listen = graphics.append_child("listen");
+    // Without a path, libvirt creates the socket in the domain's private directory.
+    if (attribute_of(from.child("listen"), "type") == "socket" && !from.attribute("passwd")) {
+      return add_attribute(listen, "type", "socket");
+    }
     if (from.attribute("passwd") || from.attribute("socket") ||
         attribute_of(from, "defaultMode") == "secure" ||
         is_listed_in(attribute_of(from.child("listen"), "type"), {"socket", "none"})) {

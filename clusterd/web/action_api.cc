@@ -15,6 +15,7 @@ namespace {
 constexpr std::string_view kLoginPath = "/api/v1/login";
 constexpr std::string_view kLogoutPath = "/api/v1/logout";
 constexpr std::string_view kWhoamiPath = "/api/v1/whoami";
+constexpr std::string_view kRenewPath = "/api/v1/renew";
 constexpr std::size_t kMaxActionBody = 4096;
 // Half of PostHandler::max_waiting. The other half remains for administrators and logins.
 constexpr std::size_t kMaxOperatorCommands = 16;
@@ -75,7 +76,8 @@ std::optional<TaskId> task_of(const TaskTable& tasks, const ActionTarget& target
 PostHandler ActionApi::handler() {
   PostHandler made;
   made.serves = [](const std::string& path) {
-    return path == kLoginPath || path == kLogoutPath || path == kWhoamiPath || find_action(path);
+    return path == kLoginPath || path == kLogoutPath || path == kWhoamiPath || path == kRenewPath ||
+           find_action(path);
   };
   made.accepts_token = [this](const std::string& token) {
     return ports_.authenticator.verify_token(token).has_value();
@@ -103,8 +105,13 @@ void ActionApi::receive(const HttpPost& post, const PostHandler::Respond& respon
     if (post.token.empty()) ports_.audit.record(http_actor(*principal), {"logout"}, {});
     return respond(json_response(200, nlohmann::json::object()));
   }
-  sessions_.renew(post.session, ports_.now());
+  if (post.path == kRenewPath) {
+    sessions_.renew(post.session, ports_.now());
+    return respond(json_response(200, nlohmann::json::object()));
+  }
   const ActionTarget target = find_action(post.path).value();
+  // A console reconnects without its user.
+  if (target.action->preview != Preview::screen) sessions_.renew(post.session, ports_.now());
   const auto request = action_request(target, post.body);
   if (const auto* problem = std::get_if<Notice>(&request)) {
     ports_.audit.deny(http_actor(*principal), post_action(post), *problem);
@@ -151,7 +158,12 @@ std::optional<Principal> ActionApi::authenticate(const HttpPost& post) {
   } else if (const auto credential = sessions_.find(post.session, ports_.now())) {
     principal = ports_.authenticator.find(*credential);
   }
-  if (principal) principal->source = post.address;
+  if (!principal) return std::nullopt;
+  principal->source = post.address;
+  principal->current_bindings = [this,
+                                 again = HttpPost{.token = post.token, .session = post.session}] {
+    return authenticate(again).value_or(Principal{}).bindings;
+  };
   return principal;
 }
 
@@ -207,6 +219,7 @@ void ActionApi::respond_with_task(const Command& command, const ControlReply& re
   }
   nlohmann::json body{{"task", nullptr}, {"notices", nlohmann::json::array()}};
   if (task) body["task"] = task->str();
+  if (command.target.action->preview == Preview::screen) body["ticket"] = reply.payload;
   for (const Notice& one : notices) {
     body["notices"].push_back({{"code", one.code()}, {"message", render(one)}});
   }

@@ -29,7 +29,7 @@ class ActionApi {
     RequestGateway& gateway;
     Audit& audit;
     std::function<const ClusterState&()> state;  // called on the loop
-    std::function<Instant()> now;                // called on the server's thread
+    std::function<Instant()> now;                // called on any thread
     std::function<std::string()> new_secret;     // likewise; returns an unguessable text
   };
   explicit ActionApi(Ports ports) : ports_(std::move(ports)) {}
@@ -49,6 +49,7 @@ class ActionApi {
   // These run on the server's thread.
   void receive(const HttpPost& post, const PostHandler::Respond& respond);
   [[nodiscard]] HttpResponse log_in(const HttpPost& post);
+  // Any thread may call this.
   [[nodiscard]] std::optional<Principal> authenticate(const HttpPost& post);
 
   // These run on the loop.
@@ -58,7 +59,7 @@ class ActionApi {
   void respond_with_task(const Command& command, const ControlReply& reply, Duration waited);
 
   const Ports ports_;
-  Sessions sessions_;                          // only the server's thread uses it
+  Sessions sessions_;
   std::map<std::uint64_t, Command> commands_;  // without a final reply; only the loop uses it
   std::uint64_t next_command_ = 0;
 };

@@ -11,7 +11,8 @@ namespace {
 
 template <VmCommandKind kKind>
 ControlRequest vm_action(Arguments& given) {
-  return VmCommand{given.text("name"), kKind, false, given.text("to")};
+  return VmCommand{given.text("name"), kKind, false,
+                   given.text("to"),   false, kKind != VmCommandKind::migrate};
 }
 
 template <BackupJobKind kKind>
@@ -42,6 +43,10 @@ ControlRequest failover_action(Arguments& given) {
                      .wait = false};
 }
 
+ControlRequest console_action(Arguments& given) {
+  return OpenConsole{given.text("name")};
+}
+
 ControlRequest cancel_action(Arguments& given) {
   return CancelTask{given.task("name").value_or(TaskId{}), false};
 }
@@ -67,6 +72,10 @@ const std::vector<Action>& actions() {
        "the policy `migration: restart` is restarted there.",
        Preview::targets,
        TaskKind::migration},
+      {{"/api/v1/vms/{name}/console", {}, console_action},
+       "Console",
+       "Returns the `ticket` for one WebSocket to the VM's screen.",
+       Preview::screen},
       {{"/api/v1/vms/{name}/backup", {}, backup_action<BackupJobKind::backup>},
        "Back up",
        "The VM is backed up to the repository of its policy."},

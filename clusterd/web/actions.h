@@ -13,9 +13,11 @@
 namespace clusterd::web {
 
 inline constexpr std::string_view kApiRoot = "/api/v1";
+inline constexpr const char* kConsoleSocketPath = "/api/v1/console";
 
 // What the page shows before it asks for a confirmation. With `none`, it does not ask.
-enum class Preview { none, vm, targets, drain, death, failover, task };
+// With `screen`, the page of the console sends the action, and receives a ticket.
+enum class Preview { none, vm, targets, drain, death, failover, task, screen };
 
 struct Action {
   Route route;  // its parameters are the keys of the body

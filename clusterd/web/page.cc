@@ -30,6 +30,7 @@ constexpr std::size_t kMaxPageEvents = 40;
 constexpr std::string_view kVmPath = "/vms/";
 constexpr std::string_view kNodePath = "/nodes/";
 constexpr std::string_view kConfirmPath = "/confirm/";
+constexpr std::string_view kConsolePath = "/console/";
 constexpr std::string_view kRunbookPath = "/runbooks/";
 
 // The user's selection, from the URL. Each form changes its own part and preserves the others.
@@ -258,6 +259,12 @@ const char* add_vm(const Json& status, const std::string& name, const Query& que
   return "vm.html";
 }
 
+const char* add_console(const Json& status, const std::string& name, const Query& query,
+                        Json& view) {
+  const char* otherwise = add_vm(status, name, query, view);
+  return view.contains("error") || view.at("with_actions") == false ? otherwise : "console.html";
+}
+
 std::vector<std::string> names_of_nodes(const Json& status) {
   std::vector<std::string> names;
   for (const Json& node : status.at("nodes")) names.push_back(node.at("name"));
@@ -325,7 +332,8 @@ Page::~Page() = default;
 
 bool Page::shows_status(const std::string& path) {
   return path == "/" || path == "/vms" || path.starts_with(kVmPath) ||
-         path.starts_with(kNodePath) || path.starts_with(kConfirmPath);
+         path.starts_with(kNodePath) || path.starts_with(kConfirmPath) ||
+         path.starts_with(kConsolePath);
 }
 
 HttpResponse Page::get(const HttpRequest& request, const Query& query) {
@@ -352,6 +360,8 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
     content = add_overview(status, selection_of(request), query, view);
   } else if (path.starts_with(kConfirmPath)) {
     content = add_confirmation(status, path.substr(kConfirmPath.size()), query, view);
+  } else if (path.starts_with(kConsolePath)) {
+    content = add_console(status, path.substr(kConsolePath.size()), query, view);
   } else if (path.starts_with(kNodePath)) {
     content = add_node(status, path.substr(kNodePath.size()), query, view);
   } else if (path.starts_with(kVmPath) && path != kVmPath) {

@@ -8,6 +8,7 @@
 namespace clusterd::web {
 
 void Sessions::open(std::string secret, OpId credential, Instant now) {
+  const std::lock_guard lock(mutex_);
   expire(now);
   if (std::cmp_greater_equal(std::ranges::count(sessions_, credential, &Session::credential),
                              kMaxPerUser)) {
@@ -17,15 +18,18 @@ void Sessions::open(std::string secret, OpId credential, Instant now) {
 }
 
 std::optional<OpId> Sessions::find(const std::string& secret, Instant now) {
+  const std::lock_guard lock(mutex_);
   const auto found = locate(secret, now);
   return found == sessions_.end() ? std::nullopt : std::optional(found->credential);
 }
 
 void Sessions::renew(const std::string& secret, Instant now) {
+  const std::lock_guard lock(mutex_);
   if (const auto found = locate(secret, now); found != sessions_.end()) found->used = now;
 }
 
 void Sessions::close(const std::string& secret, Instant now) {
+  const std::lock_guard lock(mutex_);
   if (const auto found = locate(secret, now); found != sessions_.end()) sessions_.erase(found);
 }
 

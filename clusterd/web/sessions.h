@@ -1,7 +1,8 @@
-// Sessions: the logins to this node's page. They are kept only in memory. Not thread-safe.
+// Sessions: the logins to this node's page. They are kept only in memory. Thread-safe.
 #pragma once
 
 #include <cstddef>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -36,6 +37,7 @@ class Sessions {
   void expire(Instant now);
   [[nodiscard]] std::vector<Session>::iterator locate(const std::string& secret, Instant now);
 
+  std::mutex mutex_;
   std::vector<Session> sessions_;  // oldest first
 };
 

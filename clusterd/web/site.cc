@@ -2,7 +2,9 @@
 
 #include <fmt/core.h>
 
+#include <fstream>
 #include <nlohmann/json.hpp>
+#include <sstream>
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/codec/json_schemas.h"
@@ -20,8 +22,20 @@ struct File {
 constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/page.js", "text/javascript; charset=utf-8"},
                            {"/actions.js", "text/javascript; charset=utf-8"},
+                           {"/console.js", "text/javascript; charset=utf-8"},
                            {"/icon.svg", "image/svg+xml"}};
 constexpr const char* kStream = "/api/v1/events";
+
+// Serves only the modules of noVNC's library, and not its own pages. The single dot excludes "..".
+std::optional<HttpResponse> novnc_module(const std::string& path) {
+  const bool in_library = path.starts_with("/novnc/core/") || path.starts_with("/novnc/vendor/");
+  if (!in_library || !path.ends_with(".js") || path.find('.') != path.rfind('.')) {
+    return std::nullopt;
+  }
+  std::ostringstream text;
+  if (!(text << std::ifstream("/usr/share" + path).rdbuf())) return std::nullopt;
+  return HttpResponse{200, "text/javascript; charset=utf-8", text.str()};
+}
 
 nlohmann::ordered_json openapi_operation(const Action& action) {
   auto operation = nlohmann::ordered_json::parse(asset("openapi-action.json"));
@@ -62,6 +76,7 @@ Site::Site(std::string node, TakeSnapshot take_snapshot, bool with_actions)
 HttpResponse Site::get(const HttpRequest& request) {
   if (Page::shows_status(request.path)) return page_.get(request, take_snapshot_());
   if (auto runbook = page_.runbook(request.path)) return std::move(*runbook);
+  if (auto script = novnc_module(request.path)) return std::move(*script);
   for (const File& file : kFiles) {
     if (request.path != file.path) continue;
     return {200, file.type, std::string(asset(file.path.substr(file.path.rfind('/') + 1)))};

@@ -23,6 +23,7 @@ Json buttons_of(const char* collection, const std::string& subject,
                        {"subject", subject},
                        {"title", target->action->title},
                        {"asks", target->action->preview != Preview::none},
+                       {"screen", target->action->preview == Preview::screen},
                        {"needs", std::string(yaml_value(role_for(*target->action)))}});
   }
   return buttons;
@@ -37,6 +38,7 @@ Json vm_buttons(const Json& vm) {
   const bool has_policy = !vm.at("backup").is_null();
   return buttons_of("vms", text_at(vm, "name"),
                     {{"start", desired == DesiredState::stopped || (started && down)},
+                     {"console", !down},
                      {"migrate", runs},
                      {"restart", runs},
                      {"stop", started},
@@ -130,6 +132,7 @@ Json preview_of(const ActionTarget& target, const Json& status, const Query& que
       return failover_preview(target.subject, status, query);
     case Preview::task:
       return task_preview(target.subject, status);
+    case Preview::screen:
     case Preview::none:
       break;
   }
@@ -151,7 +154,7 @@ void add_buttons(Json& view) {
   if (Json& tasks = view["tasks"]; !tasks.is_null()) {
     for (Json& task : tasks.at("rows")) {
       task["buttons"] =
-          buttons_of("tasks", text_at(task, "id"), {{"cancel", task.at("open") == true}});
+          buttons_of("tasks", text_at(task, "id"), {{"cancel", task.at("cancellable") == true}});
     }
   }
 }

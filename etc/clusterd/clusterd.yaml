@@ -8,6 +8,7 @@
 # web_listen: 127.0.0.1:9466       # the web page; none disables it
 # web_actions: false               # logins and actions; they need TLS except on loopback
 # site_listen: "[::]:7443"         # for paired sites; nothing listens until a site is paired
+# console_port: 5404               # TCP, the same on all nodes; 0 disables the relay of screens
 # link_probe_port: 5404            # UDP, the same on all nodes; 0 disables the link probes
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd

@@ -71,6 +71,9 @@ LAYERS = {
     "clusterd/os": Layer(EDGE, system=True),
     "clusterd/os/helper": Layer(PURE + ["clusterd/os"], ["nlohmann/", "seccomp.h"], system=True),
     "clusterd/adapters/qb": Layer(EDGE + HEADER_ONLY, ["qb/"], system=True),
+    "clusterd/adapters/console": Layer(EDGE + ["clusterd/os", "clusterd/adapters/control",
+                                               "clusterd/adapters/credentials"],
+                                       ["gnutls/"], system=True),
     "clusterd/adapters/control": Layer(EDGE + HEADER_ONLY, system=True),
     "clusterd/adapters/corosync": Layer(EDGE + ["clusterd/os"], ["corosync/", "gnutls/"],
                                         system=True),
@@ -78,7 +81,7 @@ LAYERS = {
     "clusterd/adapters/history": Layer(EDGE, ["sqlite3.h"], system=True),
     "clusterd/adapters/host": Layer(EDGE + ["clusterd/os"], ["gnutls/"], system=True),
     "clusterd/adapters/http": Layer(EDGE + HEADER_ONLY + ["clusterd/adapters/credentials"],
-                                    ["gnutls/", "microhttpd.h", "zlib.h"], system=True),
+                                    ["gnutls/", "microhttpd.h", "wslay/", "zlib.h"], system=True),
     "clusterd/adapters/metrics": Layer(EDGE, ["prometheus/"], system=True),
     "clusterd/adapters/store": Layer(EDGE + ["clusterd/os"], system=True),
     "clusterd/audit": Layer(EDGE + ["clusterd/codec", "clusterd/config", "clusterd/domain",
@@ -127,7 +130,8 @@ LAYERS = {
     "resource-agents/libvirt": Layer(EDGE + ["clusterd/os", "clusterd/domain"],
                                      ["libvirt/", "nlohmann/", "png.h", "pugixml.hpp",
                                       "gnutls/", "zlib.h"], system=True),
-    "resource-agents/libvirt/hook": Layer(PURE + ["clusterd/os", "resource-agents/libvirt"],
+    "resource-agents/libvirt/hook": Layer(PURE + ["clusterd/os", "clusterd/domain",
+                                                  "resource-agents/libvirt"],
                                           ["nlohmann/", "pugixml.hpp"], system=True),
     "resource-agents/probes": Layer(EDGE + ["clusterd/os",
                                             "resource-agents/libvirt/guest_agent.h"],
@@ -219,7 +223,7 @@ NAMESPACES = dict.fromkeys(CORE + ["clusterd/os"], "clusterd") | {
 ROOTS = ("clusterd", "resource-agents", "fencing", "tests")
 LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "libvirt/",
              "microhttpd.h", "nlohmann/", "png.h", "prometheus/", "pugixml.hpp", "qb/",
-             "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h", "seccomp.h",
+             "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h", "seccomp.h", "wslay/",
              "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/")
 
 # Names that would make the pure layers nondeterministic.

@@ -154,6 +154,7 @@ class Describer {
     return "NotifyFenced " + node(b.host.node);
   }
   std::string operator()(const Ping& b) const { return fmt::format("Ping {}", b.sent); }
+  std::string operator()(const ShareGuests&) const { return "ShareGuests"; }
   std::string operator()(const ShareLoad&) const { return "ShareLoad"; }
   std::string operator()(const CopyProgress& b) const {
     return fmt::format("migration of {}: {} of {} bytes remaining", vm(b.vm), b.left, b.total);
@@ -188,6 +189,10 @@ class Describer {
           fmt::format(" {}={}{}", name_of(id), yaml_value(cause), one.storage ? "+storage" : "");
     }
     return text;
+  }
+  std::string operator()(const ReconfigureVm& b) const { return "ReconfigureVm " + vm(b.vm); }
+  std::string operator()(const ReconfigurationEnded& b) const {
+    return "ReconfigurationEnded " + vm(b.vm) + (b.failures.empty() ? "" : " with failures");
   }
   std::string operator()(const ReportDevices& b) const {
     std::string text = "ReportDevices " + vm(b.vm) + (b.late ? " (late):" : ":");
@@ -243,7 +248,7 @@ class Describer {
     return (b.request.revoke ? "command: revoke " : "command: create ") + b.request.name;
   }
   std::string operator()(const ExpireTask& b) const { return "ExpireTask " + b.task.str(); }
-  std::string operator()(const EndDrain& b) const { return "EndDrain " + b.task.str(); }
+  std::string operator()(const EndTask& b) const { return "EndTask " + b.task.str(); }
   std::string operator()(const ReportRepositories& b) const {
     return fmt::format("ReportRepositories: {} results", b.repositories.size());
   }
@@ -420,6 +425,7 @@ class Describer {
     return fmt::format("{} {} (operation {})", label_from(kActions, e.kind), e.target_name,
                        e.op.str());
   }
+  std::string operator()(const DispatchReconfiguration& e) const { return "changes " + vm(e.vm); }
   std::string operator()(const ResumeGuest& e) const { return "tries to resume " + vm(e.vm); }
   std::string operator()(const DispatchMigration& e) const {
     return "migrates " + vm(e.vm) + " to " + node(e.target);
@@ -444,6 +450,9 @@ class Describer {
   std::string operator()(const LogLine& e) const { return "logs " + describe_notice(e.notice); }
   std::string operator()(const WatchGuest& e) const {
     return fmt::format("starts the checks of {} ({})", e.name, e.watch);
+  }
+  std::string operator()(const TrackGuestAddresses& e) const {
+    return "tracks the addresses of " + vm(e.vm);
   }
   std::string operator()(const UnwatchGuest& e) const { return "stops the checks of " + vm(e.vm); }
   std::string operator()(const ExcludeFromProbes&) const {
@@ -495,6 +504,9 @@ class Describer {
   // ---- disaster recovery -----------------------------------------------------------------------
   std::string operator()(const SiteValue auto& value) const { return describe_site(value); }
   std::string operator()(const RunInGuest& e) const { return "runs a command in " + vm(e.vm); }
+  std::string operator()(const GuestAddressesChanged& e) const {
+    return "the addresses of " + vm(e.vm) + " have changed";
+  }
   std::string operator()(const GuestCommandEnded& e) const {
     return "the command in " + vm(e.vm) + (e.ok ? " succeeded" : " failed") + because(e.detail);
   }
@@ -529,6 +541,7 @@ class Describer {
   std::string request(const GetDiagnostics& r) const { return "diagnostics of " + r.vm; }
   std::string request(const GetAudit&) const { return "audit"; }
   std::string request(const ReportAction& r) const { return "report " + r.action.name; }
+  std::string request(const OpenConsole&) const { return "vm console"; }
   std::string request(const GetConfigurationHistory&) const { return "config history"; }
   std::string request(const RestoreRequest& r) const { return "restore " + r.vm; }
   std::string request(const BackupCommand& r) const {

@@ -62,7 +62,7 @@ inline ClusterState access_state() {
   cluster.declaration("own").policy.backup =
       BackupPolicy{.repository = "main", .keep = {.last = 3, .daily = 7}};
   cluster.declaration("few-points").policy.backup =
-      BackupPolicy{.repository = "main", .keep = {.last = 30, .hourly = 1}};
+      BackupPolicy{.repository = "main", .every = Duration(0), .keep = {.last = 30, .hourly = 1}};
   for (std::size_t index = 0; index < yaml_values(TaskKind{}).size(); ++index) {
     for (const bool own : {true, false}) {
       const auto kind = static_cast<TaskKind>(index);
@@ -135,11 +135,10 @@ inline void add_job_cases(std::vector<AccessCase>& cases) {
   for (const bool own : {true, false}) {
     using K = TaskKind;
     const Who owner = own ? limited : operator_;
-    const std::map<K, Who> permitted{{K::backup, owner},
-                                     {K::restore_test, owner},
-                                     {K::migration, owner},
-                                     {K::drain, operator_},
-                                     {K::plan_test, operator_}};
+    const std::map<K, Who> permitted{{K::backup, owner},    {K::restore_test, owner},
+                                     {K::migration, owner}, {K::start, owner},
+                                     {K::stop, owner},      {K::restart, owner},
+                                     {K::drain, operator_}, {K::plan_test, operator_}};
     const std::string whose = own ? "" : " of another team";
     add_kinds(cases, "cancel a task" + whose, permitted,
               [&](K kind) { return CancelTask{access_task(kind, own)}; });
@@ -169,6 +168,9 @@ inline std::vector<AccessCase> access_cases() {
       {"apply", ApplyConfiguration{}, administrator},
       {"apply --dry-run", ApplyConfiguration{.dry_run = true}, administrator},
       {"config export", ExportConfiguration{}, administrator},
+      {"the screen of a VM with the label", OpenConsole{"own"}, limited},
+      {"the screen of another VM", OpenConsole{"other"}, operator_},
+      {"the screen of an unmanaged VM", OpenConsole{"unmanaged"}, administrator},
       {"config history", GetConfigurationHistory{}, administrator},
       {"vm export", ExportDomain{"unknown"}, administrator},
       {"discover --xml", DescribeDomain{"own"}, administrator},

@@ -32,13 +32,31 @@ async function logIn(page, user, password) {
   return 429;
 }
 
+// Waits until the bottom of the guest's screen has the colour.
+async function seeColour(page, colour) {
+  await page.waitForFunction((channel) => {
+    const canvas = document.querySelector("#viewer[data-code=connected] canvas");
+    const pixel = canvas?.getContext("2d").getImageData(700, 390, 1, 1).data;
+    return pixel?.slice(0, 3).every((value, i) => (value > 100) === (i === channel));
+  }, ["red", "green", "blue"].indexOf(colour), { polling: 250 });
+}
+
+// The guest fills the screen with the colour that is typed.
+async function typeColour(page, node, colour) {
+  await page.locator(`#console[data-state=running] a[href='/nodes/${node}']`).waitFor();
+  await page.locator("#viewer[data-code=connected] canvas").click();
+  await page.keyboard.type(`${colour}\n`, { delay: 50 });
+  await seeColour(page, colour);
+}
+
 const browser = await openBrowser();
 try {
-  const page = await openPage(browser, origin, "/vms/vm1", {
+  const options = {
     viewport: { width: 1280, height: 720 },
     ignoreHTTPSErrors: true,
     httpCredentials: { username: "viewer", password: PASSWORD },
-  });
+  };
+  const page = await openPage(browser, origin, "/vms/vm1", options);
   page.setDefaultTimeout(120_000);
   const button = (path) => page.locator(`[id="action/${path}"]`);
   const result = (code) => page.locator(`#result[data-code=${code}]`).waitFor();
@@ -51,6 +69,19 @@ try {
   assert.equal(await logIn(page, "alice", PASSWORD), 200);
   assert.deepEqual(await page.context().cookies(), []);
 
+  const screen = await openPage(browser, origin, "/vms/vm1", options);
+  screen.setDefaultTimeout(120_000);
+  assert.equal(await logIn(screen, "alice", PASSWORD), 200);
+  const [socket] = await Promise.all(
+    [screen.waitForEvent("websocket"), screen.locator("[id='action/vms/vm1/console']").click()]);
+  await seeColour(screen, "blue");
+  await inspect(screen, "web-console");
+  await typeColour(screen, "n3", "green");
+  assert.ok(!await page.evaluate((address) => new Promise((resolve) => {
+    Object.assign(new WebSocket(address),
+      { onopen: () => resolve(true), onerror: () => resolve(false) });
+  }), socket.url()), "a ticket is accepted twice");
+
   await button("vms/vm1/migrate").click();
   await page.locator("#target-n2 input").check();
   await inspect(page, "migrate");
@@ -58,6 +89,7 @@ try {
   await result("succeeded");
   await page.locator("#vm [data-state=running] a[href='/nodes/n2']").waitFor();
   await inspect(page, "migrated");
+  await typeColour(screen, "n2", "red");
 
   await page.goto(`${origin}/nodes/n2`);
   await button("nodes/n2/drain").click();
@@ -66,10 +98,20 @@ try {
   await inspect(page, "web-drain");
   await confirm();
   await result("succeeded");
+  await typeColour(screen, forecast, "green");
   await button("nodes/n2/undrain").click();
   await page.locator("#node [data-state=online]").waitFor();
 
+  // The page never disconnects by itself, so this state shows that the server has done so.
+  const ended = () => screen.locator("#viewer[data-code=no_login]").waitFor();
+  await screen.locator("#log-out").click();
+  await ended();
+  assert.equal(await logIn(screen, "alice", PASSWORD), 200);
+  await seeColour(screen, "green");
+
   report({ forecast }); // alice is revoked now
+  await ended();
+  await screen.finish(/status of (403|429|503)|willReadFrequently/);
   await result("api_session_ended");
   assert.ok(!await button("nodes/n2/drain").isVisible(), "a revoked user is offered an action");
 
@@ -86,7 +128,7 @@ try {
   await page.locator("#node [data-state=dead]").waitFor();
   await page.locator("#log-out").click();
   await page.locator("#log-in").waitFor();
-  await page.finish(/status of (400|403|429)/);
+  await page.finish(/status of (400|403|429)|WebSocket.*403/);
   report({ done: true });
 } finally {
   await browser.close();

@@ -207,6 +207,7 @@ void ControlServer::accept_one() {
 
 ControlPeer ControlServer::identify(uid_t uid, gid_t gid, pid_t pid) const {
   Principal principal{.name = user_of(uid, pid), .source = "socket, pid " + std::to_string(pid)};
+  principal.current_bindings = [=, this] { return identify(uid, gid, pid).principal.bindings; };
   if (uid == 0) {
     principal.bindings.push_back({Role::administrator});
     return {uid, pid, ClientClass::root, principal};

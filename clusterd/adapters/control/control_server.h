@@ -67,7 +67,7 @@ struct ControlHandlers {
   // The connection was closed before the final reply to its request.
   std::function<void(ClientId, const ControlPeer&, RequestKind)> on_gone;
   std::function<void(const ControlPeer&, ClientFault, const Notice& reason)> on_rejected;
-  // Optional. Returns the roles of further groups, by their names.
+  // Optional. Returns the roles of further groups, by their names. Any thread may call this one.
   std::function<std::map<std::string, RoleBinding>()> declared_groups;
 };
 

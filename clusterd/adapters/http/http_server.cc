@@ -112,7 +112,7 @@ struct HttpServer::Callbacks {
     Client client;
     client.fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     client.since = Clock::now();
-    *context = &server.clients_.emplace_back(client);
+    *context = &server.clients_.emplace_back(std::move(client));
   }
 
   static void completed(void*, MHD_Connection* connection, void**, MHD_RequestTerminationCode) {
@@ -120,6 +120,20 @@ struct HttpServer::Callbacks {
     client.responding = client.streaming = client.needs_password = false;
     client.post.reset();
     client.since = Clock::now();
+  }
+
+  static void upgraded(void*, MHD_Connection* connection, void*, const char* early, size_t size,
+                       MHD_socket socket, MHD_UpgradeResponseHandle* upgrade) noexcept {
+    Client& client = client_of(connection);
+    client.streaming = true;
+    client.upgrade = upgrade;
+    WebSocket::Connection ends{socket, client.fd};
+    if (const auto* info =
+            MHD_get_connection_info(connection, MHD_CONNECTION_INFO_GNUTLS_SESSION)) {
+      ends.tls = static_cast<gnutls_session_int*>(info->tls_session);
+    }
+    client.web_socket = std::make_unique<WebSocket>(ends, std::string_view(early, size),
+                                                    std::move(client.redeemed));
   }
 
   // Disables libmicrohttpd's decoding, which truncates a text at "%00". decode_url() rejects that.
@@ -179,6 +193,7 @@ Status HttpServer::start() {
   if (!listening) return listening.error();
   port_ = listening.value().port;
   unsigned how = MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME;
+  if (options_.web_socket_path) how |= MHD_ALLOW_UPGRADE;
   if (!options_.access.tls.certificates.empty()) how |= MHD_USE_TLS;
   std::vector<MHD_OptionItem> tls = tls_options(options_.access.tls);
   daemon_ = MHD_start_daemon(
@@ -205,7 +220,8 @@ HttpServer::~HttpServer() {
   for (Stream& stream : streams_) {
     if (std::exchange(stream.suspended, false)) MHD_resume_connection(stream.connection);
   }
-  for (const Client& client : clients_) {
+  for (Client& client : clients_) {
+    if (client.web_socket) close_web_socket(client);
     if (client.post && client.post->suspended) MHD_resume_connection(client.post->suspended);
   }
   if (daemon_ != nullptr) MHD_stop_daemon(daemon_);
@@ -224,6 +240,7 @@ void HttpServer::run() {
     wakeup_.clear();
     const auto now = Clock::now();
     resume_posts();
+    serve_web_sockets(now);
     update_streams(now);
     close_slow_clients(now);
     // At its connection limit libmicrohttpd stops listening. After a connection has ended it needs
@@ -243,6 +260,10 @@ void HttpServer::wait() {
   std::vector<pollfd> inputs{
       {events, POLLIN, 0}, {wakeup_.fd(), POLLIN, 0}, {responses_->fd(), POLLIN, 0}};
   for (const Stream& stream : streams_) inputs.push_back({stream.client->fd, POLLRDHUP, 0});
+  for (const Client& client : clients_) {
+    if (!client.web_socket) continue;
+    for (const pollfd& event : client.web_socket->events()) inputs.push_back(event);
+  }
   ::poll(inputs.data(), inputs.size(), poll_timeout());
   auto input = inputs.begin() + 3;
   for (Stream& stream : streams_) {
@@ -331,10 +352,33 @@ void HttpServer::clear_buffer(Stream& stream) {
   stream.sent = 0;
 }
 
-Access HttpServer::access_of(MHD_Connection* connection) {
+void HttpServer::serve_web_sockets(Clock::time_point now) {
+  for (Client& client : clients_) {
+    if (!client.web_socket) continue;
+    if (now - client.since >= options_.heartbeat) {
+      client.since = now;
+      client.web_socket->ping();
+    }
+    // With TLS, libmicrohttpd does not pass on the end of the client's data.
+    pollfd closed{client.fd, POLLRDHUP, 0};
+    if (!client.web_socket->transfer() || ::poll(&closed, 1, 0) > 0) close_web_socket(client);
+  }
+}
+
+void HttpServer::close_web_socket(Client& client) {
+  client.web_socket.reset();
+  client.streaming = client.responding = false;
+  client.since = Clock::now();
+  MHD_upgrade_action(client.upgrade, MHD_UPGRADE_ACTION_CLOSE);
+}
+
+bool HttpServer::is_host_allowed(MHD_Connection* connection) const {
   const char* host = header(connection, "Host");
-  const bool host_allowed =
-      options_.any_name || (host != nullptr && is_own_host(host, options_.names));
+  return options_.any_name || (host != nullptr && is_own_host(host, options_.names));
+}
+
+Access HttpServer::access_of(MHD_Connection* connection) {
+  const bool host_allowed = is_host_allowed(connection);
   const std::optional<Post>& post = Callbacks::client_of(connection).post;
   if (!host_allowed || is_foreign_fetch(connection, post.has_value())) return Access::foreign_host;
   const std::string token = bearer_token(text_or_nothing(header(connection, "Authorization")));
@@ -435,6 +479,7 @@ void HttpServer::resume_posts() {
 }
 
 bool HttpServer::respond(MHD_Connection* to, const char* url) {
+  if (options_.web_socket_path == url) return open_web_socket(to);
   if (const Access access = access_of(to); access != Access::granted) {
     return deny_access(to, access);
   }
@@ -569,12 +614,40 @@ bool HttpServer::open_stream(MHD_Connection* to, std::uint64_t after) {
   return queue(to, 200, response);
 }
 
+bool HttpServer::open_web_socket(MHD_Connection* to) {
+  const auto value = [to](const char* name) { return text_or_nothing(header(to, name)); };
+  const std::string origin = value("Origin");  // only browsers send it
+  const bool is_own = origin == "https://" + value("Host") || origin == "http://" + value("Host");
+  const bool foreign = !is_host_allowed(to) || (!origin.empty() && !is_own);
+  const Access access = foreign ? Access::foreign_host : check_.of_transport(to);
+  if (access != Access::granted) return deny_access(to, access);
+  const auto accept = web_socket_accept(value("Sec-WebSocket-Key"));
+  if (!accept || lower_ascii(value("Upgrade")) != "websocket" ||
+      value("Sec-WebSocket-Version") != "13") {
+    return reject(to, 400, "malformed", "this path accepts only a WebSocket of version 13");
+  }
+  auto stream = options_.redeem(
+      text_or_nothing(MHD_lookup_connection_value(to, MHD_GET_ARGUMENT_KIND, "ticket")));
+  if (!stream) {
+    options_.on_wrong_secret(address_of(to));
+    return reject(to, 403, "not_permitted", stream.error().message.c_str());
+  }
+  Callbacks::client_of(to).redeemed = std::move(stream).value();
+  MHD_Response* response = MHD_create_response_for_upgrade(Callbacks::upgraded, nullptr);
+  if (response == nullptr) return false;
+  MHD_add_response_header(response, "Upgrade", "websocket");
+  MHD_add_response_header(response, "Sec-WebSocket-Accept", accept->c_str());
+  return queue(to, 101, response);
+}
+
 bool HttpServer::queue(MHD_Connection* to, int status, MHD_Response* response) {
   Client& client = Callbacks::client_of(to);
   client.responding = true;
   client.since = Clock::now();
   // Without this, keep-alive clients could occupy all connections with occasional requests.
-  if (connections_are_scarce()) MHD_add_response_header(response, "Connection", "close");
+  if (connections_are_scarce() && status != 101) {
+    MHD_add_response_header(response, "Connection", "close");
+  }
   MHD_add_response_header(response, "Content-Security-Policy", kContentPolicy);
   MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
   MHD_add_response_header(response, "Referrer-Policy", "no-referrer");

@@ -21,6 +21,7 @@
 #include "clusterd/adapters/http/access_check.h"
 #include "clusterd/adapters/http/listen_socket.h"
 #include "clusterd/adapters/http/response_cache.h"
+#include "clusterd/adapters/http/web_socket.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/os/mailbox.h"
@@ -29,6 +30,7 @@
 struct MHD_Connection;
 struct MHD_Daemon;
 struct MHD_Response;
+struct MHD_UpgradeResponseHandle;
 
 namespace clusterd::http {
 
@@ -38,6 +40,10 @@ struct HttpServerOptions {
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
   std::vector<PostHandler> handlers;
+  // A WebSocket at this path carries the stream that `redeem` returns for its parameter `ticket`.
+  // The ticket replaces basic authentication. `redeem` must not block, and bounds the streams.
+  std::optional<std::string> web_socket_path;
+  std::function<Result<Descriptor>(const std::string& ticket)> redeem;
   std::size_t max_connections = 256;
   std::size_t max_streams = 64;               // a further stream replaces the oldest one
   std::size_t max_unsent = 64 * 1024 * 1024;  // bytes of all unsent responses
@@ -85,6 +91,9 @@ class HttpServer final {
     bool needs_password = false;  // a 401 asks for basic authentication instead of a token
     Clock::time_point since;      // when the current phase began
     std::optional<Post> post;
+    Descriptor redeemed;  // until the upgrade to `web_socket`
+    std::unique_ptr<WebSocket> web_socket;
+    MHD_UpgradeResponseHandle* upgrade = nullptr;
   };
   struct Stream {
     HttpServer* server = nullptr;
@@ -105,8 +114,11 @@ class HttpServer final {
   void wait();
   [[nodiscard]] int poll_timeout() const;
   [[nodiscard]] bool connections_are_scarce() const;
+  [[nodiscard]] bool is_host_allowed(MHD_Connection* connection) const;
   [[nodiscard]] Access access_of(MHD_Connection* connection);
   void resume_posts();
+  void serve_web_sockets(Clock::time_point now);
+  void close_web_socket(Client& client);
   void close_slow_clients(Clock::time_point now);
   void update_streams(Clock::time_point now);
   void feed(Stream& stream, std::string_view text);
@@ -124,6 +136,7 @@ class HttpServer final {
   [[nodiscard]] bool send(MHD_Connection* to, HttpResponse content);
   [[nodiscard]] bool send(MHD_Connection* to, const std::shared_ptr<PreparedResponse>& content);
   [[nodiscard]] bool open_stream(MHD_Connection* to, std::uint64_t after);
+  [[nodiscard]] bool open_web_socket(MHD_Connection* to);
   [[nodiscard]] bool queue(MHD_Connection* to, int status, MHD_Response* response);
 
   Website& site_;

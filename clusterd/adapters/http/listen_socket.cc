@@ -52,4 +52,10 @@ Result<Listening> listen_at(const std::string& where) {
   return listening;
 }
 
+// An IPv6 socket also accepts IPv4.
+Result<Listening> listen_on_all(int port) {
+  const Descriptor ipv6(::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  return listen_at((ipv6 ? "[::]:" : "0.0.0.0:") + std::to_string(port));
+}
+
 }  // namespace clusterd::http

@@ -17,5 +17,7 @@ struct Listening {
 // free port. Host names are rejected, because resolving one could block the daemon's startup. Fails
 // if the address is invalid or cannot be bound.
 [[nodiscard]] Result<Listening> listen_at(const std::string& where);
+// Does the same for `port` on all IPv4 and IPv6 addresses.
+[[nodiscard]] Result<Listening> listen_on_all(int port);
 
 }  // namespace clusterd::http

@@ -1,17 +1,21 @@
 #include "clusterd/ctl/core/remote.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
 #include <iostream>
 #include <sstream>
+#include <thread>
 
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/base/text.h"
@@ -20,6 +24,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/scripting.h"
+#include "clusterd/os/file.h"
 #include "fencing/agent/agent_metadata.h"
 
 namespace clusterd::ctl {
@@ -28,6 +33,7 @@ namespace {
 constexpr const char* kRelayCall = "--ssh-request";  // followed by RUN_DIR and MILLISECONDS
 constexpr const char* kFollowCall = "--ssh-follow";  // the same, but progress restarts the timeout
 constexpr const char* kMetadataCall = "--ssh-metadata";  // followed by AGENT
+constexpr const char* kJoinCall = "--ssh-join";          // followed by the path of a socket
 constexpr const char* kProbeCall = "--ssh-probe";
 constexpr Duration kSshAllowance{20'000};  // for the login, in addition to the remote work
 // The host enforces the timeout of a followed request, and ssh detects a lost connection.
@@ -48,6 +54,8 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
       "health",        "help",        "import pacemaker",
       "site join",     "site pair",   "site replace-certificates",
       "token create",  "user create", "vm diagnostics"};
+  const auto graphical = std::ranges::find(command.arguments, "--graphical", &Argument::name);
+  if (graphical != command.arguments.end()) return *std::get<bool*>(graphical->target);
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }
@@ -72,13 +80,17 @@ std::optional<std::string> read_relayed_message(std::istream& stream) {
 
 // Runs ssh with this process's output, and returns its exit status. ChildProcess would detach it
 // from the terminal. Without `with_input`, ssh must not consume the input of a calling script.
-Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
+// A `socket` replaces both the input and the output.
+Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input, int socket = -1) {
   std::vector<char*> words;
   for (std::string& word : line) words.push_back(word.data());
   words.push_back(nullptr);
   const pid_t child = ::fork();
   if (child == 0) {
     ::prctl(PR_SET_PDEATHSIG, SIGTERM);
+    if (socket >= 0 && (::dup2(socket, STDIN_FILENO) < 0 || ::dup2(socket, STDOUT_FILENO) < 0)) {
+      ::_exit(kSshFailed);
+    }
     if (with_input || ::dup2(::open("/dev/null", O_RDONLY), STDIN_FILENO) == STDIN_FILENO) {
       ::execvp(words.front(), words.data());
     }
@@ -88,6 +100,29 @@ Result<int> run_attached_ssh(std::vector<std::string> line, bool with_input) {
   if (child < 0 || ::waitpid(child, &status, 0) < 0) return Error{std::strerror(errno)};
   if (!WIFEXITED(status) || WEXITSTATUS(status) == kSshFailed) return Error{"ssh has failed"};
   return WEXITSTATUS(status);
+}
+
+Status join_local_socket(const std::string& path, int input, int output) {
+  const auto address = control::socket_address(path);
+  if (!address) return address.error();
+  const Descriptor socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int fd = socket.get();
+  const auto* name = reinterpret_cast<const sockaddr*>(&address.value());
+  if (::connect(fd, name, sizeof(sockaddr_un)) != 0) return system_error(path, errno);
+  std::signal(SIGPIPE, SIG_IGN);
+  // The shutdown ends the other direction too.
+  const auto copy = [fd](int from, int to) {
+    std::array<char, 64 * 1024> buffer;
+    pollfd events[] = {{from, POLLIN, 0}, {fd, 0, 0}};
+    while (::poll(events, 2, -1) > 0 && events[0].revents != 0) {
+      const ssize_t got = ::read(from, buffer.data(), buffer.size());
+      if (got <= 0 || ::write(to, buffer.data(), static_cast<std::size_t>(got)) != got) break;
+    }
+    ::shutdown(fd, SHUT_RDWR);
+  };
+  const std::jthread sender(copy, input, fd);
+  copy(fd, output);
+  return ok_status();
 }
 
 int serve_relayed_request(const std::string& run_dir, const std::string& milliseconds,
@@ -186,6 +221,16 @@ Result<std::string> cluster_agent_metadata(const Options& options, const std::st
   return Error{last_lines(ran.value().errors, 500)}.in(options.host);
 }
 
+Status join_socket(const Options& options, const std::string& path, int connection) {
+  if (options.host.empty()) return join_local_socket(path, connection, connection);
+  const auto line = ssh_command_line(options.host, {"clusterctl", kJoinCall, path});
+  if (!line) return line.error();
+  const Result<int> status = run_attached_ssh(line.value(), true, connection);
+  if (!status) return status.error();
+  if (status.value() != 0) return Error{"clusterctl has failed on " + options.host};
+  return ok_status();
+}
+
 std::optional<int> serve_remote_call(const std::vector<std::string>& arguments) {
   const auto is_call = [&](const char* name, std::size_t size) {
     return arguments.size() == size && arguments.front() == name;
@@ -193,6 +238,11 @@ std::optional<int> serve_remote_call(const std::vector<std::string>& arguments) 
   if (is_call(kProbeCall, 1)) return 0;
   if (is_call(kRelayCall, 3)) return serve_relayed_request(arguments[1], arguments[2], false);
   if (is_call(kFollowCall, 3)) return serve_relayed_request(arguments[1], arguments[2], true);
+  if (is_call(kJoinCall, 2)) {
+    const Status joined = join_local_socket(arguments[1], STDIN_FILENO, STDOUT_FILENO);
+    if (!joined) print_error(joined.error().message);
+    return exit_code(joined ? ReplyCode::done : ReplyCode::unavailable);
+  }
   if (!is_call(kMetadataCall, 2)) return std::nullopt;
   const auto metadata = agent::agent_metadata(arguments[1]);
   metadata ? print_text(metadata.value()) : print_error(metadata.error().message);

@@ -32,6 +32,11 @@ inline constexpr const char* kOnHostOption = "--ssh-command";
 [[nodiscard]] Result<std::string> cluster_agent_metadata(const Options& options,
                                                          const std::string& agent);
 
+// Copies between the socket `connection` and the Unix socket `path` until either is closed. The
+// path is on options.host, or on this host if that is empty. Fails if it cannot connect, or if ssh
+// fails.
+[[nodiscard]] Status join_socket(const Options& options, const std::string& path, int connection);
+
 // Serves the functions above on the host. Returns the exit code, or nullopt if `arguments` is
 // an ordinary command line.
 [[nodiscard]] std::optional<int> serve_remote_call(const std::vector<std::string>& arguments);

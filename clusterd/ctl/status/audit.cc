@@ -108,6 +108,8 @@ int run_audited(const Options& options, const Command& command, const std::strin
                                                "cluster replace-certificates"};
   if (!kReported.contains(path)) return command.run(options);
   ReportAction report{action_of_command(command, path)};
+  // The daemon records this form of `vm console` itself.
+  if (report.action.arguments.contains("graphical")) return command.run(options);
   report.record = send_audit_report(options, report);
   const int code = command.run(options);
   // `vm pause-captures` returns the exit code of another program.

@@ -6,6 +6,7 @@
 
 #include "clusterd/config/node_settings.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/vm/viewer.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -55,11 +56,18 @@ int open_console(const Options& options, const std::string& name, bool force) {
 Command vm_console_command() {
   static std::string name;
   static bool force = false;
+  static bool graphical = false;
   return {"console",
-          "Connect to the serial console of a VM, on whichever node it runs",
+          "Connect to the serial console or the screen of a VM, on whichever node it runs",
           {{.name = "name", .target = &name, .help = "Name of the VM", .required = true},
-           {"--force", &force, "Disconnect another user of the console"}},
-          [](const Options& options) { return open_console(options, name, force); }};
+           {"--force", &force, "Disconnect another user of the serial console"},
+           {.name = "--graphical",
+            .target = &graphical,
+            .help = "Show the screen in remote-viewer",
+            .excludes = {"--force"}}},
+          [](const Options& options) {
+            return graphical ? view_screen(options, name) : open_console(options, name, force);
+          }};
 }
 
 }  // namespace clusterd::ctl

@@ -102,9 +102,11 @@ struct VmCommand {
   bool wait = true;
   std::string to;  // the node name for VmCommandEntry::to; may be empty
   bool group = false;
+  // start, stop, restart of one VM: opens a task, whose id is the payload of the reply.
+  bool as_task = false;
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.name, s.kind, s.wait, s.to, s.group);
+    f(s.name, s.kind, s.wait, s.to, s.group, s.as_task);
   }
 };
 struct NodeCommand {
@@ -132,9 +134,10 @@ struct ClusterCommand {
 };
 struct RecoverCluster {
   std::string node;
+  RecoveredCredentials credentials = RecoveredCredentials::undecided;
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.node);
+    f(s.node, s.credentials);
   }
 };
 struct TestFencing {
@@ -291,13 +294,20 @@ struct GetConfigurationHistory {
   CLUSTERD_FIELDS(s.version);
 };
 
+// Connects to the VNC screen of a VM on any node (decision 0113). The payload of the reply admits
+// one viewer: it is the path of a Unix socket for a local user, and a ticket for an HTTP client.
+struct OpenConsole {
+  std::string vm;
+  CLUSTERD_FIELDS(s.vm);
+};
+
 using ControlRequest =
     std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
                  ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
                  ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
                  RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
                  SiteTestRequest, GetTasks, CancelTask, CredentialCommand, GetCredentials, GetAudit,
-                 ReportAction, GetConfigurationHistory>;
+                 ReportAction, GetConfigurationHistory, OpenConsole>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {

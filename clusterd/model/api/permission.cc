@@ -13,7 +13,7 @@ namespace {
 // until it has been considered here.
 
 bool is_for_operators(const VmCommand& request) {
-  const auto& [name, kind, wait, to, group] = request;
+  const auto& [name, kind, wait, to, group, as_task] = request;
   using enum VmCommandKind;
   switch (kind) {
     case start:  // with `to`, it confirms that no copy runs on that node
@@ -106,6 +106,10 @@ RequestClass classify(const ControlRequest& request) {
           [](const RestoreRequest&) { return kChange; },
           [](const CredentialCommand&) { return kChange; },
           [](const GetCredentials&) { return kSecret; },
+          [](const OpenConsole& r) {
+            [[maybe_unused]] const auto& [vm] = r;
+            return RequestClass{Role::operator_, RequestKind::host_query};
+          },
           [](const GetAudit&) { return kHost; },
           [](const ReportAction&) { return kHost; },
           [](const GetConfigurationHistory&) { return kHost; },

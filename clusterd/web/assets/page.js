@@ -38,7 +38,7 @@ function patch(old, next) {
   }
   while (place) {
     const rest = place.nextSibling;
-    place.remove();
+    if (!place.matches?.("body > canvas, #noVNC_mouse_capture_elem")) place.remove(); // noVNC owns these
     place = rest;
   }
 }

@@ -27,10 +27,7 @@ constexpr int kReceiverRetryMs = 1000;
 constexpr std::size_t kMaxReceiverOutput = 4096;
 
 Result<http::Listening> listen_for_sites(const std::string& address) {
-  if (!address.empty()) return http::listen_at(address);
-  // An IPv6 socket also accepts IPv4.
-  const Descriptor ipv6(::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  return http::listen_at(fmt::format("{}:{}", ipv6 ? "[::]" : "0.0.0.0", kDefaultSitePort));
+  return address.empty() ? http::listen_on_all(kDefaultSitePort) : http::listen_at(address);
 }
 
 // Waits until the receiver exits, which is an error, or until `stop` is readable.

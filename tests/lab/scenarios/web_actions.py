@@ -3,10 +3,12 @@
 """Actions over HTTP, with a token and in a real browser.
 
 n1 requires TLS and basic authentication. In its page an operator logs in, migrates a VM and drains
-a node, and is then revoked. An administrator confirms the death of a node that cannot be fenced.
+a node, while the VM's screen stays usable in a second window, and is then revoked. An administrator
+confirms the death of a node that cannot be fenced.
 The audit trail must show each step. n2 has no TLS and n3 the default settings, so neither acts.
 """
 
+import itertools
 import json
 import os
 import sys
@@ -18,20 +20,32 @@ from alert_evacuation import endpoint, restart_with, tls_files  # noqa: E402
 from clusterlab import capabilities, network, system  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import initialize_and_wait, wait_vms  # noqa: E402
+from graphical_console import start_painter, with_screen  # noqa: E402
 from web_page import browser  # noqa: E402
 
 PASSWORD = "correct horse battery"  # also in tests/web/actions.mjs
 PASSWORD_HASH = "$2b$04$abcdefghijklmnopqrstuuqREtd3VJD2QVZbuFskFSLk6eRIrQoOS"
-STEPS = [("user alice", "login"), ("user alice", "vm migrate"), ("user alice", "node drain"),
-         ("user alice", "node undrain"), ("user ada", "login"), ("user ada", "node confirm-dead"),
-         ("user ada", "logout")]
+STEPS = {"token ci": ["vm start", "vm console"],
+         "user alice": ["login", "vm console", "vm migrate", "vm console", "node drain",
+                        "vm console", "node undrain", "logout", "login", "vm console"],
+         "user ada": ["login", "node confirm-dead", "logout"]}
+# Opens a WebSocket, and prints the first TLS record after the HTTP response.
+FIRST_RECORD = r"""
+import socket, ssl, sys
+tls = ssl._create_unverified_context().wrap_socket(socket.create_connection(sys.argv[1].split(":")))
+tls.sendall(f"GET /api/v1/console?ticket={input()} HTTP/1.1\r\nHost: n1\r\nUpgrade: websocket\r\n"
+            f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n\r\n".encode())
+tls.recv()
+print(tls.recv())
+"""
 
 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
         initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], vms_per_node=1,
-                            migration="{ transport: tcp }")
+                            migration="{ transport: tcp }", hardware={"vm1": with_screen("socket")})
+        start_painter(cluster)
         files = tls_files(cluster, ["n1"])
         files["web.yml"] += f"basic_auth_users: {{ viewer: '{PASSWORD_HASH}' }}\n"
         restart_with(cluster, "n1", "web_actions: true\nweb_config: /etc/clusterd/web.yml\n", files)
@@ -51,12 +65,18 @@ def with_token(scenario, cluster):
                              "--noproxy", "*", "-H", "@-", "-w", "%{http_code}", *options, url],
                             stdin_text=f"Authorization: Bearer {token}").stdout
         expect(output.endswith(str(expected)), f"{url} returns {expected}: {output}")
+        return output[:-3]
 
     check(405, "n3", "vms/vm1/start", "-XPOST")
     check(403, "n2", "vms/vm1/start", "-XPOST")
     check(202, "n1", "vms/vm1/start", "-XPOST")
     check(409, "n1", "vms/vm1/migrate", "-d", '{"to": "n1"}')
     check(403, "n1", "nodes/n2/confirm-dead", "-d", '{"confirm": "n2"}')
+    replies = [check(expected, "n1", "vms/vm1/console", "-XPOST")
+               for expected in [202] * 8 + [503]]  # the limit of one user
+    record = cluster.node("n2").run(["python3", "-c", FIRST_RECORD, endpoint(cluster, "n1")],
+                                    stdin_text=json.loads(replies[0])["ticket"]).stdout
+    expect("RFB 003.008" in record, f"a message is not split into tiny records: {record}")
     check(200, "n1", "tasks")
     cluster.ctl("n3", "token", "revoke", "ci")
     check(401, "n1", "vms/vm1/start", "-XPOST")
@@ -64,7 +84,8 @@ def with_token(scenario, cluster):
 
 
 def in_browser(scenario, cluster):
-    scenario.step("an operator logs in, migrates vm1 to n2, and drains n2")
+    scenario.step("an operator opens the screen of vm1 on n3, migrates it to n2, and drains n2")
+    cluster.ctl("n3", "vm", "migrate", "vm1", "--to", "n3")
     for user, role in (("alice", "operator"), ("ada", "administrator")):
         cluster.node("n3").run(["clusterctl", "user", "create", user, "--role", role],
                                stdin_text=PASSWORD + "\n")
@@ -80,7 +101,9 @@ def in_browser(scenario, cluster):
     expect(PASSWORD not in json.dumps(records), "the audit trail has no password")
     done = [(record["user"], record["action"]) for record in records
             if record["interface"] == "http" and record["outcome"] == "done"]
-    expect(done == [("token ci", "vm start"), *STEPS], f"the audit trail has each step: {done}")
+    steps = [(user, action) for user, actions in STEPS.items() for action in actions]
+    expect([step for step, _ in itertools.groupby(done)] == steps,
+           f"the audit trail has each step: {done}")
     denied = {record["action"] for record in records if record["outcome"] == "denied"}
     expect({"authenticate", "login", "node confirm-dead"} <= denied,
            f"the audit trail has the denials: {denied}")

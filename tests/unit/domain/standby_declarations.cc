@@ -112,6 +112,13 @@ TEST_CASE("standby: the replica of an encrypted disk has the key of this site") 
   }
 }
 
+TEST_CASE("standby: a screen keeps its Unix socket, at a path that libvirt chooses") {
+  const StandbyPlan standby = Offered().accepted(domain_text(
+      'a', "<graphics type='vnc'><listen type='socket' socket='/etc/x'/></graphics>", kMemory));
+  CHECK_THAT(xml_of(standby),
+             Catch::Contains("<listen type=\"socket\"") && !Catch::Contains("/etc/x"));
+}
+
 TEST_CASE("standby: the elements that restrict a guest are kept") {
   const StandbyPlan standby = Offered().accepted(domain_text(
       'a',

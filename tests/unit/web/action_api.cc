@@ -110,6 +110,7 @@ class Console final : public RequestGateway, public Audit {
     }
     const std::lock_guard lock(mutex_);
     executed_ += to_bytes(request);
+    sender = principal;
     on_reply({.more = true});
     on_reply({outcome, {}, std::holds_alternative<BackupCommand>(request) ? "5.101" : ""});
     return {};
@@ -118,6 +119,7 @@ class Console final : public RequestGateway, public Audit {
   void record(AuditActor, AuditAction, const ControlReply&) override {}
   void deny(AuditActor, AuditAction, const Notice&) override { ++denials; }
 
+  Principal sender;  // of the last request
   CredentialTable table;
   credentials::AccessDirectory directory;
   std::atomic<int> minutes = 0;
@@ -160,6 +162,7 @@ HttpForm to_http(ControlRequest& request) {
             using enum VmCommandKind;
             if (vm.group || (!vm.to.empty() && vm.kind != migrate)) return {};
             vm.wait = false;
+            vm.as_task = vm.kind != migrate;
             HttpForm form = form_for(
                 "/vms/" + vm.name, vm.kind,
                 {{start, "start"}, {stop, "stop"}, {restart, "restart"}, {migrate, "migrate"}});
@@ -195,6 +198,7 @@ HttpForm to_http(ControlRequest& request) {
             cancel.wait = false;
             return {"/tasks/" + cancel.id.str() + "/cancel"};
           },
+          [](OpenConsole& screen) -> HttpForm { return {"/vms/" + screen.vm + "/console"}; },
           [](auto&) { return HttpForm{}; }},
       request);
 }
@@ -257,7 +261,7 @@ TEST_CASE("actions: the response names the new task, and an unknown result is no
   };
   CHECK(task_of("/vms/own/backup") == "5.101");
   CHECK(task_of("/vms/own/migrate") == "5.102");  // not the VM's earlier migration
-  CHECK(task_of("/vms/own/stop").is_null());
+  CHECK(task_of("/nodes/n1/undrain").is_null());
   for (const auto& [code, status] : {std::pair{ReplyCode::rejected, 409},
                                      {ReplyCode::unavailable, 503},
                                      {ReplyCode::unknown, 504}}) {
@@ -270,6 +274,7 @@ TEST_CASE("actions: a session ends") {
   Console console;
   const std::string session = console.log_in("operator");
   REQUIRE(console.post("/vms/own/stop", session).status == 202);
+  CHECK(console.sender.current_bindings().size() == 1);
   SECTION("with a logout") {
     CHECK(console.post("/logout", session).status == 200);
   }
@@ -277,6 +282,13 @@ TEST_CASE("actions: a session ends") {
     console.minutes = 29;
     CHECK(console.post("/whoami", session).status == 200);
     console.minutes = 30;
+  }
+  SECTION("without input, although a console reconnects") {
+    console.minutes = 20;
+    CHECK(console.post("/renew", session).status == 200);
+    console.minutes = 49;
+    CHECK(console.post("/vms/own/console", session).status == 202);
+    console.minutes = 50;
   }
   SECTION("after its lifetime, although it is used") {
     while ((console.minutes += 20) < 8 * 60) {
@@ -292,6 +304,7 @@ TEST_CASE("actions: a session ends") {
     for (std::size_t i = 0; i < web::Sessions::kMaxPerUser; ++i) console.log_in("operator");
     CHECK(console.post("/whoami", other).status == 200);
   }
+  CHECK(console.sender.current_bindings().empty());
   CHECK(Json::parse(console.post("/vms/own/stop", session).body).at("code") == "api_session_ended");
 }
 

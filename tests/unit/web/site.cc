@@ -194,6 +194,14 @@ TEST_CASE("web: openapi.json describes every action and the keys of its body") {
   }
 }
 
+TEST_CASE("web: no path leaves the library of noVNC") {
+  SiteFixture fixture;
+  for (const char* path : {"/novnc/vnc.html", "/novnc/app/ui.js", "/novnc/core/../app/ui.js",
+                           "/novnc/core/../../../../etc/passwd", "/novnc/core/missing.js"}) {
+    CHECK(fixture.get(path).status == 404);
+  }
+}
+
 TEST_CASE("web: by default, the page has no login and no actions") {
   SiteFixture fixture;
   CHECK(fixture.get("/confirm/vms/db1/stop").status == 404);

@@ -1,8 +1,5 @@
 #include "clusterd/engine/admin/commands/authorize.h"
 
-#include <algorithm>
-#include <chrono>
-
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/tasks.h"
@@ -22,16 +19,10 @@ std::optional<Notice> reserved_for_administrator(const ClusterState& state, cons
   return std::nullopt;
 }
 
-// Returns whether a burst of backups would make the next prune shorten the VM's history. That is so
-// if `last` reaches further back than all rules that count time.
+// The points of operators displace only each other (D8), but without a schedule they may be all
+// that a VM has.
 bool can_displace_history(const BackupPolicy& policy) {
-  const Retention& keep = policy.keep;
-  if (keep.last == 0) return false;
-  const std::uint32_t days =
-      std::max({keep.daily, 7 * keep.weekly, 30 * keep.monthly, 365 * keep.yearly});
-  const Duration by_calendar = std::chrono::hours(std::max(keep.hourly, 24 * days));
-  return policy.every == Duration(0) ||
-         policy.every * keep.last > std::max(by_calendar, keep.min_age);
+  return policy.keep.last > 0 && policy.every == Duration(0);
 }
 
 // Checks the objects of a request whose form classify() permits to operators.
@@ -62,6 +53,11 @@ class OperatorCheck {
     if (request.kind != BackupJobKind::backup || policy == nullptr) return std::nullopt;
     if (!can_displace_history(*policy)) return std::nullopt;
     return deny(notice::access_backup_displaces_points(request.vm));
+  }
+
+  // The keyboard can restart the guest, so the same rules apply.
+  std::optional<Notice> operator()(const OpenConsole& request) const {
+    return (*this)(VmCommand{.name = request.vm, .kind = VmCommandKind::restart});
   }
 
   std::optional<Notice> operator()(const CancelTask& request) const {
@@ -123,6 +119,9 @@ class OperatorCheck {
     switch (task->kind) {
       case backup:
       case restore_test:
+      case start:
+      case stop:
+      case restart:
         return check_vm(task->vm.value_or(VmId{}));
       case migration:
         return check_migration(task->vm.value_or(VmId{}));
@@ -142,6 +141,7 @@ class OperatorCheck {
       case resume:
       case reprotect:
       case failback:
+      case reconfigure:
         break;
     }
     return check_role(principal_, Role::administrator);

@@ -11,7 +11,7 @@ namespace clusterd {
 
 // Returns nullopt if `principal` may send `request`, and notice::access_denied otherwise. If an
 // operator names a VM or a task that does not exist, it returns the usual notice for that. Only for
-// a change by an operator does the result depend on `state`; otherwise it is that of check_role().
+// an operator's request does the result depend on `state`; otherwise it is that of check_role().
 [[nodiscard]] std::optional<Notice> authorize(const ClusterState& state, const Principal& principal,
                                               const ControlRequest& request);
 

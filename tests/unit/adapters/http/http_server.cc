@@ -5,6 +5,7 @@
 #include <curl/curl.h>
 #include <poll.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <zlib.h>
 
 #include <future>
@@ -119,8 +120,7 @@ const std::string kBearer = "Authorization: Bearer secret\r\n";
 
 PostHandler hook(decltype(PostHandler::handle) handle) {
   return {[](const std::string& path) { return path == "/hook"; },
-          [](const std::string& token) { return token == "secret"; },
-          std::move(handle), 100, 1};
+          [](const std::string& token) { return token == "secret"; }, std::move(handle), 100, 1};
 }
 
 std::string post_of(const std::string& body, const std::string& headers = kBearer) {
@@ -504,6 +504,48 @@ TEST_CASE("http: a request that waits for the webhook delays neither other clien
     respond({200, "text/plain", "applied"});
     CHECK(parse_reply(client.read()).status == 0);
   }
+}
+
+TEST_CASE("http: a WebSocket needs a ticket and the same origin, and ends with either side") {
+  int ends[2];
+  REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
+  Descriptor stream(ends[0]);
+  Served served([&](HttpServerOptions& options) {
+    options.web_socket_path = "/socket";
+    options.redeem = [&](const std::string& ticket) -> Result<Descriptor> {
+      if (ticket != "good") return Error{"wrong"};
+      return Descriptor(ends[1]);
+    };
+  });
+  const auto upgrade = [](const HttpClient& client, const std::string& ticket, const char* origin) {
+    REQUIRE(client.write("GET /socket?ticket=" + ticket +
+                         " HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n"
+                         "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+                         "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nOrigin: " +
+                         origin + "\r\n\r\n"));
+    return parse_reply(client.read("\r\n\r\n"));
+  };
+  CHECK(upgrade(HttpClient(served.port()), "bad", "http://localhost").status == 403);
+  CHECK(upgrade(HttpClient(served.port()), "good", "http://localhost:81").status == 403);
+  CHECK(http_get(served.port(), "/socket?ticket=good").status == 400);
+  const HttpClient client(served.port());
+  REQUIRE_THAT(upgrade(client, "good", "http://localhost").head,
+               Catch::Contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));  // RFC 6455, section 1.3
+  REQUIRE(client.write("\x82\x81    K"));  // a mask of spaces changes the case
+  char byte = 0;
+  CHECK((::read(stream.get(), &byte, 1) == 1 && byte == 'k'));
+  REQUIRE(::write(stream.get(), "RFB", 3) == 3);
+  CHECK(client.read("RFB") == "\x82\x03RFB");
+  SECTION("the stream ends") {
+    stream.reset();
+  }
+  SECTION("the client sends text") {
+    REQUIRE(client.write("\x81\x81    K"));
+  }
+  SECTION("the server stops") {
+    served.server.reset();
+  }
+  CHECK(client.closed_within(10'000));
 }
 
 }  // namespace http_server_test

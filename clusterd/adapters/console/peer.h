@@ -1,0 +1,40 @@
+// The console protocol between two daemons (decision 0113). It uses TLS 1.3 with a pre-shared key
+// that is derived from Corosync's. The first record of the client is a ScreenRequest, and that of
+// the server an optional Notice that rejects it. VNC follows.
+#pragma once
+
+#include <sys/socket.h>
+
+#include <variant>
+
+#include "clusterd/adapters/console/channel.h"
+#include "clusterd/base/fields.h"
+#include "clusterd/base/notice.h"
+#include "clusterd/model/ids.h"
+
+namespace clusterd::console {
+
+struct ScreenRequest {
+  VmId vm;
+  bool privileged = false;  // the user is an administrator
+  CLUSTERD_FIELDS(s.vm, s.privileged);
+};
+
+// A channel to a screen, or why there is none.
+using Opened = std::variant<std::unique_ptr<Channel>, Notice>;
+using OpenScreen = std::function<Opened(const ScreenRequest&, const Wakeup& cancel)>;
+
+// Returns a TCP connection from the local address `from`. Fails after two seconds.
+[[nodiscard]] Result<Descriptor> connect_to_peer(const sockaddr_storage& from,
+                                                 const sockaddr_storage& to, const Wakeup& cancel);
+
+// Returns the response of the daemon at the other end. Fails if that does not have the same
+// `secret` or does not respond in time, or if `secret` is empty.
+[[nodiscard]] Result<Opened> request_screen(Descriptor socket, const std::string& secret,
+                                            const ScreenRequest& request, const Wakeup& cancel);
+
+// Serves one connection until its console ends. Fails like request_screen().
+[[nodiscard]] Status serve_screen(Descriptor socket, const std::string& secret,
+                                  const OpenScreen& open, const Wakeup& cancel);
+
+}  // namespace clusterd::console
