@@ -5,6 +5,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/audit.h"
 #include "clusterd/notices/web.h"
+#include "clusterd/os/wall_clock.h"
 
 namespace clusterd::audit {
 namespace {
@@ -15,6 +16,8 @@ constexpr std::size_t kMaxWaitingOfUser = 128;
 constexpr Duration kMaxAdministratorWait{2000};
 // Further sources of denials share one rate limit. Clients without a user can take only half.
 constexpr std::size_t kMaxSources = 16;
+constexpr std::size_t kMaxFloodOrigins = 240;  // of one source in one interval
+constexpr std::size_t kOriginsPerRecord = 24;
 
 ControlReply busy_reply() {
   return {ReplyCode::unavailable, {notice::audit_busy()}};
@@ -36,7 +39,10 @@ AuditTrail::AuditTrail(Loop& loop, TrailOptions options)
 void AuditTrail::submit(Job job) {
   worker_.submit([this, writer = writer_, job = std::move(job)] {
     Worker::Completion then = job(*writer);
-    return [this, alarm = writer->alarm(), then = std::move(then)] {
+    return [this, alarm = writer->alarm(), full = writer->full(), then = std::move(then)] {
+      std::unique_lock<std::mutex> lock(mutex_);
+      full_ = full;
+      lock.unlock();
       set_alarm(alarm);
       then();
     };
@@ -45,7 +51,7 @@ void AuditTrail::submit(Job job) {
 
 bool AuditTrail::try_submit(const AuditActor& actor, Job job) {
   const bool administers = pool_of_role(actor.role) == Pool::administration;
-  const std::string key = administers ? "" : actor.role + " " + actor.user;
+  const std::string key = administers ? "" : actor.role + " " + account_of(actor.user);
   std::unique_lock<std::mutex> lock(mutex_);
   if (waiting_[key] >= (administers ? kMaxWaitingAdministration : kMaxWaitingOfUser)) return false;
   ++waiting_[key];
@@ -60,12 +66,31 @@ bool AuditTrail::try_submit(const AuditActor& actor, Job job) {
   return true;
 }
 
+std::optional<ControlReply> AuditTrail::limit_operator(const AuditActor& actor) {
+  if (actor.role != yaml_value(Role::operator_)) return std::nullopt;
+  const std::lock_guard<std::mutex> lock(mutex_);
+  const auto full = full_.find(account_of(actor.user));
+  if (full != full_.end() && wall_now() < full->second) {
+    return ControlReply{ReplyCode::unavailable,
+                        {notice::audit_quota_used(actor.user, full->second)}};
+  }
+  if (++requests_[account_of(actor.user)] > kRequestsPerOperator) return busy_reply();
+  return std::nullopt;
+}
+
 std::optional<ControlReply> AuditTrail::begin(ClientId client, const AuditActor& actor,
                                               ControlRequest request,
                                               std::function<void(ControlRequest)> proceed) {
+  if (const auto refusal = limit_operator(actor)) {
+    reject(actor, request, *refusal);
+    return refusal;
+  }
   const bool changes = classify(request).kind == RequestKind::change;
-  const auto record =
-      make_record(actor, describe(request), changes ? pool_of_role(actor.role) : Pool::reading);
+  const Pool pool = pool_of_role(actor.role);
+  const auto record = make_record(actor, describe(request),
+                                  changes || pool == Pool::operation ? pool : Pool::reading);
+  // A command can take effect and still fail, for example a stop that a start overtakes.
+  record->keeps_pool = changes && actor.role == yaml_value(Role::operator_);
   const auto shared = std::make_shared<const ControlRequest>(std::move(request));
   std::unique_lock<std::mutex> lock(mutex_);
   open_[client] = {record};
@@ -85,7 +110,7 @@ std::optional<ControlReply> AuditTrail::begin(ClientId client, const AuditActor&
     return release;
   };
   if (try_submit(actor, job)) {
-    if (pool_of_role(actor.role) == Pool::administration) {
+    if (pool == Pool::administration) {
       loop_.post([this, release] { loop_.add_timer(kMaxAdministratorWait, release); });
     }
     return std::nullopt;
@@ -126,12 +151,30 @@ void AuditTrail::close(std::shared_ptr<Record> record, const ControlReply& reply
 }
 
 bool AuditTrail::admit_denial(const AuditActor& actor) {
-  const std::string& key = actor.user.empty() ? actor.origin : actor.user;
+  const std::string key = actor.user.empty() ? actor.origin : account_of(actor.user);
   const std::size_t limit = actor.user.empty() ? kMaxSources / 2 : kMaxSources;
   const std::lock_guard<std::mutex> lock(mutex_);
   const bool fits = sources_.size() < limit || sources_.contains(key);
   Source& source = fits ? sources_.try_emplace(key, Source{actor}).first->second : sources_[""];
-  return ++source.denials <= kDenialsPerSource;
+  if (++source.denials <= kDenialsPerSource) return true;
+  // A local user has another pid for each request.
+  const std::string& origin = actor.interface == "http" ? actor.origin : key;
+  const bool names = source.counted.size() < kMaxFloodOrigins || source.counted.contains(origin);
+  ++source.counted[names ? origin : ""];
+  return false;
+}
+
+void AuditTrail::record_flood(const Source& source) {
+  for (auto next = source.counted.begin(); next != source.counted.end();) {
+    Json what = describe(AuditAction{"flood"});
+    std::uint64_t count = 0;
+    for (; next != source.counted.end() && what["targets"].size() < kOriginsPerRecord; ++next) {
+      what["targets"].push_back(next->first.empty() ? "others" : next->first);
+      count += next->second;
+    }
+    close(make_record(source.actor, what, Pool::denied),
+          {ReplyCode::rejected, {notice::audit_suppressed(count)}});
+  }
 }
 
 void AuditTrail::reject(const AuditActor& actor, const ControlRequest& request,
@@ -197,11 +240,8 @@ void AuditTrail::end_interval() {
     return set_alarm(notice::alarm_audit_unwritable(notice::audit_stalled()));
   }
   const std::lock_guard<std::mutex> lock(mutex_);
-  for (const auto& [key, source] : std::exchange(sources_, {})) {
-    if (source.denials <= kDenialsPerSource) continue;
-    close(make_record(source.actor, describe(AuditAction{"flood"}), Pool::denied),
-          {ReplyCode::rejected, {notice::audit_suppressed(source.denials - kDenialsPerSource)}});
-  }
+  for (const auto& [key, source] : std::exchange(sources_, {})) record_flood(source);
+  requests_.clear();
   submit([this](RecordWriter& writer) {
     writer.flush();
     return [this] { interval_pending_ = false; };

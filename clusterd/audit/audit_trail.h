@@ -25,6 +25,8 @@ struct TrailOptions {
   std::function<void()> on_alarm = [] {};       // alarm() has changed
   std::uint64_t pool_bytes = 32 * 1024 * 1024;  // for each class of records
   Duration interval{10'000};                    // of the rate limit, and of retries
+  Duration min_age =
+      std::chrono::days(7);  // of an operator's accepted request, before its deletion
 };
 
 struct Record;
@@ -33,6 +35,8 @@ class RecordWriter;
 class AuditTrail final : public Audit {
  public:
   static constexpr std::uint64_t kDenialsPerSource = 30;  // in one interval
+  // In one interval. With two lines each, they stay below journald's default rate limit.
+  static constexpr std::uint64_t kRequestsPerOperator = 1000;
   using Done = std::function<void(const ControlReply&)>;
 
   // Call it on the loop's thread. The loop must not run after the trail's destruction.
@@ -40,7 +44,8 @@ class AuditTrail final : public Audit {
 
   // Opens the record of a request, which must be valid if it is a change. `proceed` is called once
   // the write has ended, for an administrator after two seconds at the latest, and never after
-  // abandon(). If too many requests are waiting, returns the reply for the client instead.
+  // abandon(). If too many requests are waiting, or an operator has reached a limit, returns the
+  // reply for the client instead.
   [[nodiscard]] std::optional<ControlReply> begin(ClientId client, const AuditActor& actor,
                                                   ControlRequest request,
                                                   std::function<void(ControlRequest)> proceed);
@@ -71,6 +76,7 @@ class AuditTrail final : public Audit {
   struct Source {
     AuditActor actor;
     std::uint64_t denials = 0;
+    std::map<std::string, std::uint64_t> counted{};  // beyond the limit, by origin; "": others
   };
   using Job = std::function<Worker::Completion(RecordWriter&)>;
 
@@ -78,6 +84,8 @@ class AuditTrail final : public Audit {
   [[nodiscard]] bool try_submit(const AuditActor& actor, Job job);
   [[nodiscard]] bool admit_denial(const AuditActor& actor);
   void close(std::shared_ptr<Record> record, const ControlReply& reply);
+  [[nodiscard]] std::optional<ControlReply> limit_operator(const AuditActor& actor);
+  void record_flood(const Source& source);
   void end_interval();
   void set_alarm(const std::optional<Notice>& alarm);
 
@@ -85,10 +93,12 @@ class AuditTrail final : public Audit {
   const TrailOptions options_;
   std::optional<Notice> alarm_;
   bool interval_pending_ = false;  // the worker has not reached the end of the last interval
-  std::mutex mutex_;               // guards the next four
+  std::mutex mutex_;               // guards the next six
   std::map<ClientId, Open> open_;
   std::map<std::string, std::size_t> waiting_;  // jobs by user; "": administrators
   std::map<std::string, Source> sources_;       // of the denials in this interval
+  std::map<std::string, std::uint64_t> requests_;  // of each operator in this interval
+  std::map<std::string, ClusterTime> full_;        // see RecordWriter::full()
   std::shared_ptr<const Configuration> config_ = std::make_shared<Configuration>();
   const std::shared_ptr<RecordWriter> writer_;
   Worker worker_;

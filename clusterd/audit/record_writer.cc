@@ -30,9 +30,14 @@ void set_outcome(Record& record, const ControlReply& outcome) {
   }
   const bool denied = record.pool == Pool::denied;
   const bool failed = outcome.code != ReplyCode::done && outcome.code != ReplyCode::unknown;
-  if (failed && !denied) record.pool = Pool::rejected;
+  if (failed && !denied && !record.keeps_pool) record.pool = Pool::rejected;
   record.json["outcome"] = denied ? "denied" : kOutcomes[static_cast<std::size_t>(outcome.code)];
   record.json["notices"] = notice_json(outcome.notices);
+}
+
+// Returns the code of the reason for a denial. Its client cannot invent further ones.
+std::string anonymous_class(const Record& record) {
+  return record.json.value(Json::json_pointer("/notices/0/code"), std::string());
 }
 
 // A row that has been damaged on the disk becomes a gap.
@@ -63,6 +68,10 @@ std::shared_ptr<Record> make_record(const AuditActor& actor, const Json& what, P
 
 Pool pool_of_role(const std::string& role) {
   return role == yaml_value(Role::administrator) ? Pool::administration : Pool::operation;
+}
+
+std::string account_of(const std::string& user) {
+  return user.substr(0, user.find(" ("));
 }
 
 void RecordWriter::open(const std::shared_ptr<Record>& record) {
@@ -102,15 +111,30 @@ Status RecordWriter::store(Record& record) {
   history::AuditRow row{record.id,
                         encode_record(record.json, administers ? kRecordBytes : kSmallRecordBytes),
                         record.at, std::string(yaml_value(pool))};
-  std::uint64_t limit = options_.pool_bytes;
-  // No user can displace the permitted requests of another.
-  if (!administers && pool != Pool::denied && record.json["user"].is_string()) {
-    row.pool += " of " + record.json["user"].get<std::string>();
-    limit /= kUserShare;
+  history::PoolLimit limit{options_.pool_bytes};
+  const std::string user =
+      record.json["user"].is_string() ? account_of(record.json.value("user", "")) : "";
+  if (pool == Pool::denied) {
+    // Addresses and subordinate uids are too many for a pool each.
+    const bool is_named = !user.empty() && !user.starts_with("uid ");
+    limit.group = row.pool;
+    row.pool += is_named ? " of " + user : " " + anonymous_class(record);
+  } else if (!administers && !user.empty()) {
+    // No user can displace the permitted requests of another.
+    row.pool += " of " + user;
+    limit.bytes /= kUserShare;
   }
+  const bool stays =
+      pool == Pool::operation && record.json["role"] == std::string(yaml_value(Role::operator_));
+  if (stays) limit.min_age = options_.min_age;
   const auto id = file_->store(row, limit, pool != Pool::denied);
   if (!id) return id.error();
   record.json["id"] = record.id = id.value();
+  if (!stays) return ok_status();
+  const auto until = file_->full_until(row.pool, limit);
+  if (!until) return until.error();
+  full_.erase(user);
+  if (until.value()) full_.emplace(user, *until.value());
   return ok_status();
 }
 

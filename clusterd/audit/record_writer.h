@@ -23,6 +23,7 @@ struct Record {
   Pool pool;  // once it is closed
   Json json;
   std::uint64_t id = 0;  // 0: not in the file yet
+  bool keeps_pool = false;  // a failure does not move it to Pool::rejected
 };
 
 // Returns an open record with the current time. `what` is a result of describe().
@@ -30,6 +31,9 @@ struct Record {
                                                   Pool pool);
 // Returns the pool for the changes that a user with this role makes.
 [[nodiscard]] Pool pool_of_role(const std::string& role);
+// Returns the name to which a user's limits apply. It lacks the login name in parentheses, which a
+// process without one can choose.
+[[nodiscard]] std::string account_of(const std::string& user);
 
 class RecordWriter {
  public:
@@ -44,6 +48,8 @@ class RecordWriter {
   void flush();
   // Returns why some records are not in the file.
   [[nodiscard]] const std::optional<Notice>& alarm() const { return alarm_; }
+  // Returns the operators whose share is full of records that must stay, and until when.
+  [[nodiscard]] const std::map<std::string, ClusterTime>& full() const { return full_; }
 
   // Returns the reply to a ReportAction. `record` describes it.
   [[nodiscard]] ControlReply report(std::shared_ptr<Record> record, const ReportAction& request);
@@ -64,6 +70,7 @@ class RecordWriter {
   std::deque<std::shared_ptr<Record>> unsaved_;
   std::uint64_t lost_ = 0;  // did not fit into unsaved_
   std::optional<Notice> alarm_;
+  std::map<std::string, ClusterTime> full_;
 };
 
 }  // namespace clusterd::audit

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/site_message.h"
@@ -204,6 +205,7 @@ class Validator {
     text(c.detail, limits::kDetail);
     text(c.diagnostics, limits::kName);
   }
+  void rules(const ChangeFailure& f) { text(f.detail, limits::kDetail); }
   void rules(const PowerOperationResult& c) {
     node(c.target);
     text(c.detail, limits::kDetail);
@@ -252,7 +254,7 @@ class Validator {
     text(vm.copy, limits::kName + kCopyPrefixLimit);
     text(vm.detail, kSiteDetailLimit);
   }
-  void rules(const EndDrain& e) { at_most(e.result.notices.size(), 1, "notices"); }
+  void rules(const EndTask& e) { at_most(e.result.notices.size(), 1, "notices"); }
   void rules(const StartBackupJob& s) { node(s.on.node); }
   void rules(const BackupCommand& c) {
     for (const auto* part : {&c.vm, &c.repository, &c.point, &c.point_name}) {
@@ -287,6 +289,12 @@ class Validator {
     at_most(r.problems.size(), kMaxNeedProblems, "problems");
     at_most(r.aliases.size(), kMaxDiskAliases, "aliases");
   }
+  void rules(const GuestDetails& g) {
+    if (g.addresses != canonical_addresses(g.addresses, kMaxGuestAddresses)) {
+      fail(notice::invalid_address_list);
+    }
+  }
+  void rules(const GuestDetails::Check& c) { text(c.detail, kCheckDetailLimit); }
   void rules(const ShareLoad& l) {
     at_most(std::max(l.pressure.cpu, l.pressure.memory), kWholeShare, "pressure");
   }

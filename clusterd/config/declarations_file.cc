@@ -76,6 +76,12 @@ class Loader {
   }
 
   void read_document(const YamlValue& root) {
+    if (const auto mark = root.find("outdated_version")) {
+      return mark->error(
+          "these files are an earlier configuration, whose disks and fence targets may be "
+          "outdated. Use `clusterctl config rollback`, or copy what you need to your current "
+          "files");
+    }
     auto& d = out_.declarations;
     root.keys({{"cluster",
                 [&](const YamlValue& v) {

@@ -31,7 +31,11 @@ bool holds_credentials(const pugi::xml_node& element) {
   const std::string_view name = element.name();
   if (name == "cookie" || name == "oemStrings") return true;
   if (name == "sysinfo") return std::string_view(element.attribute("type").value()) == "fwcfg";
-  return name.ends_with(":commandline");
+  // Applications choose their own names in <metadata>. libvirt's <secret> is only a reference.
+  const std::string lower = lower_ascii(name);
+  const auto endings = {":commandline", ":override", "secret", "key",
+                        "password",     "passwd",    "token"};
+  return std::ranges::any_of(endings, [&](const char* ending) { return lower.ends_with(ending); });
 }
 
 bool mentions_credentials(std::string_view text) {

@@ -118,10 +118,11 @@ struct VmCommandEntry {
   std::string by;
   std::optional<Decision> decision = {};  // for a migration, and if a stopped VM is to run
   std::optional<ConfigVersion> authorized_for{};
+  bool as_task = false;  // see VmCommand
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.kind, s.command, s.to, s.by, s.decision, s.authorized_for);
+    f(s.vm, s.kind, s.command, s.to, s.by, s.decision, s.authorized_for, s.as_task);
   }
 };
 
@@ -173,15 +174,22 @@ struct ClusterCommandEntry {
   }
 };
 
+// What becomes of the tokens and users of an untrusted state, which may lack a revocation.
+enum class RecoveredCredentials : std::uint8_t { undecided, keep, revoke };
+constexpr RecoveredCredentials enum_last(RecoveredCredentials) {
+  return RecoveredCredentials::revoke;
+}
+
 // An operator accepts the untrusted state that `node` holds after a cold start (R10).
 struct AcceptState {
   NodeId node;
   std::uint64_t command = 0;
   std::string by;
+  RecoveredCredentials credentials = RecoveredCredentials::undecided;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.node, s.command, s.by);
+    f(s.node, s.command, s.by, s.credentials);
   }
 };
 

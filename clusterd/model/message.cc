@@ -44,6 +44,7 @@ auto group(const DedupKey& by_type) {
       [by_type](const Snapshot&) { return row(not_logged, by_type, kAny); },
       [by_type](const Ping&) { return row(not_logged, by_type, kAny); },
       [by_type](const CopyProgress&) { return row(not_logged, by_type, kAny); },
+      [by_type](const ShareGuests&) { return row(not_logged, by_type, kAny); },
       [by_type](const ShareLoad&) { return row(not_logged, by_type, kAny); },
 
       [by_type](const InstallView&) { return row(awaited, by_type, kAny); },
@@ -74,11 +75,18 @@ auto vms(const DedupKey& by_type) {
       [](const ReportAbsent& b) {
         return row(logged, of_vm(absence_report, b.vms.empty() ? VmId{} : *b.vms.begin()), kAny);
       },
-      [](const ReportFirmware& b) { return row(logged, of_vm(firmware_report, b.vm), b.vm); },
+      [](const ReportFirmware& b) {
+        const auto scope = b.set == FileSet::firmware ? firmware_report : snapshot_metadata_report;
+        return row(logged, of_vm(scope, b.vm), b.vm);
+      },
       [](const ReportDevices& b) { return row(awaited, of_vm(device_report, b.vm), kAny); },
       [](const StartVm& b) { return row(awaited, of_vm(vm_intent, b.vm), b.vm); },
       [](const StopVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
       [](const MigrateVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const ReconfigureVm& b) { return row(awaited, of_vm(vm_intent, b.vm), kAny); },
+      [](const ReconfigurationEnded& b) {
+        return row(logged, of_operation(operation_result, b.op), kAny);
+      },
       [](const AdmitVm& b) { return row(awaited, of_operation(migration_admission, b.op), kAny); },
       [](const VmOperationResult& b) {
         return row(logged, of_operation(operation_result, b.op), b.vm);
@@ -152,7 +160,7 @@ auto tasks() {
       [](const CancelTaskEntry& b) { return by_operator(b.command); },
       [](const CredentialCommandEntry& b) { return by_operator(b.command); },
       [ends](const ExpireTask& b) { return ends(b.task); },
-      [ends](const EndDrain& b) { return ends(b.task); },
+      [ends](const EndTask& b) { return ends(b.task); },
   };
 }
 

@@ -25,28 +25,32 @@
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/firmware.h"
+#include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/inventory.h"
 #include "clusterd/model/vm/readiness.h"
+#include "clusterd/model/vm/reconfiguration.h"
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
 
 namespace clusterd {
 
 // The index of an alternative is its tag on the wire and on disk, so append new types at the end.
-using Body = std::variant<
-    Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
-    InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
-    ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
-    ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
-    WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
-    ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
-    StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
-    ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
-    AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-    SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
-    GuestRebooted, CancelTaskEntry, ExpireTask, EndDrain, AmendHello, ReportConditions,
-    ReportRepositories, RenewSiteCertificates, CredentialCommandEntry>;
+using Body =
+    std::variant<Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick,
+                 ReportVm, InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult,
+                 PowerOperationResult, ChangeConfiguration, VmCommandEntry, NodeCommandEntry,
+                 AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
+                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
+                 ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
+                 ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
+                 ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
+                 ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
+                 SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+                 SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
+                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello,
+                 ReportConditions, ReportRepositories, RenewSiteCertificates,
+                 CredentialCommandEntry, ShareGuests, ReconfigureVm, ReconfigurationEnded>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -75,6 +79,7 @@ enum class DedupScope : std::uint8_t {
   vm_report,
   device_report,
   firmware_report,
+  snapshot_metadata_report,
   migration_admission,
   operation_result,
   power_intent,

@@ -33,7 +33,7 @@ struct TaskId {
 };
 
 // `merge` is a further attempt to complete an instant restore. `takeover` is the other site's half
-// of a switchover. The names are stable.
+// of a switchover. `start`, `stop` and `restart` only follow a command. The names are stable.
 enum class TaskKind : std::uint8_t {
   backup,
   restore,
@@ -53,12 +53,16 @@ enum class TaskKind : std::uint8_t {
   failback,
   migration,
   drain,
+  reconfigure,
+  start,
+  stop,
+  restart,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::drain>(
+  return schema::values_up_to<TaskKind::restart>(
       "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
       "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
-      "migration", "drain");
+      "migration", "drain", "reconfigure", "start", "stop", "restart");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.
@@ -147,6 +151,7 @@ struct Task {
 };
 
 inline constexpr std::size_t kEndedTaskLimit = 150;
+inline constexpr std::size_t kVmCommandTaskLimit = 256;  // open starts, stops and restarts
 
 struct TaskTable {
   std::map<TaskId, Task> open;
@@ -184,9 +189,9 @@ struct ExpireTask {
   }
 };
 
-// Log entry: the coordinator has found that no further VM can leave a drained node. That takes the
-// scheduler, which `apply` must not run.
-struct EndDrain {
+// Log entry: the coordinator has found that a drain, start, stop or restart has its result. That
+// takes the scheduler, which `apply` must not run.
+struct EndTask {
   TaskId task;
   TaskResult result;
 

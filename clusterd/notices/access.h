@@ -21,8 +21,8 @@ CLUSTERD_NOTICE(access_vm_unmanaged, (vm),
 CLUSTERD_NOTICE(access_cluster_shut_down, (),
                 "the cluster is shut down. Ask an administrator to run `clusterctl cluster start`");
 CLUSTERD_NOTICE(access_backup_displaces_points, (vm),
-                "only `keep.last` retains the oldest restore points of VM {vm}, so further backups "
-                "would displace them. Ask an administrator to retain them by time instead");
+                "VM {vm} has no scheduled backups, so further backups could displace all points "
+                "that `keep.last` retains. Ask an administrator to set `backup.every`");
 
 CLUSTERD_NOTICE(access_configuration_changed, (),
                 "The command had no effect, because the configuration changed after its permission "
@@ -54,5 +54,14 @@ CLUSTERD_NOTICE(credential_password_invalid, (least, most),
 CLUSTERD_NOTICE(credential_passwords_differ, (), "The passwords differ. No user was created");
 CLUSTERD_NOTICE(credential_hash_failed, (cause), "Cannot create the credential: {cause}");
 CLUSTERD_NOTICE(credential_shown_once, (), "Store the token now. It cannot be shown again");
+
+CLUSTERD_NOTICE(recover_credentials_undecided, (names),
+                "This state may predate the revocation of one of its tokens and users: {names}. "
+                "Repeat the command with --revoke-credentials, or with --keep-credentials if all "
+                "of them are still valid");
+CLUSTERD_NOTICE(recover_credentials_kept, (count),
+                "{count:% token or user is|% tokens and users are} valid again");
+CLUSTERD_NOTICE(recover_credentials_revoked, (count),
+                "Revoked {count:% token or user|% tokens and users}");
 
 }  // namespace clusterd::notice

@@ -24,6 +24,9 @@ CLUSTERD_NOTICE(audit_not_reported, (), "clusterctl has not reported a result");
 CLUSTERD_NOTICE(audit_suppressed, (count),
                 "{count:% further request was|% further requests were} only counted, because of "
                 "the rate limit");
+CLUSTERD_NOTICE(audit_quota_used, (user, until),
+                "The requests of {user} have filled their share of this node's audit trail. Try "
+                "again after {until}");
 CLUSTERD_NOTICE(audit_records_lost, (count),
                 "{count:% record|% records} could not be written. See the system log");
 CLUSTERD_NOTICE(audit_file_damaged, (file),
@@ -41,6 +44,9 @@ CLUSTERD_NOTICE(audit_report_failed, (cause),
 CLUSTERD_NOTICE(config_version_not_kept, (version, node),
                 "{node} does not have configuration version {version}. Run `clusterctl config "
                 "history`, also on the other nodes");
+CLUSTERD_NOTICE(config_export_outdated, (version),
+                "These files are for reference, and `apply` rejects them, because their disks and "
+                "fence targets may be outdated. Use `clusterctl config rollback {version}`");
 CLUSTERD_NOTICE(config_history_scope, (node),
                 "These are the versions that {node} has applied. Another node may have those that "
                 "were replaced while it was down");

@@ -33,6 +33,15 @@ CLUSTERD_NOTICE(task_entry_stale, (), "the entry about the task is outdated");
 CLUSTERD_NOTICE(task_id_invalid, (text),
                 "\"{text}\" is not the id of a task. An id looks like 3.127");
 CLUSTERD_NOTICE(task_migration_progress, (vm, node), "{vm} is migrating to {node}");
+CLUSTERD_NOTICE(task_command_pending, (kind, vm),
+                "The {kind} of {vm} is not complete yet. See `clusterctl explain vm {vm}`");
+CLUSTERD_NOTICE(task_command_replaced, (kind, vm),
+                "A later command has replaced the {kind} of {vm}");
+CLUSTERD_NOTICE(task_command_stays, (kind, vm),
+                "The {kind} of {vm} stays in force until another start or stop replaces it");
+CLUSTERD_NOTICE(task_too_many_commands, (limit),
+                "{limit} starts, stops and restarts are still open. Try again later, or use "
+                "`clusterctl vm`");
 CLUSTERD_NOTICE(ctl_task_result_unknown, (task),
                 "This node does not know the current state of task {task}. Try another node");
 

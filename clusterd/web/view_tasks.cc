@@ -28,7 +28,7 @@ Json task_row(const Json& task) {
   std::replace(kind.begin(), kind.end(), '_', ' ');
   Json row{
       {"id", task.at("id")},
-      {"open", !ended},
+      {"cancellable", !ended && kind != "start" && kind != "stop" && kind != "restart"},
       {"kind", kind},
       {"subject", task.at("subject")},
       {"state", task.at(ended ? "result" : "state")},

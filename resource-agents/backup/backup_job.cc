@@ -104,6 +104,7 @@ class BackupRun {
     request_.point.vm = job_.vm.id.str();
     request_.point.vm_name = job_.vm.name;
     request_.point.name = job_.point_name;
+    request_.point.extra = job_.extra;
     request_.point.time_ms = job_.date.ms;
     request_.point.order = job_.time.ms;
     request_.point.cluster = job_.cluster.str();

@@ -101,7 +101,10 @@ def test_points(binaries, folder):
     copy = Store(binaries, folder, "copy")
     expect_failure(store.run("copy", to=copy.settings), "repository_missing")
     copy.require("initialize")
-    expect(store.require("copy", to=copy.settings)["points"] == ["p2", "p3"], "wrong copy")
+    job = store.start("copy", to=copy.settings, reports_snapshots=True)
+    expect(job.reply().get("points") == ["p2", "p3"], "wrong copy")
+    expect(json.loads(job.earlier_lines[-1]) == {"kind": "progress", "done": 4, "total": 4},
+           job.earlier_lines)
     expect(store.require("copy", to=copy.settings)["points"] == [], "points were copied twice")
     content = copy.require("read_point", vm="web", point="before patch, 100 %")
     expect(content["manifest"]["files"] == {"nvram": "00ff0a"}, content)

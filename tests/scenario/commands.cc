@@ -517,7 +517,7 @@ void Player::ctl(const Words& words) {
     const bool group = subject.starts_with(kGroup);
     send(VmCommand{group ? subject.substr(kGroup.size()) : subject,
                    force && what == "stop" ? VmCommandKind::force_stop : vm_kind->second, true,
-                   named ? words[4] : "", group});
+                   named ? words[4] : "", group, words.back() == "--task"});
   } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
     send(NodeCommand{subject, kind->second, force, true, until_boot});
   } else if (what == "set-condition" || what == "clear-condition") {

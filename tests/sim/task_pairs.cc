@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/engine/admin/tasks/vm_command_tasks.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -514,6 +515,7 @@ class PairTest {
   int run() {
     const std::vector<Operation> operations = all_operations();
     for (const TaskKind kind : all_values<TaskKind>()) {
+      if (followed_command(kind)) continue;  // it does no work that could conflict
       if (std::ranges::find(operations, kind, &Operation::kind) != operations.end()) continue;
       fmt::print("{}: this kind of task has no operation\n", yaml_value(kind));
       ++failures_;

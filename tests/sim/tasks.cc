@@ -1,5 +1,6 @@
 #include "tests/sim/tasks.h"
 
+#include "clusterd/engine/admin/tasks/vm_command_tasks.h"
 #include "clusterd/model/api/names.h"
 
 namespace clusterd::sim {
@@ -22,6 +23,7 @@ void check_tasks(SimCluster& cluster) {
     if (restore && restore->waiting && !restore->overlay_node) {
       require({restore->task}, "a waiting restore");
     }
+    if (vm.live.task) require({vm.live.task->id}, "a reconfiguration");
     if (vm.operation && vm.operation->migration) require({vm.operation->id}, "a migration");
   }
   for (const auto& [name, plan] : state.sites.plans) {
@@ -40,6 +42,7 @@ std::string conflict_table() {
   std::string table = "| Running task | Makes these wait | Is ended by | Rejects |\n";
   table += "|---|---|---|---|\n";
   for (const TaskKind running : all_values<TaskKind>()) {
+    if (followed_command(running)) continue;
     table += "| `" + std::string(yaml_value(running)) + "` |";
     for (const auto conflict : {TaskConflict::waits, TaskConflict::ends, TaskConflict::rejected}) {
       std::string cell;

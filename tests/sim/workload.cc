@@ -32,6 +32,10 @@ void Workload::plan(Schedule& schedule, SimTime begin, SimTime end) {
     plan(schedule, begin, end, kMaintenance, maintenance_prng,
          seconds(maintenance_prng.between(2, 40)));
   }
+  static constexpr WeightedAction kAccess[] = {
+      {"change_credential", 100, &Workload::change_credential}};
+  Prng access_prng(seed_ ^ 0x746f6b65);
+  if (access_prng.chance(500)) plan(schedule, begin, end, kAccess, access_prng, seconds(40));
 }
 
 // The weights of `habits` must add up to 100.
@@ -65,6 +69,7 @@ void Workload::command_vm(Prng& prng) {
   const auto vm = static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1);
   const VmCommandKind request = kKinds[prng.below(std::size(kKinds))];
   VmCommand command{name_of(vm_id(vm)), request, prng.chance(500)};
+  command.as_task = !command.wait;  // as over HTTP
   send_to_any_node(prng, command);
   if (request != VmCommandKind::stop || !prng.chance(500)) return;
   // Depending on the delay, the stop has not begun, waits for the guest, or has ended.
@@ -95,6 +100,8 @@ void Workload::change_priority(Prng& prng) {
   policy.priority = static_cast<std::uint32_t>(prng.below(1000));
   // This setting is rejected while any daemon has an old feature level.
   if (policy.health && prng.chance(300)) policy.health->memory_dump = Duration(2000);
+  if (!policy.health) policy.health.emplace().default_alarm_after = Duration(20000);
+  policy.health->default_check = prng.chance(700);
   apply(id, std::move(change));
 }
 
@@ -169,6 +176,15 @@ void Workload::confirm_dead(Prng& prng) {
   cluster_.send(to, NodeCommand{name_of(target), NodeCommandKind::confirm_dead, true});
 }
 
+// The few names make duplicates and revocations frequent.
+void Workload::change_credential(Prng& prng) {
+  CredentialCommand command{"name" + std::to_string(prng.below(3))};
+  command.credential.kind = prng.chance(700) ? CredentialKind::token : CredentialKind::user;
+  command.credential.hash = std::to_string(prng.next());
+  command.revoke = prng.chance(400);
+  send_to_any_node(prng, command);
+}
+
 void Workload::quiet() {
   quiet_ = true;
 }
@@ -189,7 +205,9 @@ void Workload::unblock() {
   for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
     SimNode& node = cluster_.node(number);
     if (node.responsive() && node.local().coordinator && !node.state().is_accepted()) {
-      cluster_.send(node.id(), RecoverCluster{name_of(node.id())});
+      const auto choice =
+          seed_ % 2 == 0 ? RecoveredCredentials::keep : RecoveredCredentials::revoke;
+      cluster_.send(node.id(), RecoverCluster{name_of(node.id()), choice});
     }
     if (node.responsive() && node.local().coordinator && !node.state().is_armed()) {
       cluster_.send(node.id(), ClusterCommand{ClusterCommandKind::arm, ""});

@@ -42,6 +42,7 @@ class Workload {
   void start_all(Prng& prng);
   void restore_nodes(const SimNode& node);
   void confirm_dead(Prng& prng);
+  void change_credential(Prng& prng);
   void apply(NodeId to, ApplyConfiguration what);
   [[nodiscard]] NodeId any_node(Prng& prng) const;
   void send_to_any_node(Prng& prng, ControlRequest request);

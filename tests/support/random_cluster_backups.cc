@@ -11,7 +11,7 @@ RandomCluster::Submission RandomCluster::backup_entry() {
   const NodeId sender = any_synced();
   // Drains are short, so that most starts still find a node.
   for (const auto& [id, task] : state_.tasks.open) {
-    if (task.kind == TaskKind::drain && prng_.chance(500)) return submit(sender, EndDrain{id});
+    if (task.kind == TaskKind::drain && prng_.chance(500)) return submit(sender, EndTask{id});
   }
   for (const auto& [id, node] : state_.nodes) {
     if (!node.maintenance || !prng_.chance(500)) continue;
@@ -23,7 +23,7 @@ RandomCluster::Submission RandomCluster::backup_entry() {
   if (!state_.tasks.open.empty() && prng_.chance(100)) {
     const TaskId task = any_of(prng_, state_.tasks.open)->first;
     if (prng_.chance(500)) return submit(sender, CancelTaskEntry{task});
-    return prng_.chance(500) ? submit(sender, ExpireTask{task}) : submit(sender, EndDrain{task});
+    return prng_.chance(500) ? submit(sender, ExpireTask{task}) : submit(sender, EndTask{task});
   }
   // The simulated hosts do not execute restores, so each one is withdrawn before its job begins.
   if (const auto restored = state_.vms.in(VmSet::restoring); !restored.empty()) {

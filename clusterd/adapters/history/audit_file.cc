@@ -28,14 +28,24 @@ constexpr const char* kAuditSchema = R"(
 
 constexpr std::size_t kPageBytes = 8 * 1024 * 1024;
 
-Status trim_pool(Database& database, const std::string& pool, std::uint64_t limit) {
+// A row from far in the future counts as old, because the clock has been set back.
+Status trim_pool(Database& database, const AuditRow& added, const PoolLimit& limit) {
   Query oldest(database, R"(
-    DELETE FROM records WHERE id = (SELECT min(id) FROM records WHERE pool = ?1)
-      AND (SELECT bytes FROM pools WHERE pool = ?1) > ?2 RETURNING at)");
+    WITH sharing AS (SELECT pool, bytes FROM pools WHERE pool BETWEEN ?1 AND ?2)
+    DELETE FROM records WHERE id = (SELECT min(id) FROM records
+        WHERE pool = (SELECT pool FROM sharing ORDER BY bytes DESC LIMIT 1))
+      AND (SELECT sum(bytes) FROM sharing) > ?3 AND abs(?4 - at) >= ?5 RETURNING at, pool)");
   Query note(database, "UPDATE pools SET expired = ? WHERE pool = ?");
+  const std::string first = limit.group.empty() ? added.pool : limit.group;
+  const std::string last = limit.group.empty() ? added.pool : limit.group + "\U0010FFFF";
   for (;;) {
     std::optional<std::int64_t> at;
-    const Status deleted = oldest.bind(pool).bind(limit).run([&] { at = oldest.number(0); });
+    std::string pool;
+    oldest.bind(first).bind(last).bind(limit.bytes).bind(added.at.ms).bind(limit.min_age.count());
+    const Status deleted = oldest.run([&] {
+      at = oldest.number(0);
+      pool = oldest.text(1);
+    });
     if (!deleted || !at) return deleted;
     if (const Status noted = note.bind(*at).bind(pool).run(); !noted) return noted;
   }
@@ -49,7 +59,7 @@ Result<AuditFile> AuditFile::open(const std::string& file) {
   return AuditFile(std::move(opened).value());
 }
 
-Result<std::uint64_t> AuditFile::store(const AuditRow& row, std::uint64_t pool_bytes, bool sync) {
+Result<std::uint64_t> AuditFile::store(const AuditRow& row, const PoolLimit& limit, bool sync) {
   std::uint64_t id = 0;
   const auto replace = [&] {
     Status done = Query(database_, "DELETE FROM records WHERE id = ?").bind(row.id).run();
@@ -59,12 +69,25 @@ Result<std::uint64_t> AuditFile::store(const AuditRow& row, std::uint64_t pool_b
         ?4 ->> 'outcome', ?4 -> 'targets', ?4) RETURNING id)");
     insert.bind(row.id).bind(row.pool).bind(row.at.ms).bind(row.json);
     done = insert.run([&] { id = static_cast<std::uint64_t>(insert.number(0)); });
-    return done ? trim_pool(database_, row.pool, pool_bytes) : done;
+    return done ? trim_pool(database_, row, limit) : done;
   };
   Status stored = database_.run(sync ? "PRAGMA synchronous = FULL" : "PRAGMA synchronous = NORMAL");
   if (stored) stored = database_.transact(replace);
   if (!stored) return stored.error();
   return id;
+}
+
+Result<std::optional<ClusterTime>> AuditFile::full_until(const std::string& pool,
+                                                         const PoolLimit& limit) {
+  Query excess(database_, R"(
+    SELECT at FROM (SELECT at, sum(length(json)) OVER (ORDER BY id DESC) AS bytes FROM records
+        WHERE pool = (SELECT pool FROM pools WHERE pool = ?1 AND bytes > ?2))
+      WHERE bytes > ?2 ORDER BY bytes LIMIT 1)");
+  std::optional<ClusterTime> until;
+  excess.bind(pool).bind(limit.bytes);
+  const Status read = excess.run([&] { until = ClusterTime{excess.number(0)} + limit.min_age; });
+  if (!read) return read.error();
+  return until;
 }
 
 Result<AuditPage> AuditFile::find(const GetAudit& wanted) {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,13 @@ struct AuditRow {
   std::string pool{};  // each pool has its own size limit
 };
 
+struct PoolLimit {
+  std::uint64_t bytes = 0;
+  Duration min_age{0};  // a younger row stays even if the pool is too large
+  // If set, all pools with this prefix share `bytes`, and the largest one loses its rows first.
+  std::string group{};
+};
+
 struct AuditPage {
   std::vector<AuditRow> rows;                  // oldest first
   bool more = false;                           // older rows match too
@@ -32,9 +40,11 @@ class AuditFile {
   [[nodiscard]] bool was_damaged() const { return database_.was_damaged(); }
 
   // Adds the row, or replaces the one with its id, and returns the id. Deletes the oldest rows of
-  // its pool beyond `pool_bytes`. Without `sync`, a power failure may undo the call.
-  [[nodiscard]] Result<std::uint64_t> store(const AuditRow& row, std::uint64_t pool_bytes,
-                                            bool sync);
+  // its pool beyond `limit`. Without `sync`, a power failure may undo the call.
+  [[nodiscard]] Result<std::uint64_t> store(const AuditRow& row, const PoolLimit& limit, bool sync);
+  // Returns when store() can bring the pool within its limit, or nullopt if it is within it.
+  [[nodiscard]] Result<std::optional<ClusterTime>> full_until(const std::string& pool,
+                                                              const PoolLimit& limit);
   // Returns fewer rows than requested if they are very large.
   [[nodiscard]] Result<AuditPage> find(const GetAudit& wanted);
 

@@ -1,17 +1,35 @@
 // `clusterctl backup-server`: the commands for the server of an append-only repository. They need
 // no daemon, and take all their settings from the command line, which no node can change.
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <array>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/backup/backup.h"
+#include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/notices/backup_server.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
 namespace {
+
+std::string server_activity(const mover::ServerPrune&, const mover::Progress& progress) {
+  constexpr std::array<const char*, mover::ServerPrune::kSteps> kNames{
+      "Reading the restore points", "Verifying the new data", "Removing the expired points"};
+  return kNames.at(std::min<std::size_t>(progress.done, kNames.size() - 1));
+}
+
+std::string server_activity(const mover::Copy&, const mover::Progress& progress) {
+  if (progress.total == 0) return "Comparing the repositories";
+  return fmt::format("Copied {} of {} snapshots", progress.done, progress.total);
+}
+
+std::string server_activity(const mover::Quarantine&, const mover::Progress&) {
+  return "Verifying the new files";
+}
 
 // Runs `action` in the repository at a location, and returns the exit code that `report` returns
 // for its reply.
@@ -21,7 +39,15 @@ int run_at_location(const Options& options, const RepositoryArguments& arguments
   const auto found = find_repository(options, arguments, "");
   if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
   const auto& repository = std::get<SelectedRepository>(found);
-  const auto outcome = mover::run_mover(repository.access, std::move(action));
+  ProgressBar bar(options);
+  mover::Progress progress;
+  mover::MoverOptions watching;
+  watching.on_progress = [&](const mover::Progress& next) { progress = next; };
+  const auto outcome = mover::run_mover(repository.access, action, watching, [&] {
+    bar.show(server_activity(action, progress), progress.done, progress.total);
+    return false;
+  });
+  bar.clear();
   if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
     return reject(options, describe_failure(repository, *failure));
   }
@@ -128,7 +154,8 @@ Command server_pull_command() {
                     if (const auto* failed = std::get_if<ControlReply>(&found))
                       return finish(options, *failed);
                     const mover::Copy copy{.to = std::get<SelectedRepository>(found).access,
-                                           .seals_last = true};
+                                           .seals_last = true,
+                                           .reports_snapshots = true};
                     return run_at_location(options, source, copy, [&](const mover::Copied& copied) {
                       return finish(
                           options, {ReplyCode::done, {notice::server_pulled(copied.points.size())}},

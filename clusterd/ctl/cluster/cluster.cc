@@ -46,6 +46,8 @@ Commands cluster_commands() {
   static std::string name;
   static std::string reason;
   static bool no_wait = false;
+  static bool keeps = false;
+  static bool revokes = false;
   const auto send = [](ClusterCommandKind kind) {
     return [kind](const Options& options) {
       const bool wait = kind == ClusterCommandKind::shutdown && !no_wait;
@@ -79,8 +81,18 @@ Commands cluster_commands() {
            {{.name = "--accept-state",
              .target = &name,
              .help = "Node whose state to accept",
-             .required = true}},
-           [](const Options& options) { return run_command(options, RecoverCluster{name}); }},
+             .required = true},
+            {"--keep-credentials", &keeps, "Keep the tokens and users of that state"},
+            {.name = "--revoke-credentials",
+             .target = &revokes,
+             .help = "Revoke all tokens and users",
+             .excludes = {"--keep-credentials"}}},
+           [](const Options& options) {
+             RecoverCluster request{name};
+             if (keeps) request.credentials = RecoveredCredentials::keep;
+             if (revokes) request.credentials = RecoveredCredentials::revoke;
+             return run_command(options, request);
+           }},
           {"disarm",
            "Suspend all automatic actions, including fencing and VM recovery",
            {reason_option},

@@ -45,6 +45,11 @@ void ProgressBar::show(std::string_view label, std::uint64_t done, std::uint64_t
   visible_ = true;
 }
 
+void ProgressBar::step(std::string_view label, std::uint64_t done, std::uint64_t total) {
+  if (redraws_) return show(label, done, total);
+  if (enabled_) print_error(format_progress(label, done, total, std::string::npos));
+}
+
 void ProgressBar::clear() {
   if (visible_) std::cerr << "\r\033[K";
   visible_ = false;

@@ -18,8 +18,7 @@ namespace clusterd::ctl {
 
 // Redraws one line on standard error. Without a terminal, it prints whole lines instead: none in
 // the first 2 s, and then one every 10 s, or every minute while the text is unchanged. Does nothing
-// with
-// --json or --quiet.
+// with --json or --quiet.
 class ProgressBar {
  public:
   explicit ProgressBar(const Options& options);
@@ -28,6 +27,8 @@ class ProgressBar {
   ProgressBar& operator=(const ProgressBar&) = delete;
 
   void show(std::string_view label, std::uint64_t done, std::uint64_t total);
+  // Like show(), but omits no line. Call it before a step that blocks.
+  void step(std::string_view label, std::uint64_t done, std::uint64_t total);
   // Erases the line, so that other output can follow.
   void clear();
 

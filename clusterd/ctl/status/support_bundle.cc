@@ -6,6 +6,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/new_file.h"
+#include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/temporary_directory.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -36,14 +37,6 @@ std::map<std::string, std::string> collect_bundle(const Options& options,
                                                       {"config.json", GetConfiguration{}},
                                                       {"history.json", GetHistory{}},
                                                       {"failovers.json", GetFailovers{}}};
-  for (const auto& [file, query] : queries) {
-    const ControlReply reply = send_request(options, query);
-    if (reply.code == ReplyCode::done) {
-      files[file] = reply.payload + "\n";
-    } else {
-      problems.push_back(notice::ctl_bundle_part_failed(file, reply.notices));
-    }
-  }
   const std::string run_dir = std::filesystem::absolute(options.run_dir);
   std::map<std::string, std::vector<std::string>> tools{
       {"version.txt", {kOwnProgram, "--version"}},
@@ -58,7 +51,22 @@ std::map<std::string, std::string> collect_bundle(const Options& options,
         "journalctl",   "--reverse",     "--utc", "--output=short-iso-precise",
         "--lines=5000", "--unit=" + unit};
   }
+  ProgressBar bar(options);
+  std::uint64_t done = 0;
+  const auto announce = [&](const std::string& file) {
+    bar.step("Collecting " + file, done++, queries.size() + tools.size());
+  };
+  for (const auto& [file, query] : queries) {
+    announce(file);
+    const ControlReply reply = send_request(options, query);
+    if (reply.code == ReplyCode::done) {
+      files[file] = reply.payload + "\n";
+    } else {
+      problems.push_back(notice::ctl_bundle_part_failed(file, reply.notices));
+    }
+  }
   for (const auto& [file, command] : tools) {
+    announce(file);
     const auto result = run_tool(command, options.timeout, ToolStderr::captured);
     if (result) files[file] = result.value().output;
     if (result && result.value().succeeded) continue;

@@ -29,4 +29,9 @@ void report_result(ClusterState& state, const TaskId& id, TaskOutcome outcome,
   if (Task* task = find_open_task(state, id)) task->result = {outcome, std::move(notices)};
 }
 
+TaskResult task_result_of(ControlReply reply) {
+  const bool done = reply.code == ReplyCode::done;
+  return {done ? TaskOutcome::succeeded : TaskOutcome::failed, std::move(reply.notices)};
+}
+
 }  // namespace clusterd

@@ -57,6 +57,9 @@ TaskId open_task(ClusterState& state, TaskKind kind, std::string subject,
 void report_result(ClusterState& state, const TaskId& id, TaskOutcome outcome,
                    std::vector<Notice> notices);
 
+// Returns the result for a task whose waiting client would receive this final reply.
+[[nodiscard]] TaskResult task_result_of(ControlReply reply);
+
 // Returns the notice `type` with the arguments (task, kind, subject), followed by `more`.
 template <class Type, class... More>
 [[nodiscard]] Notice task_notice(const Type& type, const Task& task, const More&... more) {

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/engine/admin/commands/request_outcome.h"
 #include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
@@ -9,6 +10,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
+#include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 
 namespace clusterd {
 namespace {
@@ -39,10 +41,13 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   const SitePlan sites = plan_sites(state, now);
   all.intents.insert(all.intents.end(), sites.intents.begin(), sites.intents.end());
   if (sites.next) keep_earliest(all.next, *sites.next);
+  // These precede the backups, which could otherwise follow each other without a gap.
+  for (const ReconfigureVm& change : plan_reconfigurations(state)) all.intents.emplace_back(change);
   const BackupPlan backups = plan_backups(state, now);
   all.intents.insert(all.intents.end(), backups.intents.begin(), backups.intents.end());
   if (backups.next) keep_earliest(all.next, *backups.next);
-  for (EndDrain& end : plan_drains(state, now)) all.intents.emplace_back(std::move(end));
+  for (EndTask& end : plan_drains(state, now)) all.intents.emplace_back(std::move(end));
+  for (EndTask& end : plan_command_results(state, now)) all.intents.emplace_back(std::move(end));
   for (const ExpireTask& expiry : plan_expiries(state, now, all.next)) {
     all.intents.emplace_back(expiry);
   }

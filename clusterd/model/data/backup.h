@@ -296,13 +296,14 @@ struct RunBackupJob {
   ComparisonSchedule comparison{};            // backup
   std::map<VmId, ExpectedPoints> expected{};  // scan
   bool count_blobs = false;                   // scan
+  bool extra = false;  // backup: the point can displace only other extra points (D8)
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
       s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
       s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster, s.comparison, s.expected,
-      s.count_blobs);
+      s.count_blobs, s.extra);
   }
 };
 

@@ -59,10 +59,11 @@ struct BackupJob {
   ClusterTime created;
   std::optional<BackupRun> run;  // nullopt: a requested job that waits for its turn
   std::uint64_t command = 0;     // of the BackupCommandEntry
+  bool extra = false;            // requested by a user who is no administrator; see RunBackupJob
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.task, s.requested, s.created, s.run, s.command);
+    f(s.task, s.requested, s.created, s.run, s.command, s.extra);
   }
   friend bool operator==(const BackupJob&, const BackupJob&) = default;
 };
@@ -139,10 +140,12 @@ struct VmBackups {
   std::optional<KnownPoints> points{};
   std::optional<KnownPoints> copies{};
   std::string newest_copy{};  // the id of the point that the second repository must have, or empty
+  ClusterTime regular_at{};   // the time of the latest point that is not an extra one
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies, s.newest_copy);
+    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies, s.newest_copy,
+      s.regular_at);
   }
   friend bool operator==(const VmBackups&, const VmBackups&) = default;
 };

@@ -67,9 +67,9 @@ void send_progress(const Progress& progress) {
   const std::lock_guard lock(output_mutex);
   const bool is_end = progress.done == progress.total &&
                       (!last_progress || last_progress->done != last_progress->total);
-  if (!is_end && last_progress && !is_due(Duration(250))) return;
+  const bool sends = is_end || !last_progress || is_due(Duration(250));
   last_progress = progress;
-  write_to_caller(encode_progress(progress));
+  if (sends) write_to_caller(encode_progress(progress));
 }
 
 void repeat_progress() {

@@ -108,6 +108,7 @@ std::vector<std::string> seal_labels(const Point& point) {
                  tag_argument("size", std::to_string(point.size)),
                  tag_argument("read", std::to_string(point.bytes_read)),
                  tag_argument("added", std::to_string(point.bytes_added))});
+  if (point.extra) labels.push_back(tag_argument("extra", "1"));
   return labels;
 }
 
@@ -149,7 +150,8 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
                      .bytes_added = seal.number("added"),
                      .snapshot = listed[at->second].id,
                      .order = static_cast<std::int64_t>(seal.number("order")),
-                     .cluster = seal.text("cluster")};
+                     .cluster = seal.text("cluster"),
+                     .extra = seal.number("extra") != 0};
     }
   }
   for (auto& entry : points) catalog.points.push_back(std::move(entry.second));

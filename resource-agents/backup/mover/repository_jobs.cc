@@ -21,10 +21,11 @@ constexpr std::size_t kSnapshotsPerCall = 2000;
 using PointSet = std::set<PointKey>;
 
 // Runs `restic COMMAND ID...`, in several calls if one command line would be too long.
-std::optional<Failure> run_on_snapshots(const Restic& restic, const std::string& command,
-                                        const std::vector<std::string>& ids) {
+std::optional<Failure> run_on_snapshots(
+    const Restic& restic, const std::string& command, const std::vector<std::string>& ids,
+    const std::function<void(std::string_view)>& on_line = [](std::string_view) {}) {
   for (std::size_t first = 0; first < ids.size(); first += kSnapshotsPerCall) {
-    ResticCall call{.arguments = {command}, .on_line = [](std::string_view) {}};
+    ResticCall call{.arguments = {command}, .on_line = on_line};
     const std::size_t end = std::min(ids.size(), first + kSnapshotsPerCall);
     for (std::size_t i = first; i < end; ++i) call.arguments.push_back(ids[i]);
     const auto outcome = restic.run(call);
@@ -263,9 +264,14 @@ Reply perform(const Restic& restic, const Copy& request) {
       (request.seals_last && snapshot.is_seal ? last_ids : ids).push_back(snapshot.id);
     }
   }
+  Progress progress{0, ids.size() + last_ids.size()};
+  const auto count = [&](std::string_view line) {
+    if (line.starts_with("snapshot ") && line.find(" saved") != line.npos) ++progress.done;
+    if (request.reports_snapshots) send_progress(progress);
+  };
   const auto copy_snapshots = [&] {
-    const auto failed = run_on_snapshots(std::get<Restic>(copier), "copy", ids);
-    return failed ? failed : run_on_snapshots(std::get<Restic>(copier), "copy", last_ids);
+    const auto failed = run_on_snapshots(std::get<Restic>(copier), "copy", ids, count);
+    return failed ? failed : run_on_snapshots(std::get<Restic>(copier), "copy", last_ids, count);
   };
   auto failure = copy_snapshots();
   if (failure && failure->code == FailureCode::repository_locked) {

@@ -96,9 +96,16 @@ Expiry plan_expiry(const Catalog& catalog, const Prune& request) {
     const auto begun = begun_ms.try_emplace({snapshot.vm, snapshot.point}, INT64_MAX).first;
     begun->second = std::min(begun->second, snapshot.arrived_ms);
   }
+  std::vector<Point> regular = past;
+  std::erase_if(regular, [](const Point& point) { return point.extra; });
+  std::set<PointKey> expired_without_extras;
+  for (const Point& point : expired_points(regular, request.keep, request.utc_offsets, begun_ms)) {
+    expired_without_extras.emplace(point.vm, point.id);
+  }
   Expiry expiry;
   std::set<PointKey> expired;
   for (const Point& point : expired_points(past, request.keep, request.utc_offsets, begun_ms)) {
+    if (!point.extra && !expired_without_extras.contains({point.vm, point.id})) continue;
     if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     if (is_young(point.vm, std::max(point.time_ms, point.arrived_ms))) continue;
     expired.emplace(point.vm, point.id);

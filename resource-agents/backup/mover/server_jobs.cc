@@ -6,6 +6,7 @@
 #include <set>
 
 #include "resource-agents/backup/mover/catalog.h"
+#include "resource-agents/backup/mover/context.h"
 #include "resource-agents/backup/mover/jobs.h"
 #include "resource-agents/backup/mover/retention.h"
 #include "resource-agents/backup/mover/server_directory.h"
@@ -59,6 +60,7 @@ class ServerPruner {
       : restic_(restic), directory_(directory), request_(request) {}
 
   Reply run() {
+    send_progress({0, ServerPrune::kSteps});
     auto listed = directory_.list();
     if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
     files_ = std::move(std::get<0>(listed));
@@ -168,6 +170,7 @@ class ServerPruner {
 
   std::optional<Failure> examine_indexes() {
     if (request_.dry_run) return std::nullopt;
+    send_progress({1, ServerPrune::kSteps});
     const std::vector<ServerFile> indexes = unverified_indexes(files_);
     const auto failure = verify_indexes(restic_, directory_, indexes);
     if (!failure || !is_about_content(*failure)) return failure;
@@ -176,6 +179,7 @@ class ServerPruner {
   }
 
   std::optional<Failure> remove(const Expiry& expiry) {
+    send_progress({2, ServerPrune::kSteps});
     for (const Suspicion& accepted : reply_.suspicions) {
       if (auto failure = directory_.accept(accepted.file)) return failure;
     }

@@ -85,6 +85,7 @@ struct Point {
   std::string cluster = {};  // the id of the cluster that has made it
   // When it was complete, by the file times of the backup server. Only ServerPrune knows this.
   std::int64_t arrived_ms = 0;
+  bool extra = false;  // it can displace only other extra points
 };
 
 // --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
@@ -129,7 +130,7 @@ struct BackedUp {
 struct Backup {
   static constexpr const char* kKind = "backup";
   using Reply = BackedUp;
-  Point point;  // `cluster` and the members up to `consistency`; the id must be new
+  Point point;  // `cluster`, `extra` and the members up to `consistency`; the id must be new
   std::vector<SourceDisk> disks;
   std::map<std::string, std::string> files;  // see Manifest
   bool seal = true;                          // otherwise the point does not exist before Seal
@@ -222,6 +223,7 @@ struct Copy {
   // Copies no seal until the data of all points is in `to`, even if that takes several requests.
   // A ServerPrune of `to` then finds that these points have arrived together (decision 0102).
   bool seals_last = false;
+  bool reports_snapshots = false;  // sends progress, which counts snapshots instead of bytes
 };
 
 struct BlobCount {
@@ -297,6 +299,8 @@ struct ServerPruned {
 struct ServerPrune {
   static constexpr const char* kKind = "server_prune";
   using Reply = ServerPruned;
+  // Its progress counts these steps: reading the points, verifying new data, and removing.
+  static constexpr std::uint64_t kSteps = 3;
   Retention keep;        // for every VM
   bool accept = false;   // the suspicions that can have a harmless cause end for good
   bool dry_run = false;  // changes nothing, verifies no index, and lets the REST server run

@@ -95,6 +95,7 @@ class Job:
     def __init__(self, command, request, descriptors=()):
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                         pass_fds=descriptors, text=True)
+        self.earlier_lines = []  # that reply() has skipped
         with self.process.stdin:
             json.dump(request, self.process.stdin)
 
@@ -116,6 +117,7 @@ class Job:
         with self.process.stdout:
             lines = self.process.stdout.readlines()
         self.process.wait()
+        self.earlier_lines = lines[:-1]
         return json.loads(lines[-1])
 
 

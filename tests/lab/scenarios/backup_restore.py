@@ -12,16 +12,18 @@ import tempfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, firmware, view  # noqa: E402
+from clusterlab import actions, backups, firmware, view  # noqa: E402
 from clusterlab.cluster import Cluster  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.guests import Guest, disk_element, make_image  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 CAPACITY = {"n1": 8, "n2": 8}
 PAYLOAD_KIB = 16
+BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 
 
 def payload(cluster, vm):
@@ -66,6 +68,33 @@ def restore_in_old_cluster(scenario, saved):
         expect(payload(cluster, name) == saved, f"{name} has the data of the point")
 
 
+def roll_back_after_restore(scenario, operator):
+    cluster = scenario.cluster
+    scenario.step("vm1 is restored to another disk, and no earlier version returns it to the old")
+    version = str(cluster.ctl("n1", "config", "diff", "--json")["to"])
+    files = os.path.join(cluster.topology.directory, "earlier")
+    cluster.ctl("n1", "config", "export", "--at", version, "--to", files)
+    operator.run("vms/vm1/stop")
+    expect("vm1" not in {process.name for process in cluster.qemu_processes()}, "vm1 is off")
+    cluster.ctl("n1", "delete", "vm", "vm1")
+    disk = os.path.join(cluster.topology.shared_directory, "vm1-restored.img")
+    backups.require(cluster, "n1", "restore", "vm1", "--disk", f"vda={disk}", "--original-is-off",
+                    "--trust-point")
+    operator.run("vms/vm1/start")
+    wait_booted(cluster, "vm1")
+    newest = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
+    result = cluster.ctl_result("n1", "apply", "-f", files)
+    expect(result.returncode == 1 and "outdated_version" in result.stderr, f"rejected: {result}")
+    result = cluster.ctl("n1", "config", "rollback", version, "--yes", "--json")
+    expect(has(result["findings"], "rollback_keeps_sources")
+           or has(result["findings"], "rollback_keeps_domain"), f"a warning: {result}")
+    boot = in_guest(cluster, "vm1", BOOT_ID)
+    operator.run("vms/vm1/restart")
+    wait_booted(cluster, "vm1")
+    expect(in_guest(cluster, "vm1", BOOT_ID) != boot, "vm1 has restarted")
+    expect(payload(cluster, "vm1") == newest, "vm1 has kept its new disk")
+
+
 def replace_cluster(scenario, kept):
     """Deletes the lab, with its nodes and its storage, except for the repositories."""
     old = scenario.cluster.topology
@@ -85,13 +114,19 @@ def body(scenario):
     policy = vault.policy(quiesce="never")
     backups.initialize(cluster, {"vm1": "n1"}, [vault], workers=["n1"], vms_per_node=1,
                        vm_capacity=CAPACITY, keys={"vm1": policy})
+    actions.enable(cluster, "n2")
+    operator = actions.Client(cluster, "n2", "operator")
     shared = cluster.topology.shared_directory
     data = make_image(os.path.join(shared, "win-data.raw"), "raw")
     win = firmware.FirmwareGuest("win", 1, shared, devices=disk_element(data, "vdb"))
     firmware.declare(cluster, "n1", win, f", {policy}")
     saved = backups.write_payload(cluster, "vm1", PAYLOAD_KIB)
-    backups.require(cluster, "n1", "now", "vm1")
+    scenario.step("an operator backs vm1 up over HTTP, and tests the point")
+    operator.run("vms/vm1/backup")
+    expect("extra=1" in vault.restic("--no-lock", "snapshots", "--json"), "it is an extra point")
+    operator.run("vms/vm1/test-backup")
     restore_in_old_cluster(scenario, saved)
+    roll_back_after_restore(scenario, operator)
     wait_booted(cluster, "win")
     firmware.write(cluster, "win", "saved")
     backups.require(cluster, "n1", "now", "win")
@@ -134,4 +169,4 @@ def body(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=2, programs=firmware.PROGRAMS | {"restic": "restic"})
+    run(body, node_count=2, programs=firmware.PROGRAMS | {"restic": "restic", "curl": "curl"})

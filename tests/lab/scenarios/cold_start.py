@@ -15,6 +15,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab import actions  # noqa: E402
 from clusterlab.notices import has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (  # noqa: E402
@@ -87,6 +88,8 @@ def missing_node_is_on(scenario, cluster):
 
 def wiped_and_missing(scenario, cluster):
     scenario.step("all nodes lose power; n4 stays off and n3 is wiped: two of four states remain")
+    actions.enable(cluster, "n1")
+    client = actions.Client(cluster, "n1", "operator")
     power_cut_all(cluster)
     wipe(cluster, "n3")
     boot(cluster, "n1", "n2", "n3")
@@ -94,8 +97,10 @@ def wiped_and_missing(scenario, cluster):
     reply = cluster.ctl_json("n1", "recover", "--accept-state", "n1")
     expect(reply.rejected("recover_node_missing", node="n4"),
            f"recover is rejected while n4 may have a newer state: {reply}")
+    expect(client.post("whoami")[0] == 401, "a token of an untrusted state is refused")
     boot(cluster, "n4")
-    operator_accepts(scenario, cluster)
+    operator_accepts(scenario, cluster, "--keep-credentials")
+    expect(client.post("whoami")[0] == 200, "the token is valid again")
 
 
 def majority_is_wiped(scenario, cluster):
@@ -104,7 +109,9 @@ def majority_is_wiped(scenario, cluster):
     wipe(cluster, "n2", "n3", "n4")
     boot(cluster, *ALL)
     nothing_starts(scenario, cluster)
-    operator_accepts(scenario, cluster)
+    operator_accepts(scenario, cluster, "--revoke-credentials")
+    expect(cluster.ctl_json("n1", "token", "revoke", "operator").has("credential_unknown"),
+           "the token is gone")
 
 
 def nothing_starts(scenario, cluster):
@@ -114,10 +121,13 @@ def nothing_starts(scenario, cluster):
     holds_for(lambda: not cluster.qemu_pids(), 5.0, "no VM starts", 0.2)
 
 
-def operator_accepts(scenario, cluster):
+def operator_accepts(scenario, cluster, choice):
     wait_until(lambda: set(status(cluster, "n1")["cluster"]["members"]) == set(ALL), DEADLINE,
                "all nodes are members")
-    wait_until(lambda: cluster.ctl_result("n1", "recover", "--accept-state", "n1").returncode == 0,
+    recover = ["recover", "--accept-state", "n1"]
+    wait_until(lambda: cluster.ctl_json("n1", *recover).rejected("recover_credentials_undecided"),
+               DEADLINE, "only the decision about the token is missing", 0.5)
+    wait_until(lambda: cluster.ctl_result("n1", *recover, choice).returncode == 0,
                DEADLINE, "an operator accepts n1's state", 0.5)
     wait_online(cluster)
     took = wait_vms(cluster, "n2", WITHOUT_N1)
@@ -154,4 +164,4 @@ def seconds_to(cluster, event, since):
 
 
 if __name__ == "__main__":
-    run(body)
+    run(body, programs={"curl": "curl"})

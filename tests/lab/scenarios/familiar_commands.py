@@ -223,7 +223,8 @@ def honours_no_color(cluster):
 def bundles(cluster):
     def bundle(name, *words):
         path = os.path.join(scratch(cluster), name)
-        cluster.ctl("n1", "support-bundle", "-o", path, *words, timeout=130)
+        made = cluster.ctl_result("n1", "support-bundle", "-o", path, *words, timeout=130)
+        expect(made.returncode == 0 and "host.txt" in made.stderr, f"it reports progress: {made}")
         expect(os.stat(path).st_mode & 0o077 == 0, "the archive is private")
         fails(cluster, 1, "ctl_write_failed", "support-bundle", "-o", path)
         with tarfile.open(path) as archive:

@@ -3,6 +3,7 @@
 """The copies in a plan's test start in order, reach each other, and reach nothing else.
 
 A broken guest fails the test, while an earlier point passes. A switchover removes kept copies.
+One test and the final failover are requested over HTTP.
 """
 
 import json
@@ -12,6 +13,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab import actions, view  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.sites import PLAN, READDRESS, RECOVERY_NETWORK  # noqa: E402
@@ -32,6 +34,11 @@ def body(scenario):
     home, recovery = sites.home, sites.recovery
     sites.protect({"vm1": "n1", "vm2": "n1"}, after_start=AFTER_START, home={
         "health": {"vm2": WEB}, "keys": {"vm1": "start_after: [vm2]"}})
+    for site in (home, recovery):
+        actions.enable(site, "n1")
+    sites.wait_protected(recovery)
+    scenario.step("an operator tests the plan over HTTP")
+    actions.Client(recovery, "n1", "operator").run(f"plans/{PLAN}/test")
     sound = sites.wait_protected(recovery)
     in_guest(sites, "vm1", "echo broken | dd of=/dev/vda bs=4096 seek=256 conv=sync,fsync")
     sites.wait_protected(recovery)
@@ -63,6 +70,16 @@ def body(scenario):
     names = sorted(process.name for process in recovery.qemu_processes())
     expect(names == ["vm1", "vm2"], f"the QEMU processes: {names}")
 
+    scenario.step("the new owner loses power, and an administrator fails over through HTTP")
+    other_site = view.status(home, "n1")["disaster_recovery"]["sites"][0]["name"]
+    sites.wait_protected(home)
+    sites.power_cut(recovery)
+    administrator = actions.Client(home, "n1", "administrator")
+    status, text = administrator.post(f"plans/{PLAN}/failover", confirm="elsewhere")
+    expect(status == 409, f"a wrong name is rejected: {status} {text}")
+    administrator.run(f"plans/{PLAN}/failover", confirm=other_site)
+    sites.wait_owner(home)
+
 
 if __name__ == "__main__":
-    run(body, node_count=1, recovery_nodes=1)
+    run(body, node_count=1, recovery_nodes=1, programs={"curl": "curl"})

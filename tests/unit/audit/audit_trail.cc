@@ -135,7 +135,9 @@ TEST_CASE_METHOD(Trail, "audit: a root script is visible, and no secret is") {
   apply.upsert.vms["a"].policy.health.emplace().probes = {
       {.name = "s", .kind = ProbeKind::script, .command = {"/opt/check", "hunter2"}}};
   apply.upsert.domain_xml[Digest{}] = test::domain_text(
-      'a', "<graphics passwd='hunter2'/><interface><script path='/opt/up'/></interface>");
+      'a',
+      "<app:apiKey>hunter2</app:apiKey><q:override><q:property value='hunter2'/></q:override>"
+      "<graphics passwd='hunter2'/><interface><script path='/opt/up'/></interface>");
   // Padding cannot push the script out of the record.
   for (int i = 0; i < 400; ++i) apply.upsert.profiles[std::to_string(i)].description = "padding";
   REQUIRE(begin(1, apply));
@@ -154,6 +156,7 @@ TEST_CASE_METHOD(Trail, "audit: a root script is visible, and no secret is") {
 
 TEST_CASE_METHOD(Trail, "audit: a flood is counted, and displaces no record of another user") {
   options.pool_bytes = 3000;
+  options.min_age = Duration(0);
   restart();
   REQUIRE(begin(1000, VmCommand{}, {"carol", "operator", "http", "192.0.2.2"}));
   trail->finish(ClientId{1000}, {});
@@ -174,6 +177,40 @@ TEST_CASE_METHOD(Trail, "audit: a flood is counted, and displaces no record of a
   CHECK(records({.user = "carol"}).size() == 1);
   CHECK(records().size() < 25);
   CHECK(page()["notices"].back()["code"] == "audit_expired");
+}
+
+TEST_CASE_METHOD(Trail, "audit: operators are refused before they displace their recent records") {
+  options.pool_bytes = 16000;
+  restart();
+  std::uint64_t accepted = 0;
+  for (; accepted < 100 && begin(1, VmCommand{}, kBob); ++accepted) {
+    trail->finish(ClientId{1}, {ReplyCode::rejected});
+    page();
+  }
+  CHECK(records({.outcome = "rejected"}).size() == accepted);
+  CHECK(records({.outcome = "unavailable"}).at(0)["notices"][0]["code"] == "audit_quota_used");
+  CHECK_FALSE(begin(2, VmCommand{}, {"bob (77)", "operator", "socket", "pid 3"}));
+  CHECK(begin(2, VmCommand{}));
+  CHECK(begin(3, VmCommand{}, {"carol", "operator", "http", "192.0.2.2"}));
+  page();
+}
+
+TEST_CASE_METHOD(Trail,
+                 "audit: denials displace their own kind first, and a flood has its origins") {
+  options.pool_bytes = 8000;
+  restart();
+  trail->deny(kBob, {"apply"}, notice::audit_busy());
+  for (int i = 0; i < 100; ++i) {
+    trail->deny({"daemon", "reader", "socket", "pid 2"}, {"apply"}, notice::audit_busy());
+    trail->deny({"", "", "http", "192.0.2." + std::to_string(i)}, {"POST"}, notice::audit_busy());
+  }
+  page();
+  std::exchange(loop.timers.at(options.interval), {})();
+  CHECK(records({.user = "bob"}).size() == 1);
+  CHECK(records({.user = "daemon"}).size() < AuditTrail::kDenialsPerSource);
+  for (const char* origin : {"192.0.2.40", "192.0.2.99"}) {
+    CHECK(records({.action = "flood", .target = origin}).size() == 1);
+  }
 }
 
 TEST_CASE_METHOD(Trail, "audit: a failing disk raises an alarm, and the records follow later") {

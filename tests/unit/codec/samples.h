@@ -86,7 +86,15 @@ inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op
       sample_of(CredentialCommandEntry{
           {"ci", {CredentialKind::token, {Role::operator_, {{"team", {"shop"}}}}, "0f"}}, 9}),
       sample_of(ExpireTask{{op}}),
-      sample_of(EndDrain{{op}, {TaskOutcome::succeeded}}),
+      sample_of(ReconfigureVm{vm}),
+      sample_of(ReconfigurationEnded{op, vm, {{"vcpu", {ChangeError::failed, "no"}}}}),
+      sample_of(EndTask{{op}, {TaskOutcome::succeeded}}),
+      sample_of(ShareGuests{true,
+                            {{vm,
+                              {Generation(3),
+                               {"192.0.2.7"},
+                               {{"web", {CheckStatus::failing, "refused"}}},
+                               Health::none}}}}),
       sample_of(GuestRebooted{vm, "its watchdog device triggered a reset"})};
 }
 

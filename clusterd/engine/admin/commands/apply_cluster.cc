@@ -4,6 +4,7 @@
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/notices/access.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -28,6 +29,28 @@ void unpark_vms(ClusterState& state) {
     vm.failures.starts = {};
     vm.eligible_since = state.time;
   }
+}
+
+// Only an administrator can know whether the state lacks a revocation.
+std::optional<Notice> recover_credentials(ApplyContext& entry, RecoveredCredentials choice) {
+  CredentialTable& table = entry.state.credentials;
+  if (table.empty()) return std::nullopt;
+  switch (choice) {
+    case RecoveredCredentials::undecided: {
+      std::vector<std::string> names;
+      for (const auto& [name, credential] : table) names.push_back(name);
+      return notice::recover_credentials_undecided(names);
+    }
+    case RecoveredCredentials::keep:
+      entry.note = notice::recover_credentials_kept(table.size());
+      break;
+    case RecoveredCredentials::revoke:
+      entry.note = notice::recover_credentials_revoked(table.size());
+      table.clear();
+      break;
+  }
+  record(entry.state, EventKind::command, std::nullopt, std::nullopt, *entry.note);
+  return std::nullopt;
 }
 
 }  // namespace
@@ -92,6 +115,7 @@ std::optional<Notice> on(ApplyContext& entry, const AcceptState& body) {
     return notice::recover_inventory_pending(node_name(state, id),
                                              state.nodes.at(id).facts.problem);
   }
+  if (auto rejection = recover_credentials(entry, body.credentials)) return rejection;
   state.untrusted_after.reset();
   update_authority(state);
   record(state, EventKind::command, body.node, std::nullopt,

@@ -3,6 +3,7 @@
 #include <string_view>
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
+#include "clusterd/engine/admin/tasks/vm_command_tasks.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
@@ -163,11 +164,13 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
     if (auto rejection = check_restart(state, vm)) return rejection;
     if (auto unsafe = disk_blocker(state, body.vm, vm)) return unsafe;  // it would only stop
   }
+  if (auto rejection = check_command_task(state, body)) return rejection;
   if (new_demand(vm, body.kind, state.time)) {
     if (auto rejection = check_decision(state, body.decision)) return rejection;
     count_admission(state, body.command);
     entry.note = body.decision->warning;
   }
+  track_command(entry, body);
   set_desired_state(vm, body.kind, state.time);
   if (is_stop(body.kind) && vm.disks.restore) vm.disks.restore->starts_vm = false;
   if (body.kind == VmCommandKind::start && body.to) vm.awaiting.erase(*body.to);

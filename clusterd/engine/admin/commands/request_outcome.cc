@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/overloaded.h"
+#include "clusterd/engine/admin/tasks/vm_command_tasks.h"
 #include "clusterd/engine/data/restore/restore_status.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -52,22 +53,23 @@ std::optional<ControlReply> disarmed_reply(const ClusterState& state, const VmSt
   return failure_reply(notice::reply_deferred(vm.name, disarm_notice(state)));
 }
 
-// Returns a failure if no node can start the VM.
+// Returns a failure if no node can start the VM. Sets `plan` if it is needed and not yet known.
 std::optional<ControlReply> failed_start_reply(const ClusterState& state, const VmId& id,
-                                               ClusterTime now, LogIndex& checked) {
+                                               ClusterTime now, LogIndex& checked,
+                                               std::optional<VmPlan>& plan) {
   const VmState& vm = state.vms.at(id);
   const auto blocked = report_start_blocked(state, vm, now);
   if (!blocked || class_of(blocked->cause.error) == StartErrorClass::transient) return std::nullopt;
   if (!is_first_check(state, checked)) return std::nullopt;
-  const VmPlan plan = plan_vms(state, now);
-  const auto planned = std::ranges::find(plan.placements, id, &Placement::vm);
-  const Placement* placement = planned == plan.placements.end() ? nullptr : &*planned;
+  if (!plan) plan = plan_vms(state, now);
+  const auto planned = std::ranges::find(plan->placements, id, &Placement::vm);
+  const Placement* placement = planned == plan->placements.end() ? nullptr : &*planned;
   if (!starts_exhausted(state, vm, placement, now)) return std::nullopt;
   return failure_reply(notice::reply_start_failed(vm.name, describe(*blocked, vm.name, true)));
 }
 
 std::optional<ControlReply> start_reply(const ClusterState& state, const VmId& id, ClusterTime now,
-                                        LogIndex& checked) {
+                                        LogIndex& checked, std::optional<VmPlan>& plan) {
   const VmState& vm = state.vms.at(id);
   const auto host = active_on(vm);
   if (host && is_reporting(state, *host) && !vm.operation && !vm.restart_requested &&
@@ -77,7 +79,7 @@ std::optional<ControlReply> start_reply(const ClusterState& state, const VmId& i
   if (vm.failures.given_up) {
     return failure_reply(notice::reply_vm_failed(vm.name, vm.failures.reason));
   }
-  if (auto failed = failed_start_reply(state, id, now, checked)) return failed;
+  if (auto failed = failed_start_reply(state, id, now, checked, plan)) return failed;
   if (!should_run(vm)) return failure_reply(notice::reply_start_superseded(vm.name));
   if (!vm.operation && !is_restore_active(state, id)) {
     if (const auto partial = restore_blocker(state, id, vm)) {
@@ -112,7 +114,8 @@ std::optional<ControlReply> migrate_reply(const ClusterState& state, const WaitF
 }
 
 std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm& wait,
-                                     ClusterTime now, LogIndex& checked) {
+                                     ClusterTime now, LogIndex& checked,
+                                     std::optional<VmPlan>& plan) {
   using enum VmCommandKind;
   const auto found = state.vms.find(wait.vm);
   if (found == state.vms.end()) return done_reply(notice::reply_vm_deleted());
@@ -130,7 +133,7 @@ std::optional<ControlReply> vm_reply(const ClusterState& state, const WaitForVm&
   switch (wait.kind) {
     case start:
     case restart:
-      return start_reply(state, wait.vm, now, checked);
+      return start_reply(state, wait.vm, now, checked, plan);
     case stop:
     case force_stop:
       if (desired(vm) != DesiredState::stopped) {
@@ -225,7 +228,9 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
   return std::visit(
       overloaded{[](const WaitForCommit&) -> WaitOutcome { return ControlReply{}; },
                  [&](const WaitForVm& wait) -> WaitOutcome {
-                   if (auto reply = vm_reply(state, wait, now, checked)) return std::move(*reply);
+                   std::optional<VmPlan> plan;
+                   if (auto reply = vm_reply(state, wait, now, checked, plan))
+                     return std::move(*reply);
                    return StillWaiting{vm_progress(state, state.vms.at(wait.vm), now)};
                  },
                  [&](const WaitForDrain& wait) -> WaitOutcome {
@@ -247,6 +252,20 @@ WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condit
                    return shutdown_outcome(state);
                  }},
       condition);
+}
+
+std::vector<EndTask> plan_command_results(const ClusterState& state, ClusterTime now) {
+  std::vector<EndTask> ends;
+  std::optional<VmPlan> plan;
+  for (const auto& [id, task] : state.tasks.open) {
+    const auto command = followed_command(task.kind);
+    if (!command || !task.vm || view_blocker(state)) continue;
+    LogIndex unchecked;
+    if (auto reply = vm_reply(state, {*task.vm, *command, std::nullopt}, now, unchecked, plan)) {
+      ends.push_back({id, task_result_of(std::move(*reply))});
+    }
+  }
+  return ends;
 }
 
 }  // namespace clusterd

@@ -79,4 +79,8 @@ using WaitOutcome = std::variant<StillWaiting, ControlReply>;
 [[nodiscard]] WaitOutcome evaluate_wait(const ClusterState& state, const WaitCondition& condition,
                                         ClusterTime now, LogIndex& checked);
 
+// Returns an entry for each task of a start, stop or restart that has the result which `--wait`
+// would report. May run the scheduler.
+[[nodiscard]] std::vector<EndTask> plan_command_results(const ClusterState& state, ClusterTime now);
+
 }  // namespace clusterd

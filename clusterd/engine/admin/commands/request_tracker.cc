@@ -177,7 +177,7 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             if (!node) {
               return reject_request(context, client, unknown_node_notice(state, request.node));
             }
-            enqueue(context, event, AcceptState{*node});
+            enqueue(context, event, AcceptState{.node = *node, .credentials = request.credentials});
           },
           [&](const RestoreRequest& request) {
             enqueue(context, event, RestoreCommandEntry{request}, WaitForTask{});
@@ -292,7 +292,10 @@ void RequestTracker::request_vms(StepContext& context, const ClientRequest& even
   for (const VmId& vm : vms) {
     WaitCondition condition;
     if (request.wait) condition = WaitForVm{vm, request.kind, to};
-    Command* command = enqueue(context, event, VmCommandEntry{vm, request.kind, 0, to}, condition);
+    VmCommandEntry entry{vm, request.kind, 0, to};
+    entry.as_task = request.as_task && !request.group;
+    if (entry.as_task) condition = follow_task(request.wait);
+    Command* command = enqueue(context, event, std::move(entry), condition);
     if (command == nullptr) return;
     if (vm == vms.front() && !unmanaged.empty()) {
       command->earlier.notices.push_back(notice::group_skipped_unmanaged(unmanaged));

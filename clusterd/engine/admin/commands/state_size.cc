@@ -29,16 +29,16 @@ constexpr std::size_t kMiB = 1024 * 1024;
 // All allowances are in bytes. They leave little room for display text, because encode_state() can
 // shorten that. tests/unit/engine/admin/commands/state_size.cc checks them against the encoding.
 constexpr std::size_t kHistoryAllowance = kHistoryLimit * 512;
-constexpr std::size_t kClusterAllowance = kMiB;    // the view, and failover records without VMs
+constexpr std::size_t kClusterAllowance = kMiB;  // the view, and failover records without VMs
 // For host facts, undeclared domains, the power status and conditions.
 constexpr std::size_t kNodeAllowance = 88 * 1024;
-constexpr std::size_t kVmAllowance = 1280;         // two holders, an operation, a health reason
-constexpr std::size_t kVmAllowancePerNode = 72;    // a failed start, and a time to avoid the node
-constexpr std::size_t kDiskAllowance = 160;     // WatchedDisks, without credentials
-constexpr std::size_t kTaskAllowance = 384;     // with its subject, and a shortened result
-constexpr std::size_t kOutcomeAllowance = 384;  // of a backup job, without repository names
-constexpr std::size_t kScanAllowance = 96;      // KnownPoints, without the repository's name
-constexpr std::size_t kCheckAllowance = 64;     // RepositoryCheck
+constexpr std::size_t kVmAllowance = 1280;       // two holders, an operation, a health reason
+constexpr std::size_t kVmAllowancePerNode = 72;  // a failed start, and a time to avoid the node
+constexpr std::size_t kDiskAllowance = 160;      // WatchedDisks, without credentials
+constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shortened result
+constexpr std::size_t kOutcomeAllowance = 384;   // of a backup job, without repository names
+constexpr std::size_t kScanAllowance = 96;       // KnownPoints, without the repository's name
+constexpr std::size_t kCheckAllowance = 64;      // RepositoryCheck
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
@@ -182,10 +182,11 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   const std::size_t nodes = std::max(state.nodes.size(), config.nodes.size());
   std::size_t size = kClusterAllowance + kHistoryAllowance + kOldFailoversAllowance +
                      kRecordedXmlLimit + kFormerDisksLimit + kFormerStorageLimit + kRestoresLimit +
-                     (kEndedTaskLimit + nodes) * kTaskAllowance + nodes * kNodeAllowance +
-                     stored_size(config);
+                     (kEndedTaskLimit + kVmCommandTaskLimit + nodes) * kTaskAllowance +
+                     nodes * kNodeAllowance + stored_size(config);
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
+  size += kSnapshotMetadataLimit;
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;

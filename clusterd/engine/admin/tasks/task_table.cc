@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "clusterd/engine/admin/tasks/vm_command_tasks.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/backup/job_tasks.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"
@@ -11,6 +12,7 @@
 #include "clusterd/engine/data/sites/operation_tasks.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/migration/migration_tasks.h"
+#include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/tasks.h"
 
@@ -70,8 +72,14 @@ const TaskType& type_of(TaskKind kind) {
     case reprotect:
     case failback:
       return kPlanOperationTask;
+    case reconfigure:
+      return kReconfigureTask;
     case migration:
       return kMigrationTask;
+    case start:
+    case stop:
+    case restart:
+      return kVmCommandTask;
     case drain:
       break;
   }
@@ -80,6 +88,7 @@ const TaskType& type_of(TaskKind kind) {
 
 void settle_tasks(ClusterState& state, bool renew_deadlines) {
   withdraw_impossible_restores(state);
+  settle_reconfigurations(state);
   settle_backups(state);
   settle_site_tests(state);
   auto& open = state.tasks.open;
@@ -153,6 +162,16 @@ std::optional<Notice> on(ApplyContext& entry, const ExpireTask& body) {
   record(state, EventKind::alarm, task->status->node, task->vm,
          task_notice(notice::task_timed_out, *task));
   demand_durable(state);
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const EndTask& body) {
+  if (synced_member(entry.state, entry.sender) == nullptr) return notice::sender_not_synced();
+  Task* task = find_open_task(entry.state, body.task);
+  if (task == nullptr || (task->kind != TaskKind::drain && !followed_command(task->kind))) {
+    return notice::task_entry_stale();
+  }
+  task->result = body.result;
   return std::nullopt;
 }
 

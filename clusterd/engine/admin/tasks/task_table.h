@@ -24,5 +24,6 @@ void settle_tasks(ClusterState& state, bool renew_deadlines);
 
 std::optional<Notice> on(ApplyContext& entry, const CancelTaskEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const ExpireTask& body);
+std::optional<Notice> on(ApplyContext& entry, const EndTask& body);
 
 }  // namespace clusterd

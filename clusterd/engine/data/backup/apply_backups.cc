@@ -60,6 +60,7 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
   }
   if (queued >= kQueuedJobLimit) return notice::backup_queue_full(kQueuedJobLimit);
   jobs[entry.id] = BackupJob{task, true, state.time, std::nullopt, body.command};
+  jobs[entry.id].extra = body.authorized_for.has_value();
   entry.task = open_task(state, task_kind(task.kind), subject_of(state, task), task.vm);
   record(state, EventKind::backup, std::nullopt, task.vm,
          notice::backup_job_queued(entry.id.str(), yaml_value(task.kind), subject_of(state, task)));
@@ -148,6 +149,14 @@ void record_freeze_intent(ClusterState& state, const VmId& vm, const OpId& job) 
   }
 }
 
+// Every backup postpones the scheduled one, so one point in each interval must take its place.
+bool needs_regular_point(const ClusterState& state, const VmId& vm) {
+  const BackupPolicy* policy = backup_policy(state, vm);
+  const auto backups = state.backups.vms.find(vm);
+  return policy != nullptr && policy->every != Duration(0) && backups != state.backups.vms.end() &&
+         state.time >= backups->second.regular_at + policy->every;
+}
+
 // Returns the running job that the sender's boot executes, or nullptr.
 BackupJob* job_of_sender(ApplyContext& entry, const OpId& id) {
   const auto job = entry.state.backups.jobs.find(id);
@@ -191,6 +200,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body) {
   }
   if (task.kind == BackupJobKind::backup) {
     task.point = new_point_id(state);
+    if (needs_regular_point(state, *task.vm)) job.extra = false;
     job.run->active = !state.vms.at(*task.vm).holders.empty();
     if (job.run->active) record_freeze_intent(state, *task.vm, id);
   } else if (task.kind == BackupJobKind::copy) {
@@ -224,6 +234,10 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   // A capture can fail because of the stop that preempts it, before the cancellation arrives.
   if (result.error && job->run->cancelled) result.error = job->run->cancelled;
   const NodeId node = job->run->executor.node;
+  if (task.kind == BackupJobKind::backup && !result.error && !job->extra &&
+      state.backups.vms.contains(*task.vm)) {
+    state.backups.vms.at(*task.vm).regular_at = job->run->since;
+  }
   result.devices.clear();
   const BackupOutcome outcome = close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {

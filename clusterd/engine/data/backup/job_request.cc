@@ -110,6 +110,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   request.cluster = state.cluster;
   request.point = task.point;
   request.point_name = task.point_name;
+  request.extra = job.extra;
   request.time = job.run->since;
   request.date = date_of(state, request.time);
   if (task.kind == BackupJobKind::prune) request.utc_offsets = state.config.cluster.utc_offsets;

@@ -173,27 +173,16 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   return drain_reply(!blocked, notice::reply_drain_partial(name, remaining));
 }
 
-std::vector<EndDrain> plan_drains(const ClusterState& state, ClusterTime now) {
-  std::vector<EndDrain> ends;
+std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now) {
+  std::vector<EndTask> ends;
   for (const auto& [id, task] : state.tasks.open) {
     // The VMs leave once the cluster may act again.
     if (task.kind != TaskKind::drain || start_blocker(state)) continue;
     auto outcome = drain_outcome(state, *task.status->node, now);
     auto* reply = std::get_if<ControlReply>(&outcome);
-    if (reply == nullptr) continue;
-    const bool done = reply->code == ReplyCode::done;
-    ends.push_back(
-        {id, {done ? TaskOutcome::succeeded : TaskOutcome::failed, std::move(reply->notices)}});
+    if (reply != nullptr) ends.push_back({id, task_result_of(std::move(*reply))});
   }
   return ends;
-}
-
-std::optional<Notice> on(ApplyContext& entry, const EndDrain& body) {
-  if (synced_member(entry.state, entry.sender) == nullptr) return notice::sender_not_synced();
-  Task* task = find_open_task(entry.state, body.task);
-  if (task == nullptr || task->kind != TaskKind::drain) return notice::task_entry_stale();
-  task->result = body.result;
-  return std::nullopt;
 }
 
 }  // namespace clusterd

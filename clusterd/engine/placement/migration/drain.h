@@ -40,8 +40,6 @@ struct NodeWork {
                                                                NodeId node, ClusterTime now);
 
 // Returns an entry for each open drain that has its result.
-[[nodiscard]] std::vector<EndDrain> plan_drains(const ClusterState& state, ClusterTime now);
-
-std::optional<Notice> on(ApplyContext& entry, const EndDrain& body);
+[[nodiscard]] std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now);
 
 }  // namespace clusterd

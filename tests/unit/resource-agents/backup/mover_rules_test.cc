@@ -117,6 +117,22 @@ TEST_CASE("A point stays for the minimum age, however many newer ones there are"
   CHECK(plan_expiry(catalog, prune).snapshots.empty());
 }
 
+TEST_CASE("Extra points displace only each other") {
+  std::vector<json> snapshots;
+  for (const std::string hour : {"10", "11", "12", "13", "14", "15"}) {
+    Point point = point_at(hour, "2026-03-01T" + hour);
+    point.extra = hour > "12";
+    snapshots.push_back(listed("abcdef01" + hour, data_labels(point)));
+    snapshots.push_back(listed("5ea1" + hour, seal_labels(point)));
+  }
+  const auto catalog = std::get<Catalog>(parse_catalog(json(snapshots).dump()));
+  const auto expired = [&](const Retention& keep) {
+    return ids_of(plan_expiry(catalog, Prune{.keep = {{kVm, keep}}}).points);
+  };
+  CHECK(expired({.last = 2}) == Ids{"13", "10"});
+  CHECK(expired({.daily = 7}) == Ids{"14", "13", "11", "10"});
+}
+
 TEST_CASE("A point with a second seal is neither pruned nor selected") {
   Point point = point_at("p1", "2026-03-01T10");
   const Point newer = point_at("p2", "2026-03-02T10");

@@ -119,6 +119,18 @@ TEST_CASE_METHOD(CredentialBench, "credentials: invalid commands are rejected") 
   CHECK(send({"more", token}) == notice::access_selector_needs_operator);
 }
 
+TEST_CASE_METHOD(CredentialBench, "credentials: `recover` keeps them only on request") {
+  REQUIRE_FALSE(send({"ci", {.hash = "0f"}}));
+  install_view([](InstallView& next) { next.trusted = false; });
+  AcceptState accept{host("n1").node};
+  CHECK(deliver(accept).rejection == notice::recover_credentials_undecided);
+  CHECK_FALSE(state().is_accepted());
+  const bool keeps = GENERATE(false, true);
+  accept.credentials = keeps ? RecoveredCredentials::keep : RecoveredCredentials::revoke;
+  must(accept);
+  CHECK(state().credentials.contains("ci") == keeps);
+}
+
 TEST_CASE_METHOD(CredentialBench, "credentials: no query returns a hash") {
   const std::string hash = credentials::hash_token("secret").value();
   REQUIRE_FALSE(send({"pipeline", {.hash = hash}}));

@@ -1,5 +1,7 @@
 #include "clusterd/engine/admin/tasks/task_table.h"
 
+#include "clusterd/engine/admin/commands/request_outcome.h"
+#include "clusterd/engine/data/backup/job_request.h"
 #include "clusterd/engine/log/plan.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/notices/backup.h"
@@ -176,8 +178,8 @@ TEST_CASE_METHOD(TaskBench,
   cluster.must(plan_drains(state(), cluster.now()).at(0));
   CHECK(task(id).result.value().outcome == TaskOutcome::succeeded);
   CHECK(state().nodes.at(n3).maintenance);
-  CHECK(cluster.deliver(EndDrain{id}).rejection == notice::task_entry_stale);
-  CHECK(cluster.deliver(EndDrain{queue()}).rejection == notice::task_entry_stale);
+  CHECK(cluster.deliver(EndTask{id}).rejection == notice::task_entry_stale);
+  CHECK(cluster.deliver(EndTask{queue()}).rejection == notice::task_entry_stale);
 }
 
 TEST_CASE_METHOD(TaskBench, "tasks: only an operator undrains a node") {
@@ -194,6 +196,48 @@ TEST_CASE_METHOD(TaskBench, "tasks: only an operator undrains a node") {
   CHECK(state().nodes.at(n1).maintenance != by_operator);
   CHECK(task(id).result.value().outcome ==
         (by_operator ? TaskOutcome::cancelled : TaskOutcome::failed));
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: the task of a stop never changes what the VM does") {
+  const VmCommandEntry stop{.vm = web, .kind = VmCommandKind::stop, .as_task = true};
+  cluster.must(stop);
+  cluster.must(stop);
+  REQUIRE(state().tasks.open.size() == 1);
+  const TaskId id = newest_task(state()).id;
+  CHECK(plan_command_results(state(), cluster.now()).empty());
+  CHECK(cluster.deliver(CancelTaskEntry{id}).rejection == notice::task_command_stays);
+  cluster.wait(kBlockedTaskLimit);
+  CHECK(expire() == 1);
+  CHECK(task(id).result.value().outcome == TaskOutcome::failed);
+  CHECK(desired(web_state()) == DesiredState::stopped);
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: a restart that a start has withdrawn does not succeed") {
+  cluster.must(VmCommandEntry{.vm = web, .kind = VmCommandKind::restart, .as_task = true});
+  const TaskId id = newest_task(state()).id;
+  CHECK(plan_command_results(state(), cluster.now()).empty());
+  cluster.must(VmCommandEntry{web, VmCommandKind::start});
+  CHECK(task(id).result.value().outcome == TaskOutcome::cancelled);
+  CHECK(state().tasks.open.empty());
+}
+
+TEST_CASE_METHOD(TaskBench, "tasks: an operator's backups are extra, except for one per interval") {
+  policy().every = std::chrono::hours(1);
+  const BackupTask backup{BackupJobKind::backup, web, "vault"};
+  const auto is_extra = [&](std::optional<BackupError> error) {
+    cluster.must(BackupCommandEntry{.task = backup, .authorized_for = state().config.version});
+    const OpId id = last_entry();
+    cluster.must(StartBackupJob{id, backup, cluster.host("n1"), web_state().generation});
+    const bool extra = job_request(state(), id).extra;
+    end_job(id, error);
+    return extra;
+  };
+  for (int interval = 0; interval < 2; ++interval) {
+    cluster.wait(policy().every);
+    CHECK_FALSE(is_extra(BackupError::cancelled));
+    CHECK_FALSE(is_extra({}));
+    CHECK(is_extra({}));
+  }
 }
 
 }  // namespace task_table_test
