@@ -43,6 +43,17 @@ std::string IpAddress::str() const {
   return text.data();
 }
 
+std::vector<std::string> canonical_addresses(const std::vector<std::string>& texts,
+                                             std::size_t limit) {
+  std::vector<std::string> found;
+  for (const std::string& text : texts) {
+    if (found.size() == limit) break;
+    const auto address = IpAddress::parse(text);
+    if (address && std::ranges::count(found, address->str()) == 0) found.push_back(address->str());
+  }
+  return found;
+}
+
 std::optional<IpNetwork> IpNetwork::parse(std::string_view text) {
   const std::size_t slash = text.find('/');
   const std::string_view address = text.substr(0, slash);

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace clusterd {
 
@@ -24,6 +25,11 @@ struct IpAddress {
 
   friend auto operator<=>(const IpAddress&, const IpAddress&) = default;
 };
+
+// Returns the canonical texts of the first `limit` distinct addresses in `texts`, in their order.
+// Skips any text that is not an address.
+[[nodiscard]] std::vector<std::string> canonical_addresses(const std::vector<std::string>& texts,
+                                                           std::size_t limit);
 
 struct IpNetwork {
   IpAddress first;

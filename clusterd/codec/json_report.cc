@@ -201,6 +201,15 @@ static void describe(JsonObject& out, const DefinitionReport::Difference& differ
   out("running", difference.running);
 }
 
+static void describe(JsonObject& out, const DefinitionReport::Pending& change) {
+  out.component("PendingChange");
+  out("device", change.device, "Such as disk/vda, memory, vcpu, size/vda or domain.");
+  out("declared", change.declared, "The source or the amount; null without the device.");
+  out("running", change.running);
+  out("needs_restart", change.needs_restart);
+  out("reason", change.reason);
+}
+
 static void describe(JsonObject& out, const DefinitionReport& definition) {
   out("drift", definition.drift);
   out("pending", definition.pending);
@@ -236,6 +245,8 @@ static void describe(JsonObject& out, const VmReport& vm) {
   out("state", vm.state);
   out("node", or_null(vm.node), "The node on which the VM is or may be active.");
   out("health", vm.health);
+  out("addresses", vm.addresses,
+      "The IP addresses that the guest agent currently reports. The guest controls them.");
   out("priority", vm.priority);
   describe(out, vm.size);
   out("preemptible", vm.preemptible);
@@ -251,6 +262,8 @@ static void describe(JsonObject& out, const VmReport& vm) {
       "Whether the nodes have the resources of the VM; null if it needs none that is checked.");
   out("hold", vm.hold, "Null unless the VM is held after a migration that clusterd did not start.");
   out("definition", vm.definition, "How the running VM differs from its declaration.");
+  out("snapshots", vm.snapshots,
+      "The replication of libvirt's metadata of snapshots and checkpoints, if the VM has had any.");
   out("firmware", vm.firmware,
       "The replication of UEFI variables and TPM state. Null if the VM has neither.");
   out("defined_on", vm.defined_on,
@@ -323,10 +336,14 @@ static void describe(JsonObject& out, const LoadReport::Node& node) {
   out("overloaded", node.overloaded);
 }
 
+static void describe(JsonObject& out, const MeasuredUse& use) {
+  out("cpus", use.cpu / 1e3, "The number of processors that it keeps busy.");
+  out("memory", std::uint64_t{use.memory} << 20, "Resident bytes.");
+}
+
 static void describe(JsonObject& out, const LoadReport::Vm& vm) {
   out("name", vm.name);
-  out("cpus", vm.use.cpu / 1e3, "The number of processors that it keeps busy.");
-  out("memory", std::uint64_t{vm.use.memory} << 20, "Resident bytes.");
+  describe(out, vm.use);
 }
 
 static void describe(JsonObject& out, const LoadReport& load) {
@@ -462,7 +479,7 @@ static constexpr Severity enum_last(Severity) {
 }
 
 static constexpr NextStep enum_last(NextStep) {
-  return NextStep::resize;
+  return NextStep::reconfigure;
 }
 
 static void describe(JsonObject& out, const Finding& finding) {
@@ -474,7 +491,7 @@ static void describe(JsonObject& out, const Finding& finding) {
 }
 
 static void describe(JsonObject& out, const Consequence& consequence) {
-  static constexpr const char* kSteps[] = {"start", "stop", "wait", "resize"};
+  static constexpr const char* kSteps[] = {"start", "stop", "wait", "reconfigure"};
   out("vm", consequence.vm);
   out("step", named(consequence.step, [](NextStep one) { return kSteps[static_cast<int>(one)]; }));
   out("node", or_null(consequence.node));
@@ -580,6 +597,14 @@ static void describe(JsonObject& out, const ExplainReport::Candidate& candidate)
   out("start_error", candidate.start_error);
 }
 
+static void describe(JsonObject& out, const ExplainReport::Check& check) {
+  out("name", check.name);
+  out("probe", check.probe, "The kind of the probe; null for the guest agent check.");
+  out("declared", check.declared, "False for the default check, which only raises an alarm.");
+  out("result", check.status, "Unknown unless the check has a current result.");
+  out("detail", or_null(check.detail), "Why the check fails or was not run.");
+}
+
 void describe(JsonObject& out, const ExplainReport& report) {
   const auto unnamed_event = [](JsonObject& item, const HistoryEvent& event) {
     describe_event(item, event, "", event.vm ? event.vm->str() : "");
@@ -588,6 +613,8 @@ void describe(JsonObject& out, const ExplainReport& report) {
   out("reasons", report.reasons, "The most important first.");
   out("nodes", report.nodes);
   out("history", each(report.history, unnamed_event));
+  out("load", report.load, "The median of the recent samples; null without a fresh one.");
+  out("checks", report.checks);
 }
 
 static void describe(JsonObject& out, const SavedDiagnostics::File& file) {

@@ -116,8 +116,14 @@ class Controller::Impl final : public StepContext, public Components {
     replication.reconcile(*this, cleanup.is_active());
     // A test needs the replicas that were just configured.
     site_tests.reconcile(*this, replication.observed());
-    vms.dispatch(*this, [this](const VmId& vm, VmOpKind op) {
+    const auto ends_capture = [this](const VmId& vm, VmOpKind op) {
       return backups.delays(*this, vm, op) || replication.delays(*this, vm, op);
+    };
+    // The change of a disk waits for the same captures as a migration.
+    reconfigurations.reconcile(*this,
+                               [&](const VmId& vm) { return ends_capture(vm, VmOpKind::migrate); });
+    vms.dispatch(*this, [&](const VmId& vm, VmOpKind op) {
+      return ends_capture(vm, op) || reconfigurations.delays(vm, op);
     });
     fences.dispatch(*this);
 
@@ -189,8 +195,10 @@ class Controller::Impl final : public StepContext, public Components {
   }
   void on(const FaultsObserved& event) { conditions.on(event); }
   void on(const GuestChecked& event) { health.on(*this, event); }
+  void on(const GuestAddressesChanged& event) { health.on(*this, event); }
   void on(const GuestRepaired& event) { health.on(*this, event); }
   void on(const GuestRebooted& event) { health.on(*this, event); }
+  void on(const ReconfigurationEnded& event) { reconfigurations.on(*this, event); }
   void on(const GuestResumed& event) { health.on(*this, event); }
   void on(const WatchdogChanged& event) { watchdog.on(*this, event); }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
@@ -236,6 +244,9 @@ class Controller::Impl final : public StepContext, public Components {
     if (const auto* ack = std::get_if<Ack>(&body)) return on_ack(sender, event.message, *ack);
     if (const auto* ping = std::get_if<Ping>(&body)) return watchdog.on(*this, sender, *ping);
     if (const auto* shared = std::get_if<ShareLoad>(&body)) return load.on(*this, sender, *shared);
+    if (const auto* shared = std::get_if<ShareGuests>(&body)) {
+      return health.on(*this, sender, event.message, *shared);
+    }
     quiet = false;
     if (const auto* hello = std::get_if<Hello>(&body)) {
       const ReceivedHello received{*hello, event.message.incarnation};
@@ -381,6 +392,7 @@ LocalView Controller::local_view() const {
   local.replication = impl_->replication.observed();
   local.copies = impl_->migrations.progress();
   local.load = impl_->load.samples();
+  local.guests = impl_->health.shared_guests();
   local.alarms = impl_->messenger.alarms();
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;

@@ -69,6 +69,7 @@ using Event = std::variant<
     DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted, SiteUnreachable,
     ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
     GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
-    CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated>;
+    CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated,
+    GuestAddressesChanged, ReconfigurationEnded>;
 
 }  // namespace clusterd

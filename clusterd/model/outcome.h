@@ -53,14 +53,15 @@ enum class Health : std::uint8_t {
   none,
   booting,  // not every check has passed since the start
   healthy,
-  degraded,   // the guest agent does not respond, but the guest does disk or network I/O
-  suspect,    // a check has failed, but not yet reached its failure threshold
-  unhealthy,  // a check has reached its failure threshold
-  unknown,    // a check was not run (CheckOutcome::unknown), and no other check fails
-  unchecked,  // only in reports, where it replaces `none` for an active VM
+  degraded,      // the guest agent does not respond, but the guest does disk or network I/O
+  suspect,       // a check has failed, but not yet reached its failure threshold
+  unhealthy,     // a check has reached its failure threshold
+  unknown,       // a check was not run (CheckOutcome::unknown), and no other check fails
+  unchecked,     // only in reports, where it replaces `none` for an active VM
+  agent_silent,  // only in reports: the default check has failed for its `alarm_after`
 };
 constexpr Health enum_last(Health) {
-  return Health::unchecked;
+  return Health::agent_silent;
 }
 
 }  // namespace clusterd

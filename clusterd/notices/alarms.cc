@@ -127,6 +127,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
     {"alarm_vm_unhealthy", warning, "VmUnhealthy", "If the guest does not recover",
      "clusterctl vm restart {vm}"},
+    {"alarm_vm_agent_silent", warning, "VmAgentSilent", "Find the cause",
+     "clusterctl vm show {vm}"},
     {"alarm_vm_health_unknown", warning, "VmHealthUnknown", "Find the cause",
      "clusterctl explain vm {vm}"},
     {"alarm_vm_rebooting", warning, "VmFlapping", "Find the cause", "clusterctl history --vm {vm}"},
@@ -140,6 +142,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
     {"firmware_not_replicated", warning, "FirmwareStateNotReplicated", "Find the cause",
      "clusterctl explain vm {vm}"},
+    {"snapshots_not_replicated", warning, "SnapshotsNotReplicated", "Run on the VM's node",
+     "virsh snapshot-list {vm}"},
     {"vm_defined_on_node", warning, "StrayDefinition", "Run on the affected node",
      "virsh undefine --managed-save --keep-nvram --keep-tpm {domain}"},
     // Storage.

@@ -21,6 +21,11 @@ CLUSTERD_NOTICE(check_failed, (check, count, error),
 CLUSTERD_NOTICE(check_not_run, (check, reason), "{check} was not run: {reason}");
 CLUSTERD_NOTICE(guest_agent_busy, (),
                 "the guest agent does not respond, but the guest has disk or network activity");
+CLUSTERD_NOTICE(guest_agent_silent, (time),
+                "the guest agent has not responded for at least {time}");
+CLUSTERD_NOTICE(alarm_vm_agent_silent, (vm),
+                "the guest agent of {vm} has stopped responding. The guest may hang, and is not "
+                "restarted because it has no declared health check");
 
 // Why an unhealthy VM is not restarted. `scope` is a node, a `requires` entry or "profile NAME".
 CLUSTERD_NOTICE(correlated_failure_ongoing, (failing, guests, scope),

@@ -8,7 +8,8 @@
 
 namespace clusterd {
 
-using ProberEvent = std::variant<GuestChecked, GuestRepaired, GuestCommandEnded>;
+using ProberEvent =
+    std::variant<GuestChecked, GuestRepaired, GuestCommandEnded, GuestAddressesChanged>;
 
 class Prober {
  public:
@@ -17,6 +18,9 @@ class Prober {
   // Runs each check of the policy at its own interval, until unwatch() or until a watch() of the
   // same VM with another number. A check has at most one probe in progress. A timeout is a failure.
   virtual void watch(const WatchGuest& request) = 0;
+  // Reads the guest's addresses about once a minute while a check passes, and posts them when they
+  // change. Has no effect if the watch has ended.
+  virtual void track_addresses(const TrackGuestAddresses& request) = 0;
   // No event for this VM is posted after the call. Has no effect if the VM is not watched.
   virtual void unwatch(const UnwatchGuest& request) = 0;
   // Posts GuestRepaired once, within the policy's repair_timeout, unless the watch has ended.

@@ -326,6 +326,9 @@ void Driver::execute(const DispatchStop& effect) {
 void Driver::execute(const SkipShutdown& effect) {
   ports_.hypervisor.skip_shutdown(effect);
 }
+void Driver::execute(const DispatchReconfiguration& effect) {
+  ports_.hypervisor.reconfigure(effect);
+}
 void Driver::execute(const ResumeGuest& effect) {
   ports_.hypervisor.resume(effect);
 }
@@ -368,6 +371,9 @@ void Driver::execute(const Reply& effect) {
 }
 void Driver::execute(const WatchGuest& effect) {
   ports_.prober.watch(effect);
+}
+void Driver::execute(const TrackGuestAddresses& effect) {
+  ports_.prober.track_addresses(effect);
 }
 void Driver::execute(const UnwatchGuest& effect) {
   ports_.prober.unwatch(effect);

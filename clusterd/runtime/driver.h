@@ -185,6 +185,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RunFenceTest& effect);
   void execute(const Reply& effect);
   void execute(const WatchGuest& effect);
+  void execute(const TrackGuestAddresses& effect);
   void execute(const UnwatchGuest& effect);
   void execute(const RepairGuest& effect);
   void execute(const RunInGuest& effect);
@@ -194,6 +195,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const ExcludeFromProbes& effect);
   void execute(const SkipShutdown& effect);
   void execute(const ResumeGuest& effect);
+  void execute(const DispatchReconfiguration& effect);
   void execute(const DispatchMigration& effect);
   void execute(const CancelMigration& effect);
   void execute(const AdmitMigration& effect);

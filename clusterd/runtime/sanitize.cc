@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/validate.h"
@@ -187,12 +188,18 @@ void sanitize(Event& event) {
             sanitize(e.detail);
             sanitize(e.diagnostics);
           },
+          [](ReconfigurationEnded& e) {
+            for (auto& [key, failure] : e.failures) sanitize(failure.detail);
+          },
           [](HypervisorConnection& e) { sanitize(e.problem); },
           [](PowerOperationEnded& e) { sanitize(e.detail); },
           [](ClientRequest& e) { sanitize(e.user); },
           [](GuestChecked& e) {
             sanitize(e.check);
-            sanitize(e.detail);
+            e.detail = sanitize_line(e.detail, kCheckDetailLimit);
+          },
+          [](GuestAddressesChanged& e) {
+            e.addresses = canonical_addresses(e.addresses, kMaxGuestAddresses);
           },
           [](FirmwareCaptured& e) {
             sanitize(e.problem);

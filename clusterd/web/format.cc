@@ -67,8 +67,8 @@ Tone tone_of(VmStatus state, Health health) {
       break;
   }
   if (health == Health::unhealthy) return Tone::bad;
-  const bool doubtful =
-      health == Health::degraded || health == Health::suspect || health == Health::unknown;
+  const bool doubtful = health == Health::degraded || health == Health::suspect ||
+                        health == Health::unknown || health == Health::agent_silent;
   return doubtful ? Tone::warn : Tone::ok;
 }
 

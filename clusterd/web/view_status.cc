@@ -253,6 +253,7 @@ std::string operation_label(const Json& operation) {
 std::string vm_label(VmStatus state, Health health) {
   if (health == Health::none || health == Health::healthy || health == Health::unchecked)
     return std::string(name_of(state));
+  if (health == Health::agent_silent) return fmt::format("{}, agent silent", name_of(state));
   if (health != Health::unknown) return fmt::format("{}, {}", name_of(state), name_of(health));
   return fmt::format("{}{}", name_of(state), state == VmStatus::unknown ? "" : ", health unknown");
 }

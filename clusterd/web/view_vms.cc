@@ -54,10 +54,15 @@ SortKey by_number(const Json& number) {
   return {number.get<std::int64_t>(), ""};
 }
 
+std::string first_address(const Json& vm) {
+  return vm.at("addresses").empty() ? "" : vm.at("addresses").front().get<std::string>();
+}
+
 constexpr Column kColumns[] = {
     {"name", "Name", [](const Json&) { return SortKey(); }},
     {"state", "State", [](const Json& vm) { return by_tone(vm_tone(vm), text_at(vm, "state")); }},
     {"node", "Node", [](const Json& vm) { return SortKey(0, text_at(vm, "node")); }},
+    {"address", "Address", [](const Json& vm) { return SortKey(0, first_address(vm)); }},
     {"readiness", "Readiness", [](const Json& vm) { return by_tone(readiness_tone(vm), ""); }},
     {"memory", "Memory", [](const Json& vm) { return by_number(vm.at("memory")); }},
     {"vcpus", "vCPUs", [](const Json& vm) { return by_number(vm.at("vcpus")); }},
@@ -89,6 +94,7 @@ Json table_row(const Json& vm) {
   const VmRow row = row_of(vm);
   Json view{{"tone", css_class(vm_tone(vm))},
             {"label", vm_label(row.state, row.health)},
+            {"first_address", first_address(vm)},
             {"readiness", readiness_view(vm)},
             {"memory_text", format_size(vm.at("memory"))}};
   for (const char* key : {"name", "state", "node", "reason", "vcpus", "priority"}) {
@@ -111,11 +117,32 @@ Json unalarmed_advice(const Json& vm) {
   return advice_view("alarm_vm_unhealthy", arguments);
 }
 
+// The results and the declaration list the declared checks in the same order.
+Json check_results_view(const Json& explanation) {
+  Json checks = explanation.at("checks");
+  for (std::size_t i = 0; i < checks.size(); ++i) {
+    Json& check = checks[i];
+    check["kind"] = "guest_agent";
+    if (check.at("declared") == true) {
+      check.update(explanation.at("declaration").at("checks").at(i));
+      check["interval"] = duration_text(check.at("interval_ms"));
+    }
+    const auto result = enum_at<CheckStatus>(check, "result");
+    check["tone"] = css_class(result == CheckStatus::passing   ? Tone::ok
+                              : result == CheckStatus::failing ? Tone::warn
+                                                               : Tone::off);
+  }
+  return checks;
+}
+
+Json vm_load_view(const Json& load) {
+  if (load.is_null()) return nullptr;
+  return {{"cpus", fmt::format("{:.2f}", load.at("cpus").get<double>())},
+          {"resident", format_size(load.at("memory"))}};
+}
+
 Json declaration_view(Json declaration) {
   if (declaration.is_null()) return nullptr;
-  for (Json& check : declaration.at("checks")) {
-    check["interval"] = duration_text(check.at("interval_ms"));
-  }
   Json labels = Json::array();
   for (const auto& label : declaration.at("labels").items()) {
     labels.push_back({{"key", label.key()}, {"value", label.value()}});
@@ -192,6 +219,9 @@ Json vm_view(const Json& status, const Json& explanation) {
   view["reasons"] = explanation.at("reasons");
   view["nodes"] = explanation.at("nodes");
   view["declaration"] = declaration_view(explanation.at("declaration"));
+  view["address_list"] = joined(vm.at("addresses").get<std::vector<std::string>>());
+  view["vm_load"] = vm_load_view(explanation.at("load"));
+  view["check_results"] = check_results_view(explanation);
   view["backup"] = vm_backup_view(status, name);
   view["replica"] = vm_replica_view(status, name);
   return view;

@@ -31,7 +31,8 @@ TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items()
 REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
                   "missing": BAD, "diverged": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
-           "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray"}
+           "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray",
+           "agent_silent": WARN}
 
 
 def reported(by, metric, *selectors, suffix=""):

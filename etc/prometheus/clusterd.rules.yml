@@ -294,6 +294,13 @@ groups:
           summary: "The UEFI variables or TPM state of VM {{ $labels.vm }} are not fully replicated"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFirmwareStateNotReplicated.html
 
+      - alert: ClusterdSnapshotsNotReplicated
+        expr: clusterd:alarm{runbook="SnapshotsNotReplicated"}
+        for: 5m
+        annotations:
+          summary: "The snapshots and checkpoints of VM {{ $labels.vm }} cannot follow it"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSnapshotsNotReplicated.html
+
       - alert: ClusterdStrayDefinition
         expr: clusterd:alarm{runbook="StrayDefinition"}
         for: 1m
@@ -335,6 +342,12 @@ groups:
         annotations:
           summary: "A disk lock delays the recovery of VM {{ $labels.vm }} ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskLockProblem.html
+
+      - alert: ClusterdVmAgentSilent
+        expr: clusterd:alarm{runbook="VmAgentSilent"}
+        annotations:
+          summary: "The guest agent of VM {{ $labels.vm }} has stopped responding"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmAgentSilent.html
 
       - alert: ClusterdVmHealthUnknown
         expr: clusterd:alarm{runbook="VmHealthUnknown"}

@@ -8,6 +8,7 @@
 #include <memory>
 #include <set>
 #include <string_view>
+#include <tuple>
 
 #include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
@@ -50,6 +51,14 @@ bool is_frozen(Session& session, virDomainPtr domain, Duration timeout) {
                                               whole_seconds(timeout), 0));
   return status && contains(status.get(), "\"frozen\"");
 }
+
+// The timeout belongs to the domain, so a short one would also apply to other clients of libvirt,
+// such as a backup tool that freezes the guest. If the call fails, the next check repeats it.
+struct RelaxAgentTimeout {
+  Session& session;
+  virDomainPtr domain;
+  ~RelaxAgentTimeout() { std::ignore = set_agent_timeout(session, domain, Duration(60000)); }
+};
 
 struct FreeInterfaces {
   virDomainInterfacePtr* list = nullptr;
@@ -113,6 +122,7 @@ AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
   const int id = static_cast<int>(virDomainGetID(domain.get()));
   if (!set_agent_timeout(session, domain.get(), timeout))
     return last_agent_failure(kCannotSetTimeout);
+  const RelaxAgentTimeout relax{session, domain.get()};
   // A raw guest-ping would mark the domain as tainted. libvirt synchronizes with the agent before
   // every command, so any cheap command serves as a ping.
   long long seconds = 0;
@@ -148,6 +158,7 @@ AgentReply<std::vector<std::string>> read_addresses(Session& session, VmId vm, D
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   if (!set_agent_timeout(session, domain.get(), timeout))
     return last_agent_failure(kCannotSetTimeout);
+  const RelaxAgentTimeout relax{session, domain.get()};
   const std::set<std::string> macs = macs_of(session, domain.get());
   FreeInterfaces interfaces;
   interfaces.count = call_agent(session, "virDomainInterfaceAddresses", vm, [&] {

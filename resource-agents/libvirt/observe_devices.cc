@@ -94,7 +94,11 @@ void StatusFileWatcher::on_change(const std::filesystem::path& directory,
     }
     std::ostringstream content;
     content << file.rdbuf();
-    const std::string text = content.str();
+    std::string text = content.str();
+    // Each check of the guest agent changes this line twice.
+    if (const auto at = text.find("\n  <agentTimeout>"); at != std::string::npos) {
+      text.erase(at, text.find('\n', at + 1) - at);
+    }
     // libvirt also rewrites the file whenever the guest opens or closes a virtio channel.
     const Digest digest = digest_of(text);
     if (std::exchange(contents_[name], digest) == digest) continue;

@@ -38,6 +38,11 @@ void GuestProber::watch(const WatchGuest& request) {
       [checks = &shared_->checks, request, serial] { checks->watch(request, serial); });
 }
 
+void GuestProber::track_addresses(const TrackGuestAddresses& request) {
+  shared_->reactor.inbox()->post(
+      [checks = &shared_->checks, request] { checks->track_addresses(request); });
+}
+
 void GuestProber::unwatch(const UnwatchGuest& request) {
   shared_->gate.end(request.vm);
   shared_->reactor.inbox()->post(

@@ -54,6 +54,7 @@ class GuestProber final : public Prober {
   GuestProber& operator=(const GuestProber&) = delete;
 
   void watch(const WatchGuest& request) override;
+  void track_addresses(const TrackGuestAddresses& request) override;
   void unwatch(const UnwatchGuest& request) override;
   void repair(const RepairGuest& request) override;
   void run(const RunInGuest& request) override;

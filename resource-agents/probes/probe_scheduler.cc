@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/units.h"
+#include "clusterd/model/vm/guest_details.h"
 
 namespace clusterd::probes {
 namespace {
@@ -12,6 +13,10 @@ namespace {
 constexpr Duration kAgentGrace{10000};
 constexpr Duration kShortestInterval{1};
 constexpr Duration kFreezeTimeout{5000};
+// Tracked addresses are read again after this time, or after five runs of a faster check.
+constexpr Duration kAddressRefresh{55000};
+constexpr Duration kAddressLifetime{180000};
+constexpr Duration kAddressTimeout{5000};
 constexpr const char* kRepairKey = "repair";
 
 const char* kind_of(const std::optional<Probe>& probe) {
@@ -33,6 +38,12 @@ const char* kind_of(const std::optional<Probe>& probe) {
 
 bool uses_agent(const std::optional<Probe>& probe) {
   return !probe || probe->kind == ProbeKind::exec;
+}
+
+// Returns whether the policy only pings the agent, and a failure has no effect but an alarm.
+bool is_alarm_only_ping(const HealthPolicy& policy) {
+  return policy.on_unhealthy == OnUnhealthy::alert && policy.probes.empty() &&
+         policy.repair.empty();
 }
 
 std::string check_key(const std::string& check) {
@@ -103,6 +114,12 @@ void ProbeScheduler::watch(const WatchGuest& request, ResultGate::Serial serial)
   }
 }
 
+void ProbeScheduler::track_addresses(const TrackGuestAddresses& request) {
+  const auto found = watches_.find(request.vm);
+  if (found == watches_.end() || found->second.request.watch != request.watch) return;
+  if (!found->second.tracked) found->second.tracked = TrackedAddresses{};
+}
+
 void ProbeScheduler::unwatch(VmId vm) {
   const auto found = watches_.find(vm);
   if (found == watches_.end()) return;
@@ -139,11 +156,27 @@ void ProbeScheduler::schedule(VmId vm, Watch& watch, std::size_t index) {
                             [this, vm, serial = watch.serial, index] { begin(vm, serial, index); });
 }
 
+// Calls to hung agents share a few threads. Most must remain for the checks that restart a guest.
+bool ProbeScheduler::has_low_priority_slot() {
+  constexpr int kSlots = 2;
+  const auto is_low = [this](const auto& one) {
+    return find(one.first).value().attempt.low_priority;
+  };
+  return std::ranges::count_if(attempts_, is_low) < kSlots;
+}
+
 void ProbeScheduler::begin(VmId vm, ResultGate::Serial serial, std::size_t index) {
   Watch* const watch = find(vm, serial);
   if (watch == nullptr) return;
   Check& check = watch->checks[index];
+  const bool failing = check.last_outcome && check.last_outcome != CheckOutcome::passed;
+  const bool low_priority = failing && is_alarm_only_ping(watch->request.policy);
+  if (low_priority && !has_low_priority_slot()) {
+    check.due = Clock::now() + Duration(prng_.between(1, check.interval.count()));
+    return schedule(vm, *watch, index);
+  }
   Attempt& attempt = check.attempt.emplace(Attempt{});
+  attempt.low_priority = low_priority;
   attempt.id = next_attempt_++;
   attempt.begun = Clock::now();
   attempts_.emplace(attempt.id, CheckIndex{vm, index});
@@ -267,6 +300,7 @@ void ProbeScheduler::on_addresses(VmId vm, ResultGate::Serial serial,
   Watch* const watch = find(vm, serial);
   if (watch == nullptr) return;
   watch->address_pending = false;
+  post_addresses(*watch, reply);
   ProbeResult none{ProbeResult::Kind::failed, "no address to probe: the guest agent reports none"};
   if (const auto* failure = std::get_if<AgentFailure>(&reply)) {
     none = result_of(*failure, "no address to probe");
@@ -296,6 +330,57 @@ void ProbeScheduler::on_addresses(VmId vm, ResultGate::Serial serial,
       probe_network(*found);
     }
   }
+}
+
+// The calls to one agent run in sequence. The query follows only a check that has just passed,
+// because a query to a hung guest would delay the checks that detect the hang.
+void ProbeScheduler::refresh_addresses(Watch& watch, const Check& check, ProbeResult::Kind result) {
+  if (!watch.tracked || watch.tracked->pending) return;
+  TrackedAddresses& tracked = *watch.tracked;
+  const Time now = Clock::now();
+  if (result != ProbeResult::Kind::passed) {
+    const bool silent =
+        result == ProbeResult::Kind::unresponsive || result == ProbeResult::Kind::busy;
+    if (silent && !tracked.posted.empty()) tracked.queried.reset();
+    using Kind = AgentFailure::Kind;
+    return post_addresses(watch, AgentFailure{silent ? Kind::unresponsive : Kind::not_sent, ""});
+  }
+  // Another check may pass although the agent hangs.
+  if (check.probe && watch.request.policy.guest_agent) return;
+  const Duration interval = std::min(kAddressRefresh, 5 * check.interval);
+  if (tracked.queried && now - *tracked.queried < interval) return;
+  tracked.queried = now;
+  tracked.pending = true;
+  const auto on_reply = [this, vm = watch.request.vm,
+                         serial = watch.serial](const AgentReply<std::vector<std::string>>& reply) {
+    Watch* const current = find(vm, serial);
+    if (current == nullptr) return;
+    current->tracked->pending = false;
+    post_addresses(*current, reply);
+  };
+  agent_.addresses(
+      watch.request.vm, std::min(check.timeout, kAddressTimeout),
+      [inbox = reactor_.inbox(), on_reply](const AgentReply<std::vector<std::string>>& reply) {
+        inbox->post([on_reply, reply] { on_reply(reply); });
+      });
+}
+
+// A failure withdraws the addresses. If the guest is not at fault, they first have to expire.
+void ProbeScheduler::post_addresses(Watch& watch,
+                                    const AgentReply<std::vector<std::string>>& reply) {
+  if (!watch.tracked) return;
+  TrackedAddresses& tracked = *watch.tracked;
+  std::vector<std::string> addresses;
+  if (const auto* failure = std::get_if<AgentFailure>(&reply)) {
+    const bool inconclusive = result_of(*failure, "").kind == ProbeResult::Kind::inconclusive;
+    if (inconclusive && Clock::now() - tracked.confirmed < kAddressLifetime) return;
+  } else {
+    addresses = canonical_addresses(std::get<std::vector<std::string>>(reply), kMaxGuestAddresses);
+    tracked.confirmed = Clock::now();
+  }
+  if (std::exchange(tracked.posted, addresses) == addresses) return;
+  gate_.post(watch.request.vm, watch.serial,
+             GuestAddressesChanged{watch.request.vm, watch.request.watch, std::move(addresses)});
 }
 
 void ProbeScheduler::on_network(AttemptId id, NetReply reply) {
@@ -392,6 +477,7 @@ void ProbeScheduler::conclude(AttemptId id, ProbeResult result) {
     query_freeze_status(place.vm, watch);
     if (watch.frozen) result.kind = ProbeResult::Kind::inconclusive;
   }
+  refresh_addresses(watch, check, result.kind);
   switch (result.kind) {
     case ProbeResult::Kind::passed:
       count("passed");

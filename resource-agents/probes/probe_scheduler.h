@@ -34,6 +34,7 @@ class ProbeScheduler {
   ProbeScheduler& operator=(const ProbeScheduler&) = delete;
 
   void watch(const WatchGuest& request, ResultGate::Serial serial);
+  void track_addresses(const TrackGuestAddresses& request);
   void unwatch(VmId vm);
   void repair(const RepairGuest& request);
   void run(const RunInGuest& request);
@@ -49,6 +50,7 @@ class ProbeScheduler {
     NetClient::Id net = 0;    // 0 if there is no network request
     bool no_address = false;  // waits for the guest's address
     bool overdue = false;     // timed out while it waited for the address
+    bool low_priority = false;
   };
   struct Check {
     std::optional<Probe> probe;  // empty for the guest agent check
@@ -64,6 +66,13 @@ class ProbeScheduler {
     std::optional<std::string> heartbeat;   // the previous value
     ScriptRunner::Id script = 0;            // the latest run
   };
+  // The addresses for the reports. They do not affect which address is probed.
+  struct TrackedAddresses {
+    std::vector<std::string> posted;
+    std::optional<Time> queried;  // reset when the agent fails
+    Time confirmed;
+    bool pending = false;
+  };
   struct Watch {
     ResultGate::Serial serial = 0;
     WatchGuest request;
@@ -77,6 +86,7 @@ class ProbeScheduler {
     bool freeze_query_pending = false;
     bool repairing = false;
     Reactor::Timer repair_limit;
+    std::optional<TrackedAddresses> tracked;
   };
   struct Found {
     Watch& watch;
@@ -92,6 +102,7 @@ class ProbeScheduler {
   Watch* find(VmId vm, ResultGate::Serial serial);
   void schedule(VmId vm, Watch& watch, std::size_t index);
   void begin(VmId vm, ResultGate::Serial serial, std::size_t index);
+  [[nodiscard]] bool has_low_priority_slot();
   void run_check(const Found& found);
   void ping_agent(const Found& found);
   void on_ping(AttemptId id, const AgentReply<AgentAlive>& reply);
@@ -104,6 +115,8 @@ class ProbeScheduler {
   void request_address(const Found& found);
   void on_addresses(VmId vm, ResultGate::Serial serial,
                     const AgentReply<std::vector<std::string>>& reply);
+  void refresh_addresses(Watch& watch, const Check& check, ProbeResult::Kind result);
+  void post_addresses(Watch& watch, const AgentReply<std::vector<std::string>>& reply);
   void on_network(AttemptId id, NetReply reply);
   void run_script(const Found& found);
   void query_freeze_status(VmId vm, Watch& watch);

@@ -610,6 +610,7 @@ TEST_CASE("apply property: the invariants hold after every entry of a random log
     CAPTURE(kind);
     if (kind == Body(Ping{}).index() || kind == Body(CopyProgress{}).index()) continue;
     if (kind == Body(ShareReplication{}).index() || kind == Body(ShareLoad{}).index()) continue;
+    if (kind == Body(ShareGuests{}).index()) continue;
     if (kind == Body(AmendHello{}).index()) continue;
     CHECK(tally.accepted[kind] >= 10);
   }

@@ -34,7 +34,7 @@ std::string check_notice(const Pattern& pattern, const std::optional<Notice>& no
   return check_notices(pattern, notice ? std::vector{*notice} : std::vector<Notice>{});
 }
 
-// NAME state STATE | NAME reason PATTERN | NAME health HEALTH
+// NAME state STATE | NAME reason PATTERN | NAME health HEALTH | NAME has-address
 template <class Report>
 std::string check_report(const std::vector<Report>& reports, const Words& condition) {
   const Pattern pattern(condition, condition[1] == "reason" ? 2 : condition.size());
@@ -43,6 +43,7 @@ std::string check_report(const std::vector<Report>& reports, const Words& condit
   if (condition[1] == "reason") return check_notice(pattern, report->reason);
   if constexpr (std::same_as<Report, VmReport>) {
     if (condition[1] == "health") return check_name(report->health, word(condition, 2));
+    if (condition[1] == "has-address") return report->addresses.empty() ? "it has none" : "";
   }
   const std::string instead = check_name(report->state, word(condition, 2));
   return instead.empty() || !report->reason ? instead : instead + ": " + render(report->reason);
@@ -69,7 +70,7 @@ std::string Player::check(Words condition) const {
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
   if (first == "tolerates" || first == "reported" || first == "domain")
     return check_current(condition);
-  if (first == "firmware") return check_firmware(condition);
+  if (first == "firmware" || first == "snapshots") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
   if (first == "backup") return check_backup(condition);
   if (first == "site") return check_site(condition);
@@ -197,7 +198,7 @@ std::string Player::check_vm(const Words& condition) const {
     }
     return held == word(condition, 3) ? "" : "it is held by '" + held + "'";
   }
-  if (what == "state" || what == "reason" || what == "health") {
+  if (what == "state" || what == "reason" || what == "health" || what == "has-address") {
     return check_report(status().vms, condition);
   }
   throw Failure("expected on, with, nowhere, held by, state, reason or health, not '{}'", what);

@@ -39,6 +39,8 @@ const VmSetters& health_setters() {
          health(vm).boot_grace = std::chrono::duration_cast<Duration>(span(v));
        }},
       {"repair", [](auto& vm, auto& v) { health(vm).repair = {v}; }},
+      {"default_check",
+       [](auto& vm, auto& v) { health(vm).default_check = either(v, "yes", "no"); }},
       {"memory_dump",
        [](auto& vm, auto& v) {
          health(vm).memory_dump = std::chrono::duration_cast<Duration>(span(v));

@@ -48,6 +48,13 @@ void SimProber::watch(const WatchGuest& request) {
   changed(request.vm);
 }
 
+void SimProber::track_addresses(const TrackGuestAddresses& request) {
+  env_.on_host(host_, seconds(1), [this, request, session = session_] {
+    if (session != session_ || !watches_.contains(request.vm)) return;
+    post_(GuestAddressesChanged{request.vm, request.watch, {"<invalid>", "192.0.2.7"}});
+  });
+}
+
 void SimProber::unwatch(const UnwatchGuest& request) {
   watches_.erase(request.vm);
 }

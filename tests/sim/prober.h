@@ -23,10 +23,11 @@ class SimProber final : public Prober {
   void disconnect();
 
   void watch(const WatchGuest& request) override;
+  void track_addresses(const TrackGuestAddresses& request) override;
   void unwatch(const UnwatchGuest& request) override;
   void repair(const RepairGuest& request) override;
   void run(const RunInGuest& request) override;
-  void exclude(const ExcludeFromProbes&) override {}  // simulated guests have no addresses
+  void exclude(const ExcludeFromProbes&) override {}  // simulated probes use no addresses
 
   // ---- faults and external events; they have no effect on a guest that is not on this host ----
   void set_hung(VmId vm, bool hung);

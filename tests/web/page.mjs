@@ -268,6 +268,11 @@ try {
   await checkDetails(browser, "healthy", "/vms/db2",
     ["#disks div:has-text('rbd:vms/db2')", "#addresses div:has-text('192.0.2.17')",
       "#checks [data-kind=tcp]"]);
+  await checkDetails(browser, "guest", "/vms/db2",
+    ["#addresses div:has-text('2001:db8::17')", "#vm-load:has-text('1.25')",
+      "#checks [data-kind=guest_agent][data-result=passing]",
+      "#checks [data-kind=tcp][data-result=failing]:has-text('<b>')"]);
+  await checkDetails(browser, "guest", "/vms", ["#vm-db2:has-text('192.0.2.17')"]);
   await checkDetails(browser, "backups", "/vms/web2",
     ["#vm [data-code=backup_overdue] .advice", "#backup [data-kind=backup][data-state=overdue]"]);
   await checkDetails(browser, "standby", "/vms/shop2", ["#replica [data-state=late]"]);

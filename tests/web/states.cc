@@ -81,6 +81,24 @@ ClusterState healthy() {
   return cluster.build();
 }
 
+// Adds the details and the load of db2, as its node would share them.
+ClusterState with_guest(ClusterState state, LocalView& local) {
+  const VmId id = state.config.vms.at("db2").domain.uuid;
+  const NodeId node = state.vms.at(id).holders.begin()->first.node;
+  NodeGuests shared{state.view.members.at(node).incarnation, {}};
+  GuestDetails& guest = shared.guests[id];
+  guest.generation = state.vms.at(id).generation;
+  guest.addresses = {"192.0.2.17", "2001:db8::17"};
+  guest.checks[kAgentCheck] = {CheckStatus::passing, ""};
+  guest.checks["postgres"] = {CheckStatus::failing, "<b>connection refused</b>"};
+  local.guests[node] = std::make_shared<const NodeGuests>(shared);
+  LoadSamples samples;
+  samples[node].expires = state.time + Duration(120000);
+  samples[node].load.vms[id] = {1250, 3072};
+  local.load = std::make_shared<const LoadSamples>(samples);
+  return state;
+}
+
 ClusterState lost() {
   ClusterBuilder cluster = cluster_of(3, 3);
   cluster.lose("n1");
@@ -199,6 +217,7 @@ int main(int count, char** arguments) {
       {"backups", backups},
       {"large", large},
       {"alone", healthy},
+      {"guest", [&] { return with_guest(healthy(), local); }},
       {"standby", [&] { return standby(local); }}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {

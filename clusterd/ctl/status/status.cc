@@ -123,13 +123,60 @@ std::string format_annotations(const Json& declaration) {
   return line("Description", field(declaration, "description")) + line("Labels", labels);
 }
 
-std::string format_explanation(const Json& json) {
+std::string format_vm_heading(const VmReport& vm, const Json& declaration) {
+  return fmt::format("{}: {}{} (desired state: {}, health: {})\n", vm.name, text_of(vm.state),
+                     vm.node.empty() ? "" : " on " + vm.node, text_of(vm.desired),
+                     text_of(vm.health)) +
+         format_annotations(declaration);
+}
+
+// Returns a line for each declared disk and interface, and for each difference from the running VM.
+std::string format_vm_devices(const VmReport& vm, const Json& declaration) {
+  if (declaration.is_null()) return "";
+  std::string text;
+  const auto add = [&](const std::string& title, const std::string& value) {
+    text += fmt::format("  {}: {}\n", sanitize_line(title), or_dash(sanitize_line(value)));
+  };
+  for (const Json& disk : declaration.at("disks")) {
+    add("Declared disk " + field(disk, "target"), field(disk, "source"));
+  }
+  for (const Json& nic : declaration.at("interfaces")) {
+    add("Declared interface " + field(nic, "mac"), field(nic, "network"));
+  }
+  for (const auto& change : vm.definition.drift) {
+    add("Changed " + change.device, change.running.value_or("removed"));
+  }
+  for (const auto& change : vm.definition.pending) add("Pending", render(change.reason));
+  return text;
+}
+
+std::string format_vm_details(const Json& json) {
   const auto report = read_report<ExplainReport>(json);
   const VmReport& vm = report.vm;
-  std::string text =
-      fmt::format("{}: {}{} (desired state: {}, health: {})\n", vm.name, text_of(vm.state),
-                  vm.node.empty() ? "" : " on " + vm.node, text_of(vm.desired), text_of(vm.health));
-  text += format_annotations(json.at("declaration"));
+  std::string text = format_vm_heading(vm, json.at("declaration"));
+  if (vm.reason) text += "  Reason: " + render(vm.reason) + "\n";
+  text +=
+      fmt::format("  Size: {}, {}\n", count_of(vm.size.vcpus, "vCPU"), format_size(vm.size.memory));
+  text += format_vm_devices(vm, json.at("declaration"));
+  const Json& load = json.at("load");
+  text += load.is_null()
+              ? "  Load: not measured\n"
+              : fmt::format("  Load: {:.2f} CPUs, {} resident\n", load.at("cpus").get<double>(),
+                            format_size(load.at("memory").get<std::uint64_t>()));
+  text += fmt::format("  Addresses: {}\n",
+                      vm.addresses.empty() ? "none reported" : sanitize_line(joined(vm.addresses)));
+  Table table({"CHECK", "KIND", "RESULT", "DETAIL"});
+  for (const ExplainReport::Check& check : report.checks) {
+    const char* agent = check.declared ? "ping" : "ping (default, alarm only)";
+    table.add({check.name, check.probe ? std::string(yaml_value(*check.probe)) : agent,
+               text_of(check.status), check.detail});
+  }
+  return text + (table.empty() ? "  Health checks: none\n" : "\n" + table.str());
+}
+
+std::string format_explanation(const Json& json) {
+  const auto report = read_report<ExplainReport>(json);
+  std::string text = format_vm_heading(report.vm, json.at("declaration"));
   for (const Notice& reason : report.reasons) text += "  " + render(reason) + "\n";
   Table table({"NODE", "ELIGIBLE", "REASON"});
   for (const ExplainReport::Candidate& candidate : report.nodes) {
@@ -228,6 +275,14 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   text += format_plan_summaries(status, colour);
   text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +
           format_vms(status, selection);
+  std::size_t changes = 0;
+  for (const VmReport& vm : status.vms) {
+    for (const auto& change : vm.definition.pending) {
+      if (++changes == 1) text += "\nPending changes:\n";
+      if (changes <= limit) text += fmt::format("  {}: {}\n", vm.name, render(change.reason));
+    }
+  }
+  text += omitted(changes, "changes");
   text += format_resources(status);
   if (!status.undeclared.empty()) {
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
@@ -248,6 +303,15 @@ Command list_command(Selectable kind) {
   const bool vms = kind == Selectable::vms;
   return {"list", vms ? "List the VMs" : "List the nodes", listing_arguments(vms),
           [vms](const Options& options) { return run_get(options, vms ? "vms" : "nodes"); }};
+}
+
+Command vm_show_command() {
+  static std::string vm;
+  return {
+      "show",
+      "Show the addresses, the load and the health checks of a VM",
+      {{.name = "name", .target = &vm, .help = "Name of the VM", .required = true}},
+      [](const Options& options) { return run_query(options, ExplainVm{vm}, format_vm_details); }};
 }
 
 Commands status_commands() {

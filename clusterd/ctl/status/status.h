@@ -15,4 +15,7 @@ namespace clusterd::ctl {
 // Returns the subcommand `list`, which does the same as `get vms` or `get nodes`.
 [[nodiscard]] Command list_command(Selectable kind);
 
+// Returns the subcommand `vm show`.
+[[nodiscard]] Command vm_show_command();
+
 }  // namespace clusterd::ctl

@@ -170,6 +170,7 @@ Commands vm_commands() {
   using Kind = VmCommandKind;
   const Commands vm{
       list_command(Selectable::vms),
+      vm_show_command(),
       vm_create_command(),
       vm_action(Scope::vm, "start", Kind::start, "Start a VM and keep it running", "--not-on",
                 "Confirm that you have verified that the VM is not running on this node"),

@@ -25,10 +25,11 @@ VmList matching_vms(const StatusReport& status, const VmFilter& filter) {
 }
 
 std::string vm_table(const VmList& vms) {
-  Table table({"VM", "STATE", "NODE", "HEALTH", "DESIRED", "REASON"});
+  Table table({"VM", "STATE", "NODE", "HEALTH", "DESIRED", "ADDRESS", "REASON"});
   for (const VmReport* vm : vms) {
     table.add({vm->name, text_of(vm->state), or_dash(vm->node), text_of(vm->health),
-               text_of(vm->desired), render(vm->reason)});
+               text_of(vm->desired), vm->addresses.empty() ? "-" : vm->addresses.front(),
+               render(vm->reason)});
   }
   return table.str();
 }

@@ -36,6 +36,7 @@
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
+#include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/notices/admin.h"
 
@@ -69,7 +70,7 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
   return std::visit(
       [&]<class T>(const T& body) -> std::optional<Notice> {
         if constexpr (OneOf<T, Hello, AmendHello, Ack, Snapshot, Ping, CopyProgress,
-                            ShareReplication, ShareLoad>) {
+                            ShareReplication, ShareLoad, ShareGuests>) {
           return std::nullopt;  // not log entries: apply() asserts that they never arrive here
         } else if constexpr (OneOf<T, SnapshotBarrier, Tick>) {
           return std::nullopt;  // they only mark a position and advance the time

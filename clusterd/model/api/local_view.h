@@ -13,6 +13,7 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/model/placement/load.h"
 #include "clusterd/model/placement/migration.h"
+#include "clusterd/model/vm/guest_details.h"
 
 namespace clusterd {
 
@@ -33,6 +34,7 @@ struct LocalView {
   std::shared_ptr<const LoadSamples> load = {};  // may be null
   bool ring_stalled = false;         // Corosync has not delivered recently; `active` is then false
   FlatSet<NodeId> unconfirmed = {};  // members of `group` that do not confirm delivery
+  SharedGuests guests = {};
 };
 
 }  // namespace clusterd

@@ -24,7 +24,11 @@ std::string_view name_of(VmStatus status) {
 
 std::string_view name_of(Health health) {
   return select_name(health, {"none", "booting", "healthy", "degraded", "suspect", "unhealthy",
-                              "unknown", "unchecked"});
+                              "unknown", "unchecked", "agent_silent"});
+}
+
+std::string_view name_of(CheckStatus status) {
+  return select_name(status, {"unknown", "passing", "failing"});
 }
 
 std::string_view name_of(Power power) {

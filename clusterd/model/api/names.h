@@ -14,6 +14,7 @@ namespace clusterd {
 [[nodiscard]] std::string_view name_of(NodeStatus status);
 [[nodiscard]] std::string_view name_of(VmStatus status);
 [[nodiscard]] std::string_view name_of(Health health);
+[[nodiscard]] std::string_view name_of(CheckStatus status);
 [[nodiscard]] std::string_view name_of(Power power);
 [[nodiscard]] std::string_view name_of(OperationKind kind);
 [[nodiscard]] std::string_view name_of(ActionKind kind);

@@ -21,6 +21,7 @@
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/inventory.h"
 #include "clusterd/model/vm/readiness.h"
@@ -161,7 +162,7 @@ struct NodeReport {
   std::vector<Storage> storages;    // those with heartbeats that the node provides
   std::string version;              // of clusterd; empty if unknown
   std::uint32_t feature_level = 0;  // the highest that the daemon supports; 0 if it is absent
-  std::optional<Notice> restart_blocked_by;  // why the daemon should not be restarted now
+  std::optional<Notice> restart_blocked_by;   // why the daemon should not be restarted now
   std::vector<ConditionReport> conditions{};  // empty unless the node is a synced member
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
@@ -270,8 +271,17 @@ struct DefinitionReport {
     std::optional<std::string> running;
     CLUSTERD_FIELDS(s.device, s.declared, s.running);
   };
-  std::vector<Difference> drift;    // changed while the VM ran; every start repeats the change
-  std::vector<Difference> pending;  // changed in the declaration; takes effect at the next start
+  // A declared change that the running VM lacks. Sizes are decimal numbers of bytes.
+  struct Pending {
+    std::string device;  // the key of the change (model/vm/reconfiguration.h)
+    std::optional<std::string> declared;
+    std::optional<std::string> running;
+    bool needs_restart = true;
+    std::optional<Notice> reason{};  // names the change, and what it waits for
+    CLUSTERD_FIELDS(s.device, s.declared, s.running, s.needs_restart, s.reason);
+  };
+  std::vector<Difference> drift;  // changed while the VM ran; every start repeats the change
+  std::vector<Pending> pending;
   std::optional<Notice> start_blocked_by;
   CLUSTERD_FIELDS(s.drift, s.pending, s.start_blocked_by);
 };
@@ -312,11 +322,13 @@ struct VmReport {
   Disks disks{};
   std::optional<ReadinessReport> readiness{};  // nullopt if the VM needs nothing that is checked
   std::optional<FirmwareReport> firmware{};    // nullopt if the VM has neither UEFI nor a TPM
+  std::optional<FirmwareReport> snapshots{};   // nullopt if it has had no snapshot or checkpoint
   std::vector<std::string> defined_on{};       // nodes that a persistent definition excludes
+  std::vector<std::string> addresses{};        // as the guest agent currently reports them
   CLUSTERD_FIELDS(s.name, s.uuid, s.desired, s.declared, s.size, s.preemptible, s.group, s.state,
                   s.node, s.health, s.priority, s.reason, s.rto, s.downtime, s.measured_downtime,
                   s.migration_progress, s.start_blocked, s.hold, s.definition, s.disks, s.readiness,
-                  s.firmware, s.defined_on);
+                  s.firmware, s.snapshots, s.defined_on, s.addresses);
 };
 
 // Returns whether the VM should run, but stays off because its guest has powered itself off.
@@ -514,6 +526,15 @@ struct ExplainReport {
   };
   std::vector<Candidate> nodes;
   std::vector<HistoryEvent> history;  // the latest events of the VM
+  std::optional<MeasuredUse> load{};  // nullopt without a fresh sample from the VM's node
+  struct Check {
+    std::string name;
+    std::optional<ProbeKind> probe;  // nullopt for the guest agent check
+    bool declared = true;            // false for the default check
+    CheckStatus status = CheckStatus::unknown;
+    std::string detail{};
+  };
+  std::vector<Check> checks{};
 };
 
 }  // namespace clusterd

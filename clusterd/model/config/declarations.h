@@ -414,6 +414,10 @@ struct HealthPolicy {
   // An address that the guest agent reports is probed only if it is in one of these networks (CIDR
   // notation). An empty list allows every network.
   std::vector<std::string> networks;
+  // Without declared checks, a guest agent that has responded once is pinged. If it then stays
+  // silent for this long, an alarm is raised, and nothing else happens.
+  bool default_check = true;
+  Duration default_alarm_after{300000};
 
   CLUSTERD_KEYS(Key("boot_grace", s.boot_grace, as::kDelay), Key("guest_agent", s.guest_agent),
                 Key("probes", s.probes, schema::Format().items(64)),
@@ -421,8 +425,11 @@ struct HealthPolicy {
                 Key("repair.command", s.repair, as::kCommand),
                 Key("repair.timeout", s.repair_timeout, as::kTimeout),
                 Key("networks", s.networks, as::kNetwork.items(limits::kHealthNetworks)),
+                Key("default_check.enabled", s.default_check),
+                Key("default_check.alarm_after", s.default_alarm_after,
+                    as::duration(Duration(10000))),
                 Key("memory_dump", s.memory_dump, as::kDelay));
-  static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 8 : 9; }
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 10 : 11; }
   friend bool operator==(const HealthPolicy&, const HealthPolicy&) = default;
 };
 
@@ -514,11 +521,13 @@ struct DomainFacts {
   DomainCpu cpu;
   Signatures signatures{};
   bool firmware_state = false;  // it has UEFI variables or an emulated TPM (model/vm/firmware.h)
+  // Digests of the XML that the signatures do not cover, by device key and for kDomainKey.
+  SharedMap<std::string, Digest> settings{};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.uuid, s.xml, s.size, s.machine, s.devices, s.needs, s.virt_type, s.cpu, s.signatures,
-      s.firmware_state);
+      s.firmware_state, s.settings);
   }
   friend bool operator==(const DomainFacts&, const DomainFacts&) = default;
 };
@@ -527,9 +536,10 @@ struct VmDeclaration {
   std::string profile;  // empty: none
   DomainFacts domain;   // in YAML, the path of the XML file
   VmPolicy policy;
+  std::map<std::string, std::uint64_t> disk_sizes{};  // the minimum bytes, by the disk's target
 
-  CLUSTERD_KEYS(Key("profile", s.profile, as::kName), Key("domain", s.domain),
-                Inline("", s.policy));
+  CLUSTERD_KEYS(Key("profile", s.profile, as::kName), Key("domain", s.domain), Inline("", s.policy),
+                Key("disk_sizes", s.disk_sizes, as::size(1ULL << 20, 1ULL << 50).items(256)));
   friend bool operator==(const VmDeclaration&, const VmDeclaration&) = default;
 };
 

@@ -25,6 +25,8 @@ HealthPolicy filter_health(const HealthPolicy& foreign, const HealthPolicy& trus
   HealthPolicy health;
   health.boot_grace = foreign.boot_grace;
   health.guest_agent = foreign.guest_agent;
+  health.default_check = foreign.default_check;
+  health.default_alarm_after = foreign.default_alarm_after;
   health.on_unhealthy = foreign.on_unhealthy;
   health.repair = foreign.repair;
   health.repair_timeout = foreign.repair_timeout;

@@ -56,7 +56,7 @@ struct GuestChecked {
 };
 
 // A guest rebooted, or was reset by its watchdog, within the same QEMU process. It is also the log
-// entry for a guest that is not watched; the health status of a watched guest shows its reboots.
+// entry for a guest without declared checks; the health status of the others shows their reboots.
 struct GuestRebooted {
   VmId vm;
   std::string reason;
@@ -90,6 +90,29 @@ struct WatchGuest {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.vm, s.name, s.watch, s.policy);
+  }
+};
+
+// Requests GuestAddressesChanged events for the rest of a watch.
+struct TrackGuestAddresses {
+  VmId vm;
+  std::uint64_t watch = 0;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.watch);
+  }
+};
+
+// The IP addresses that a guest agent reports. The list is empty if they are no longer known.
+struct GuestAddressesChanged {
+  VmId vm;
+  std::uint64_t watch = 0;
+  std::vector<std::string> addresses;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm, s.watch, s.addresses);
   }
 };
 

@@ -88,10 +88,13 @@ struct ObservedState {
   std::optional<Notice> health_reason;  // which check failed, and how
   std::set<std::string> passed_checks;  // since the guest booted
   bool migrating_out = false;           // an external migration is in progress (model/vm/hold.h)
+  // `agent` has been set since this start. A migration or a restart of the daemon resets only that.
+  bool had_agent = false;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.at, s.health, s.health_reason, s.passed_checks, s.migrating_out);
+    f(s.state, s.agent, s.at, s.health, s.health_reason, s.passed_checks, s.migrating_out,
+      s.had_agent);
   }
   friend bool operator==(const ObservedState&, const ObservedState&) = default;
 };
@@ -233,9 +236,9 @@ struct DispatchStart {
   Generation generation;
   std::string xml;      // as declared; the hypervisor adds metadata and creates a transient domain
   Duration timeout{0};  // after this time the outcome is unknown
-  FirmwareFiles firmware{};  // restored first; the start fails if that is impossible
-  DeviceChanges changes{};   // the hypervisor applies them to `xml`
-  bool instant = false;      // the guest boots from the overlays of an instant restore
+  FirmwareFiles firmware{};       // restored first; the start fails if that is impossible
+  DeviceChanges changes{};        // the hypervisor applies them to `xml`
+  bool instant = false;           // the guest boots from the overlays of an instant restore
   ChangeRecord changed_blocks{};  // from the last stop
 
   template <class Self, class F>

@@ -42,7 +42,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     watchdog       The YAML of fencing.watchdog. Nodes then self-fence and have no fence devices.
     vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
     preemptible    The names of VMs that may be stopped to make room.
-    health         {VM: YAML of its health section}. Other VMs have no health checks.
+    health         {VM: YAML of its health section}. Other VMs have only the default check.
     hardware       {VM: fields of Guest}.
     keys           {VM: additional YAML for that VM}.
     timers         The YAML of cluster.timers.

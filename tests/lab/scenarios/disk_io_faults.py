@@ -48,7 +48,7 @@ def body(scenario):
         ceph.command("auth", "caps", "client.weak", "mon", "profile rbd", "osd", "profile rbd")
         cluster.node("n3").run(["virsh", "destroy", "vm1"])
         witness.records.wait_write("vm1", new_boot=True, deadline=DEADLINE)
-        wait_until(lambda: all(vm["health"] == "unchecked" for vm in vms(cluster, "n2").values()),
+        wait_until(lambda: all(vm["health"] != "unhealthy" for vm in vms(cluster, "n2").values()),
                    DEADLINE, "neither guest is unhealthy", 0.5)
         history = events(cluster, "n2")
         expect(has(history, "disk_io_restored", vm="vm2"), "the history has the recovery")

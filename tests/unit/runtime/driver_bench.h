@@ -64,6 +64,7 @@ struct BenchHypervisor final : Hypervisor {
   void stop(const DispatchStop&) override {}
   void skip_shutdown(const SkipShutdown&) override {}
   void resume(const ResumeGuest&) override {}
+  void reconfigure(const DispatchReconfiguration&) override {}
   void migrate(const DispatchMigration&) override {}
   void cancel(const CancelMigration&) override {}
   void finish_migration(const FinishMigration&) override {}
@@ -93,6 +94,7 @@ struct BenchFencer final : Fencer {
 
 struct BenchProber final : Prober {
   void watch(const WatchGuest&) override {}
+  void track_addresses(const TrackGuestAddresses&) override {}
   void unwatch(const UnwatchGuest&) override {}
   void repair(const RepairGuest&) override {}
   void run(const RunInGuest&) override {}

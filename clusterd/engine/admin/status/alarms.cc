@@ -14,6 +14,7 @@
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/resources/resource_status.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/health.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/status.h"
@@ -77,6 +78,7 @@ void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
   if (vm.state == VmStatus::running && vm.health == Health::unhealthy) {
     alarms.push_back(notice::alarm_vm_unhealthy(vm.name, vm.reason));
   }
+  if (vm.health == Health::agent_silent) alarms.push_back(notice::alarm_vm_agent_silent(vm.name));
 }
 
 // Three reboots within an hour are more than an administrator normally causes.

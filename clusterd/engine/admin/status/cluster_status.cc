@@ -6,6 +6,7 @@
 #include "clusterd/engine/admin/status/alarms.h"
 #include "clusterd/engine/admin/status/backup_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/status/guest_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
 #include "clusterd/engine/admin/status/vm_status.h"
@@ -192,6 +193,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   report.vm = report_vm(state, local, id, outlook, now);
   report.vm.readiness = ReadyNodes(state, now).report(vm);
   mark_if_stale(state, local, report.vm);
+  explain_guest(state, local, id, now, report);
   std::vector<Notice>& reasons = report.reasons;
   if (!local.active) reasons.push_back(notice::explain_not_synced(local.waiting));
   if (report.vm.reason) reasons.push_back(*report.vm.reason);

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
+#include "clusterd/engine/admin/status/guest_status.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/data/restore/restore_status.h"
@@ -18,8 +19,10 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
+#include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
 #include "clusterd/notices/status.h"
@@ -364,16 +367,6 @@ Notice operation_cause(const ClusterState& state, const VmState& vm, const VmOpe
   return cause_notice(operation.cause, operation.kind);
 }
 
-std::optional<Notice> pending_resize(const ClusterState& state, const VmState& vm) {
-  const VmDeclaration* declaration = vm_declaration(state, vm);
-  const Resources& current = vm.definition.started_with;
-  if (declaration == nullptr || current == Resources{} || !active_on(vm)) return std::nullopt;
-  const Resources& next = effective_domain(vm, *declaration).size;
-  if (current == next) return std::nullopt;
-  return notice::vm_resize_pending(notice::vm_size(Bytes{current.memory}, current.vcpus),
-                                   notice::vm_size(Bytes{next.memory}, next.vcpus));
-}
-
 VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId& id,
                    VmOutlook& outlook, ClusterTime now) {
   const VmState& vm = state.vms.at(id);
@@ -403,13 +396,20 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
     report.node = node_name(state, host->node);
     if (report.state == VmStatus::running && !report.reason) {
       report.reason = guest_problem(state, id, vm, *host, outlook.health);
-      if (!report.reason) report.reason = pending_resize(state, vm);
     }
   } else if (!vm.holders.empty()) {
     report.node = node_name(state, vm.holders.begin()->first.node);
   }
   report_progress(local, id, vm, report);
   report.definition = report_definition(state, id);
+  report.definition.pending = report_pending_changes(state, id);
+  std::vector<std::string> waiting;
+  for (const auto& change : report.definition.pending) {
+    if (change.needs_restart) waiting.push_back(change.device);
+  }
+  if (report.state == VmStatus::running && !report.reason && !waiting.empty()) {
+    report.reason = notice::vm_changes_need_restart(waiting);
+  }
   if (const auto restore = restore_progress(state, id, now)) {
     report.reason = join_reasons(*restore, report.reason);
     // A restore that takes its course is no reason for an alarm.
@@ -417,6 +417,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   }
   report_firmware(state, id, report);
   report_disks(state, id, now, report);
+  report_guest(state, local, id, report);
   return report;
 }
 

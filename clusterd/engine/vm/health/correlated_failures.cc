@@ -45,6 +45,7 @@ void count_guest(Guests& guests, const ClusterState& state, const VmState& vm,
   switch (observed.health) {
     case Health::none:
     case Health::unchecked:
+    case Health::agent_silent:
     case Health::booting:
     case Health::unknown:
       return;

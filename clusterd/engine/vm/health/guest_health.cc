@@ -75,6 +75,7 @@ int severity(Health health) {
   switch (health) {
     case Health::none:
     case Health::unchecked:
+    case Health::agent_silent:
       return 0;
     case Health::healthy:
       return 1;
@@ -92,7 +93,48 @@ int severity(Health health) {
   return 0;
 }
 
+CheckStatus check_status(const CheckState& state) {
+  if (!state.last || state.last == CheckOutcome::unknown) return CheckStatus::unknown;
+  return state.last == CheckOutcome::passed ? CheckStatus::passing : CheckStatus::failing;
+}
+
+// An agent also stops responding while its guest shuts down or reboots, so the failures below the
+// threshold are not even a suspicion.
+Health default_health(const GuestAgentCheck& check, const CheckState& state) {
+  if (state.last == CheckOutcome::passed) return Health::healthy;
+  return state.failures >= check.failure_threshold ? Health::agent_silent : Health::none;
+}
+
 }  // namespace
+
+// Counting failures instead of time leaves out the periods without results, such as a freeze.
+std::optional<HealthPolicy> default_policy(const HealthPolicy& declared) {
+  if (!declared.default_check) return std::nullopt;
+  const Duration silence = declared.default_alarm_after;
+  GuestAgentCheck check;
+  check.timeout = Duration(3000);  // a hung guest occupies a thread of libvirt for this long
+  check.interval = std::clamp(silence / 10, Duration(1000), Duration(30000));
+  const auto intervals = (silence + check.interval - Duration(1)) / check.interval;
+  check.failure_threshold = static_cast<std::uint32_t>(intervals) + 1;
+  HealthPolicy policy;
+  policy.guest_agent = check;
+  policy.on_unhealthy = OnUnhealthy::alert;
+  return policy;
+}
+
+GuestDetails guest_details(const GuestWatch& watch, Generation generation) {
+  GuestDetails details;
+  for (const auto& [name, state] : watch.checks) {
+    if (state.last) details.checks[name] = {check_status(state), state.detail};
+    if (watch.is_default) details.default_health = default_health(*watch.policy.guest_agent, state);
+  }
+  if (details.checks.empty()) return {};
+  details.generation = generation;
+  const auto agent = details.checks.find(kAgentCheck);
+  const bool silent = agent != details.checks.end() && agent->second.status == CheckStatus::failing;
+  if (watch.addresses && !silent) details.addresses = *watch.addresses;
+  return details;
+}
 
 bool is_same_check(const std::string& name, const HealthPolicy& one, const HealthPolicy& other) {
   if (name == kAgentCheck) return one.guest_agent && other.guest_agent;
@@ -121,7 +163,7 @@ void record_check(GuestWatch& watch, const GuestChecked& result) {
       state.detail.clear();
       break;
     case CheckOutcome::busy:
-      state.failures = state.has_passed ? 0 : state.failures + 1;
+      state.failures = state.has_passed && !watch.is_default ? 0 : state.failures + 1;
       break;
     case CheckOutcome::failed:
       state.detail = result.detail;
@@ -138,6 +180,7 @@ void record_reboot(GuestWatch& watch, Instant now) {
   watch.silent_boots = passed_checks(watch).empty() ? watch.silent_boots + 1 : 0;
   if (!is_in_reboot_loop(watch)) watch.since = now;
   watch.checks.clear();
+  watch.addresses.reset();
   if (watch.repair == RepairAttempt::running)
     watch.repair = RepairAttempt::tried;  // the reboot ended it
 }

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "clusterd/model/outcome.h"
+#include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/health.h"
 
 namespace clusterd {
@@ -61,13 +62,22 @@ struct GuestWatch {
   Instant healthy_since;           // valid while the status is healthy
   std::uint32_t silent_boots = 0;  // consecutive boots in which no check passed
   Instant next_evaluation;         // the last timer that HealthMonitor has set
+  bool is_default = false;         // `policy` is from default_policy(), and `status` is unused
+  std::optional<std::vector<std::string>> addresses;  // nullopt until they are tracked
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.number, s.name, s.policy, s.since, s.checks, s.inherited, s.status, s.repair,
-      s.healthy_since, s.silent_boots, s.next_evaluation);
+      s.healthy_since, s.silent_boots, s.next_evaluation, s.is_default, s.addresses);
   }
 };
+
+// Returns the policy that runs the default check of `declared`, which must have no checks itself.
+// Returns nullopt if that check is disabled.
+[[nodiscard]] std::optional<HealthPolicy> default_policy(const HealthPolicy& declared);
+
+// Returns what the reports show about the guest. It is empty until a check has a result.
+[[nodiscard]] GuestDetails guest_details(const GuestWatch& watch, Generation generation);
 
 // Returns true if both policies have the check `name`, and it tests the same thing in both.
 [[nodiscard]] bool is_same_check(const std::string& name, const HealthPolicy& one,

@@ -16,12 +16,29 @@ bool is_cached_as_running(const DomainCache& domains, const VmId& vm) {
   return domain != nullptr && domain->state == DomainState::running;
 }
 
+// Returns nullopt if the guest gets no default check. It must have no declared checks.
+std::optional<HealthPolicy> default_policy_of(const ClusterState& state,
+                                              const ReplicaIndex::Vm& vm) {
+  if (vm.held == nullptr || !vm.held->had_agent) return std::nullopt;
+  const VmDeclaration* declaration = vm_declaration(state, *vm.state);
+  if (declaration == nullptr) return std::nullopt;
+  const HealthPolicy* declared = effective_value(state.config, *declaration, &VmPolicy::health);
+  return default_policy(declared != nullptr ? *declared : HealthPolicy{});
+}
+
 }  // namespace
 
 void HealthMonitor::on(StepContext&, const GuestChecked& event) {
   const auto found = watches_.find(event.vm);
   if (found == watches_.end() || found->second.number != event.watch) return;
   record_check(found->second, event);
+  due_.add(event.vm);
+}
+
+void HealthMonitor::on(StepContext&, const GuestAddressesChanged& event) {
+  const auto found = watches_.find(event.vm);
+  if (found == watches_.end() || found->second.number != event.watch) return;
+  found->second.addresses = event.addresses;
   due_.add(event.vm);
 }
 
@@ -41,16 +58,17 @@ void HealthMonitor::on(StepContext& context, const GuestRepaired& event) {
 void HealthMonitor::on(StepContext& context, const GuestRebooted& event) {
   const auto found = watches_.find(event.vm);
   // The health status shows the reboot of a guest only if a check has passed since the last one.
-  const bool is_shown = found != watches_.end() && !passed_checks(found->second).empty();
+  const bool is_shown = find_watch(event.vm) != nullptr && !passed_checks(found->second).empty();
   if (is_new_reboot(context, event.vm) && !is_shown) context.propose(event);
   if (found == watches_.end()) return;
   GuestWatch& watch = found->second;
   watch.number = next_watch_++;  // discards the results of checks that began before the reboot
   record_reboot(watch, context.now());
   due_.add(event.vm);
+  context.emit(WatchGuest{event.vm, watch.name, watch.number, watch.policy});
+  if (watch.is_default) return;
   std::string& reason = reboot_reasons_[event.vm];
   if (!event.reason.empty()) reason = event.reason;
-  context.emit(WatchGuest{event.vm, watch.name, watch.number, watch.policy});
 }
 
 // One reboot causes several events, and a guest must not be able to flood the log. The entry is not
@@ -99,7 +117,8 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
     const ReplicaIndex::Vm row = ReplicaIndex::row(id, vm, context.self_boot());
     began = update_watch(context, row, has_begun) || began;
     if (const auto watch = watches_.find(id); watch != watches_.end()) {
-      evaluate(context, id, watch->second);
+      if (!watch->second.is_default) evaluate(context, id, watch->second);
+      share_details(context, row, watch->second);
     }
     resume_if_paused(context, row);
   });
@@ -110,12 +129,13 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
     }
   }
   if (!timers_.empty()) context.wake_at(timers_.begin()->first);
+  exchange_.reconcile(context);
   return own;
 }
 
 const GuestWatch* HealthMonitor::find_watch(const VmId& vm) const {
   const auto found = watches_.find(vm);
-  return found == watches_.end() ? nullptr : &found->second;
+  return found == watches_.end() || found->second.is_default ? nullptr : &found->second;
 }
 
 bool HealthMonitor::is_resuming(const VmId& vm) const {
@@ -168,15 +188,20 @@ DiagnosticsRequest HealthMonitor::diagnostics(const VmId& id, const VmState& vm)
 bool HealthMonitor::update_watch(StepContext& context, const ReplicaIndex::Vm& vm,
                                  const HasBegun& has_begun) {
   const HealthPolicy* policy = vm.held ? health_policy(context.state(), *vm.state) : nullptr;
+  const auto by_default = policy == nullptr ? default_policy_of(context.state(), vm) : std::nullopt;
+  const bool is_default = by_default.has_value();
+  if (is_default) policy = &*by_default;
   if (policy == nullptr || !should_watch(vm, has_begun)) {
     end_watch(context, vm.id);
     return false;
   }
   if (vm.state->operation) due_.add(vm.id);  // the watch ends when this node begins the stop
-  const GuestWatch* watch = find_watch(vm.id);
-  if (watch != nullptr && watch->policy == *policy) return false;
+  const auto found = watches_.find(vm.id);
+  const GuestWatch* watch = found == watches_.end() ? nullptr : &found->second;
+  if (watch != nullptr && watch->policy == *policy && watch->is_default == is_default) return false;
   // A copy, because the watch is overwritten.
-  begin_watch(context, vm, *policy, HealthPolicy(watch != nullptr ? watch->policy : *policy));
+  begin_watch(context, vm, *policy, HealthPolicy(watch != nullptr ? watch->policy : *policy),
+              is_default);
   return true;
 }
 
@@ -184,6 +209,7 @@ void HealthMonitor::end_watch(StepContext& context, const VmId& id) {
   const auto watch = watches_.extract(id);
   if (!watch) return;
   timers_.erase({watch.mapped().next_evaluation, id});
+  exchange_.set(id, {});
   context.emit(UnwatchGuest{id});
 }
 
@@ -200,19 +226,30 @@ bool HealthMonitor::should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has
 
 // `before` is the policy under which the guest's checks have passed so far.
 void HealthMonitor::begin_watch(StepContext& context, const ReplicaIndex::Vm& vm,
-                                const HealthPolicy& policy, const HealthPolicy& before) {
+                                const HealthPolicy& policy, const HealthPolicy& before,
+                                bool is_default) {
   GuestWatch& watch = watches_[vm.id];
   timers_.erase({watch.next_evaluation, vm.id});
   watch = GuestWatch{};
   watch.number = next_watch_++;
   watch.name = vm.state->name;
   watch.policy = policy;
+  watch.is_default = is_default;
   watch.since = context.now();
   watch.status = watch.inherited = HealthStatus{vm.held->health, vm.held->health_reason};
   for (const std::string& name : vm.held->passed_checks) {
     if (is_same_check(name, before, watch.policy)) watch.checks[name].has_passed = true;
   }
   context.emit(WatchGuest{vm.id, watch.name, watch.number, watch.policy});
+}
+
+void HealthMonitor::share_details(StepContext& context, const ReplicaIndex::Vm& vm,
+                                  GuestWatch& watch) {
+  if (vm.held->had_agent && !watch.addresses) {
+    watch.addresses.emplace();
+    context.emit(TrackGuestAddresses{vm.id, watch.number});
+  }
+  exchange_.set(vm.id, guest_details(watch, vm.state->generation));
 }
 
 void HealthMonitor::evaluate(StepContext& context, const VmId& id, GuestWatch& watch) {

@@ -1,6 +1,9 @@
 // HealthMonitor watches the guests that run on this node. It starts and stops their checks, derives
 // their health, runs the policy's `repair` command before the cluster restarts a guest, and resumes
 // guests that an I/O error has paused (docs/decisions/0014).
+//
+// A guest without declared checks gets the default check once its agent has responded. Its results
+// go only to GuestExchange, so no decision can depend on them (docs/decisions/0112).
 #pragma once
 
 #include <cstdint>
@@ -12,6 +15,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/step_context.h"
+#include "clusterd/engine/vm/health/guest_exchange.h"
 #include "clusterd/engine/vm/health/guest_health.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 
@@ -28,12 +32,18 @@ class HealthMonitor {
   void on(StepContext& context, const GuestRepaired& event);
   void on(StepContext& context, const GuestRebooted& event);
   void on(StepContext& context, const GuestResumed& event);
+  void on(StepContext& context, const GuestAddressesChanged& event);
+  void on(StepContext& context, NodeId sender, const Message& message, const ShareGuests& body) {
+    exchange_.on(context, sender, message, body);
+  }
   // Returns the guests that it has examined for a reason of its own, such as a check or a timer.
   // `changed` must contain the VMs that have changed in the replica or in the domain cache.
   [[nodiscard]] VmScope reconcile(StepContext& context, const VmScope& changed,
                                   const HasBegun& has_begun);
 
-  // Returns nullptr if the guest is not watched.
+  // Returns the details that the nodes have shared about their guests.
+  [[nodiscard]] SharedGuests shared_guests() const { return exchange_.received(); }
+  // Returns nullptr unless the guest is watched under a declared policy.
   [[nodiscard]] const GuestWatch* find_watch(const VmId& vm) const;
   // Returns whether a ResumeGuest for the VM has no reply yet.
   [[nodiscard]] bool is_resuming(const VmId& vm) const;
@@ -53,7 +63,7 @@ class HealthMonitor {
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_, s.logged_reboots_,
-      s.paused_, s.due_);
+      s.paused_, s.due_, s.exchange_);
   }
 
  private:
@@ -77,7 +87,8 @@ class HealthMonitor {
   void end_watch(StepContext& context, const VmId& id);
   [[nodiscard]] bool should_watch(const ReplicaIndex::Vm& vm, const HasBegun& has_begun) const;
   void begin_watch(StepContext& context, const ReplicaIndex::Vm& vm, const HealthPolicy& policy,
-                   const HealthPolicy& before);
+                   const HealthPolicy& before, bool is_default);
+  void share_details(StepContext& context, const ReplicaIndex::Vm& vm, GuestWatch& watch);
   void evaluate(StepContext& context, const VmId& id, GuestWatch& watch);
   void resume_if_paused(StepContext& context, const ReplicaIndex::Vm& row);
   static void resume(StepContext& context, const VmId& id, PausedGuest& guest);
@@ -93,6 +104,7 @@ class HealthMonitor {
   // To be examined in the next round: an event concerned them, or they wait for something that is
   // not a change of their own, such as quorum.
   VmScope due_;
+  GuestExchange exchange_;
 };
 
 }  // namespace clusterd

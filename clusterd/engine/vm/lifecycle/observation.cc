@@ -5,6 +5,7 @@
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/repeated_pause.h"
 #include "clusterd/notices/vm.h"
@@ -73,6 +74,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
   const bool is_copy = vm.operation && migrates_to(*vm.operation, host);
   if (observed.state != DomainState::absent && !is_copy) vm.disks.changed_blocks.clear();
   ObservedState& current = vm.holders[host];
+  observed.had_agent = current.had_agent || observed.agent;
   const bool health_changed = current.health != observed.health;
   if (health_changed) update_correlated_failures(state, id, host, Moment::before_a_change);
   const ObservedState before = std::exchange(current, std::move(observed));
@@ -81,6 +83,11 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
     const bool recorded = !is_repeated_pause(state, id, before.state, current.state);
     if (current.state == DomainState::running) {
       mark_running(state, id, vm, host);
+      // A new QEMU may come from the revert to a snapshot, which has the earlier disk sizes.
+      if (!is_active(before.state) && !vm.live.disk_sizes.empty()) {
+        vm.live.disk_sizes.clear();
+        update_pending_changes(state, vm);
+      }
       if (recorded) {
         record(state, EventKind::vm_running, host.node, id, notice::vm_running(vm.name, node));
       }

@@ -7,6 +7,7 @@
 #include <fstream>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/vm/guest_details.h"
 #include "tests/support/temporary_folder.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
 
@@ -350,6 +351,61 @@ TEST_CASE("probes: a repair runs the policy's command in the guest") {
   CHECK_FALSE(bench.sink.repaired().back().ok);
   CHECK(bench.sink.repaired().back().detail == "exit code 1: no");
   CHECK(bench.read(&Guest::begun) == 2);
+}
+
+TEST_CASE("probes: tracked addresses are parsed, bounded, posted once and withdrawn") {
+  std::vector<std::string> reported{"\x1b[2J", "2001:DB8:0::1", "2001:db8::1", "010.0.0.1"};
+  for (int i = 0; i < 200; ++i) reported.push_back("192.0.2." + std::to_string(i));
+  std::vector<std::vector<std::string>> posted;
+  std::atomic<int> count = 0;
+  Bench bench;
+  bench.agent.on_addresses = [&](VmId) { return reported; };
+  bench.sink.on_post = [&](const ProberEvent& event) {
+    if (const auto* changed = std::get_if<GuestAddressesChanged>(&event)) {
+      posted.push_back(changed->addresses);
+      ++count;
+    }
+  };
+  bench.start();
+  bench.prober->watch(agent_request(vm(1)));
+  bench.prober->track_addresses({vm(1), 1});
+  REQUIRE(eventually([&] { return bench.agent.lookups >= 3; }));
+  const auto fail_with = [&](const libvirt::AgentFailure& failure) {
+    bench.agent.change(
+        [&](FakeAgent& agent) { agent.on_ping = [failure](VmId) { return failure; }; });
+    const int pings = bench.agent.pinged(vm(1));
+    REQUIRE(eventually([&] { return bench.agent.pinged(vm(1)) > pings + 10; }));
+  };
+  fail_with(frozen());
+  CHECK(count == 1);
+  const int lookups = bench.agent.lookups;
+  fail_with(unresponsive());
+  CHECK(bench.agent.lookups == lookups);
+  bench.prober.reset();
+  REQUIRE(posted.size() == 2);
+  CHECK(posted[0].size() == kMaxGuestAddresses);
+  CHECK(posted[0].at(0) == "2001:db8::1");
+  CHECK(posted[0].at(1) == "192.0.2.0");
+  CHECK(posted[1].empty());
+}
+
+TEST_CASE("probes: only two pings that can merely raise an alarm wait for hung agents") {
+  Server server(nullptr);
+  Bench bench;
+  bench.agent.on_ping = [](VmId) { return unresponsive(); };
+  bench.start();
+  for (unsigned n = 1; n <= 8; ++n) {
+    WatchGuest request = agent_request(vm(n));
+    request.policy.guest_agent->timeout = 1h;
+    if (n > 1) request.policy.on_unhealthy = OnUnhealthy::alert;
+    bench.prober->watch(request);
+    CHECK(bench.sink.first(vm(n)).outcome == CheckOutcome::failed);
+  }
+  bench.agent.change([](FakeAgent& agent) { agent.on_ping = nullptr; });
+  // This probe counts ten intervals.
+  bench.prober->watch(watch_request(vm(9), 1, {probe(ProbeKind::tcp, server.port)}));
+  REQUIRE(eventually([&] { return server.served >= 10; }));
+  bench.agent.change([](FakeAgent& agent) { CHECK(agent.kept.size() == 3); });
 }
 
 TEST_CASE("probes: a command runs in a guest that is not watched") {

@@ -74,4 +74,43 @@ TEST_CASE_METHOD(HealthBench,
   CHECK(only<ResumeGuest>().vm == web);
 }
 
+TEST_CASE_METHOD(HealthBench, "health monitor: the default check needs an agent, and is private") {
+  cluster.declaration("web").policy.health.reset();
+  observe(domains, DomainState::running);
+  ObservedState& held = web_state().holders.begin()->second;
+  held.had_agent = false;
+  reconcile();
+  CHECK(none<WatchGuest>());
+  held.had_agent = true;
+  reconcile();
+  CHECK(only<TrackGuestAddresses>().watch == only<WatchGuest>().watch);
+  CHECK(monitor.find_watch(web) == nullptr);
+}
+
+TEST_CASE_METHOD(HealthBench, "guest exchange: only changes are sent, and at a limited rate") {
+  GuestExchange exchange;
+  const auto report = [&](const std::string& address, Duration after) {
+    next_step(after);
+    exchange.set(web, {Generation(1), {address}, {}, Health::healthy});
+    exchange.reconcile(*this);
+  };
+  const auto deliver = [&] {
+    const ShareGuests sent = only<ShareGuests>();
+    exchange.on(*this, self().node, Message{epoch(), self().incarnation, {}, sent}, sent);
+    return exchange.received().at(self().node)->guests.at(web).addresses.at(0);
+  };
+  report("192.0.2.1", 0s);
+  CHECK(deliver() == "192.0.2.1");
+  for (int i = 2; i < 100; ++i) {
+    report("192.0.2." + std::to_string(i), 10ms);
+    CHECK(none<ShareGuests>());
+  }
+  report("192.0.2.99", kGuestShareInterval);
+  CHECK_FALSE(only<ShareGuests>().complete);
+  report("192.0.2.99", kGuestShareInterval);  // the previous message was lost
+  CHECK(deliver() == "192.0.2.99");
+  report("192.0.2.99", 1h);
+  CHECK(none<ShareGuests>());
+}
+
 }  // namespace health_monitor_test
