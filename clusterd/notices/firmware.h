@@ -1,4 +1,5 @@
-// Notices about UEFI variables and TPM state, and about persistent definitions of cluster VMs.
+// Notices about UEFI variables and TPM state, libvirt's snapshots, and persistent definitions of
+// cluster VMs.
 #pragma once
 
 #include "clusterd/base/notice.h"
@@ -17,6 +18,8 @@ CLUSTERD_NOTICE(firmware_no_room, (allowance),
                 "it is larger than {allowance}, and other VMs use all the space for larger states");
 CLUSTERD_NOTICE(firmware_key_missing_on, (nodes),
                 "it is encrypted with a key that is missing on {nodes}");
+CLUSTERD_NOTICE(snapshots_no_room, (limit),
+                "the metadata of all VMs exceeds {limit}; delete snapshots or checkpoints");
 CLUSTERD_NOTICE(explain_firmware, (reason),
                 "its UEFI variables or TPM state may be lost in a failover: {reason}");
 
@@ -26,6 +29,12 @@ CLUSTERD_NOTICE(firmware_not_replicated, (vm, reason),
 CLUSTERD_NOTICE(firmware_outdated, (vm, node, previous),
                 "{vm} may be running on {node} with outdated UEFI variables or TPM state, because "
                 "{previous} could not replicate them. The files on {previous} are kept");
+CLUSTERD_NOTICE(snapshots_not_replicated, (vm, reason),
+                "The snapshots and checkpoints of {vm} cannot follow it through a stop or to "
+                "another node: {reason}");
+CLUSTERD_NOTICE(snapshots_outdated, (vm, reason),
+                "libvirt's list of the snapshots and checkpoints of {vm} may be outdated: "
+                "{reason}");
 CLUSTERD_NOTICE(vm_defined_on_node, (vm, node, domain),
                 "{vm} cannot start on {node}, because libvirt there has a persistent definition "
                 "with its UUID or name. Run `virsh undefine --managed-save --keep-nvram --keep-tpm "

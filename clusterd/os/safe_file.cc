@@ -92,7 +92,8 @@ Result<FileContent> read_once(const Descriptor& file, const std::string& path) {
   const auto size = static_cast<std::size_t>(status.st_size);
   if (size > kMaxStableFile) return Error{path + " is too large"};
   FileContent content{std::string(size, '\0'),
-                      status.st_mtim.tv_sec * 1'000'000'000LL + status.st_mtim.tv_nsec};
+                      status.st_mtim.tv_sec * 1'000'000'000LL + status.st_mtim.tv_nsec,
+                      status.st_uid};
   for (std::size_t done = 0; done < size;) {
     const ssize_t got =
         ::pread(file.get(), content.bytes.data() + done, size - done, static_cast<off_t>(done));

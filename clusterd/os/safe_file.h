@@ -20,6 +20,7 @@ inline constexpr std::size_t kMaxStableFile = 64U << 20;
 struct FileContent {
   std::string bytes;
   std::int64_t modified = 0;  // nanoseconds since 1970
+  uid_t owner = 0;
 };
 
 // Returns the content that the file had at one instant, after syncing it to disk, or nullopt if the

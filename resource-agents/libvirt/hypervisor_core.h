@@ -38,6 +38,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
         diagnostics(options.state_dir, options.diagnostics_size),
         firmware(options.firmware, options.state_dir, [this](const auto& line) { log(line); }),
         firmware_watch(firmware, outbox),
+        snapshots(options.run_dir, firmware, outbox, [this](const auto& line) { log(line); }),
         pool(
             [this] {
               return std::make_unique<Session>(options.uri, calls, options.state_dir,
@@ -69,8 +70,8 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
     const auto core = shared_from_this();
     pool.submit({kind, request.vm, until,
                  [core, request, until, execute, set_name](Session& session, Ticket& ticket) {
-                   const OperationContext context{core->grants, core->stops, core->agents, ticket,
-                                                  core->firmware};
+                   const OperationContext context{core->grants, core->stops,    core->agents,
+                                                  ticket,       core->firmware, core->snapshots};
                    const auto run = [&] { return execute(session, context, request, until); };
                    const auto& carrier = core->options.change_carrier;
                    VmOperationEnded ended = carrier ? carrier->around(request, run) : run();
@@ -143,6 +144,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
   FirmwareStore firmware;
   FirmwareWatch firmware_watch;
+  SnapshotStore snapshots;
   WorkerPool pool;
   std::unique_ptr<StatusFileWatcher> status_files;
   std::unique_ptr<EventLoop> loop;

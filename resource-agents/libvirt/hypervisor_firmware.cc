@@ -1,4 +1,4 @@
-// The calls of LibvirtHypervisor that concern UEFI variables and TPM state.
+// The calls of LibvirtHypervisor that concern UEFI variables, TPM state and snapshot metadata.
 #include <fmt/core.h>
 
 #include "resource-agents/libvirt/hypervisor_core.h"
@@ -8,6 +8,8 @@ namespace {
 
 // The report that a VM has stopped waits for a capture, so this time can delay a restart.
 constexpr Duration kCaptureTimeout{3000};
+// Nothing waits for the capture that defines snapshots, in which libvirt may wait 30 s for a job.
+constexpr Duration kDefineSnapshotsTimeout{120000};
 
 // Returns the live XML of the domain, which names the files that libvirt has chosen. Returns an
 // empty text if the domain has just been removed.
@@ -26,6 +28,7 @@ Result<std::string> live_firmware_xml(Session& session, VmId vm, Clock::time_poi
 
 FirmwareCaptured LibvirtHypervisor::Core::run_capture(Session& session, CaptureFirmware request,
                                                       Clock::time_point deadline) {
+  if (request.set == FileSet::snapshots) return snapshots.capture(session, request, deadline);
   if (request.paths.empty() && request.active) {
     const auto live = live_firmware_xml(session, request.vm, deadline);
     if (!live) return {request.vm, request.query_id, {}, live.error().message};
@@ -55,15 +58,17 @@ void LibvirtHypervisor::Core::save_displaced_firmware(const AdmitMigration& requ
 
 void LibvirtHypervisor::capture_firmware(const CaptureFirmware& request) {
   const auto core = core_;
-  const auto deadline = Clock::now() + kCaptureTimeout;
-  core->pool.submit({WorkKind::firmware, request.vm, deadline,
+  // A final capture must not queue behind calls to libvirt.
+  const bool defines = request.set == FileSet::snapshots && request.active;
+  const auto deadline = Clock::now() + (defines ? kDefineSnapshotsTimeout : kCaptureTimeout);
+  core->pool.submit({defines ? WorkKind::snapshots : WorkKind::firmware, request.vm, deadline,
                      [core, request, deadline](Session& session, Ticket& ticket) {
                        FirmwareCaptured captured = core->run_capture(session, request, deadline);
                        if (ticket.claim()) core->outbox.post(std::move(captured));
                      },
-                     [core, vm = request.vm, id = request.query_id] {
+                     [core, vm = request.vm, id = request.query_id, set = request.set] {
                        core->outbox.post(FirmwareCaptured{
-                           vm, id, {}, "libvirt or the storage did not respond in time"});
+                           vm, id, {}, "libvirt or the storage did not respond in time", set});
                      }});
 }
 

@@ -117,6 +117,7 @@ void LibvirtHypervisor::Core::announce(const DispatchStart& started) {
 }
 
 void LibvirtHypervisor::Core::finish(VmOperationEnded ended, Ticket& ticket) {
+  snapshots.announce(ended.vm);
   if (ticket.claim()) {
     outbox.post(std::move(ended));
     return;
@@ -260,6 +261,7 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
     found.undeclared = read_undeclared_domain(result.value().xml);
     if (is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
   }
+  if (found.state == DomainState::absent) snapshots.announce(vm);
   outbox.post(DomainQueried{vm, query_id, std::move(found)});
   ping_if_new(result.value());
 }
@@ -287,6 +289,7 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
     log("Cannot read the keys for firmware state: " + keys.error().message);
   }
   if (!ticket.claim()) return;
+  for (const VmId& vm : protection.all()) snapshots.announce(vm);
   outbox.post(std::move(listing.reply));
   for (const auto& queried : listing.details) ping_if_new(queried);
 }

@@ -104,11 +104,13 @@ Status transfer_guest(Session& session, const OperationContext& context,
     ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *request.settings.bandwidth);
   }
   if (!ok) return last_error("cannot set the migration parameters");
-  session.count("virDomainMigrateToURI3");
-  const int ended = virDomainMigrateToURI3(
-      domain.get(), libvirt_uri(request.settings.transport, request.address).c_str(),
-      parameters.list(), parameters.count(), flags_of(request.settings));
-  return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
+  return context.snapshots.without_snapshots(session, domain.get(), [&]() -> Status {
+    session.count("virDomainMigrateToURI3");
+    const int ended = virDomainMigrateToURI3(
+        domain.get(), libvirt_uri(request.settings.transport, request.address).c_str(),
+        parameters.list(), parameters.count(), flags_of(request.settings));
+    return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
+  });
 }
 
 // Other jobs, such as a backup, belong to other clients and must not be aborted.

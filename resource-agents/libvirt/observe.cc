@@ -49,6 +49,9 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
         fmt::format("libvirt reports the unknown state {} for domain {}", state, vm.str())};
   }
   if (*known == DomainState::absent) return Reply(std::nullopt);
+  auto devices = active_devices(session, domain);
+  if (!devices) return devices.error();
+  if (!devices.value()) return Reply(std::nullopt);
   const Text xml(
       session.call("virDomainGetXMLDesc", [&] { return virDomainGetXMLDesc(domain, 0); }));
   if (!xml) {
@@ -60,9 +63,6 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
     const Status recorded = HookRecords(session.state_dir()).add_qemu_user(*user);
     if (!recorded) return recorded.error();
   }
-  auto devices = active_devices(session, domain);
-  if (!devices) return devices.error();
-  if (!devices.value()) return Reply(std::nullopt);
   const DomainFacts facts = read_domain_facts(xml.get());
   DomainDetails queried;
   // The ID is cached in the handle and may be older than the state. In that case the agent's
@@ -72,9 +72,34 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   queried.observation = {
       vm, *known, agents.has_replied(vm, queried.domain_id), facts.started_by, {}};
   if (migrates.value()) queried.observation.external = ExternalMigration::in_progress;
-  queried.observation.devices = std::move(devices).value();
   queried.xml = xml.get();
+  // Without an ID, the domain has just stopped, and libvirt may have described an older definition.
+  if (queried.xml.find(" id='") < queried.xml.find('>')) {
+    queried.observation.devices = std::move(devices).value();
+  }
   return Reply(queried);
+}
+
+// After a failed `virsh snapshot-revert`, libvirt keeps the inactive transient domain, and rejects
+// every start of the VM as "already being started". Only a persistent domain can be removed. A
+// failure must not delay the VM's recovery; it shows as that error, or as a stray definition.
+void remove_failed_revert(Session& session, virDomainPtr domain) {
+  int state = 0;
+  int reason = 0;
+  if (virDomainIsPersistent(domain) != 0 || virDomainGetState(domain, &state, &reason, 0) < 0)
+    return;
+  if (state != VIR_DOMAIN_SHUTOFF || reason != VIR_DOMAIN_SHUTOFF_FAILED) return;
+  Protection protection(session.state_dir());
+  if (!protection.load() || !protection.contains(id_of(domain))) return;
+  const Text xml(virDomainGetXMLDesc(domain, VIR_DOMAIN_XML_INACTIVE));
+  const auto define = [&] { return virDomainDefineXML(session.connection(), xml.get()); };
+  const Domain defined(xml ? session.call("virDomainDefineXML", define) : nullptr);
+  if (!defined) return;
+  constexpr unsigned kFlags = VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA |
+                              VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA |
+                              VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | VIR_DOMAIN_UNDEFINE_KEEP_TPM;
+  session.call("virDomainUndefineFlags",
+               [&] { return virDomainUndefineFlags(defined.get(), kFlags); });
 }
 
 // The state of a VM that has no active domain: `unknown` if a process has its UUID, else `absent`.
@@ -301,6 +326,7 @@ Result<DomainDetails> observe_vm(Session& session, const AgentCache& agents, VmI
     const auto described = describe_active(session, agents, domain.get());
     if (!described) return described.error();
     if (described.value()) return *described.value();
+    remove_failed_revert(session, domain.get());
   }
   // A start that has used the permit by now is in libvirt's list, where the next query finds it.
   const RevertPermits reverts(session.run_dir());

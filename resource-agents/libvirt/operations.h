@@ -5,6 +5,7 @@
 #include "resource-agents/libvirt/firmware_store.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/shared_state.h"
+#include "resource-agents/libvirt/snapshot_store.h"
 #include "resource-agents/libvirt/worker_pool.h"
 
 namespace clusterd::libvirt {
@@ -15,6 +16,7 @@ struct OperationContext {
   const AgentCache& agents;
   const Ticket& ticket;  // once it is claimed, the deadline has passed and no new step may begin
   FirmwareStore& firmware;
+  SnapshotStore& snapshots;
 };
 
 // Restores the firmware state, issues a grant, which lets the start pass the libvirt hook, creates

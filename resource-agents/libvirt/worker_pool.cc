@@ -49,6 +49,10 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
       return Lane{5, *work.vm};
     case WorkKind::firmware:
       return Lane{6, *work.vm};
+    case WorkKind::reconfigure:
+      return Lane{2, *work.vm};
+    case WorkKind::snapshots:
+      return Lane{7, *work.vm};
     case WorkKind::connection_check:
       break;
   }

@@ -13,6 +13,7 @@ namespace clusterd::sim {
 
 void SimHypervisor::capture_firmware(const CaptureFirmware& request) {
   using std::chrono::milliseconds;
+  if (request.set == FileSet::snapshots) return capture_snapshots(request);
   if (env_.prng.chance(env_.faults.query_times_out)) {
     return post_later(milliseconds(3000),
                       FirmwareCaptured{request.vm, request.query_id, {}, "timeout"});

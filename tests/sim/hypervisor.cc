@@ -366,6 +366,9 @@ void SimHypervisor::query(const QueryDomain& request) {
 }
 
 void SimHypervisor::list(const ListDomains& request) {
+  for (const auto& [vm, snapshots] : host_.snapshot_lists) {
+    post_later(SimTime(0), FirmwareChanged{vm, FileSet::snapshots});
+  }
   if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
     host_.libvirt_failed_at = env_.queue.now();
     post_later(seconds(5), DomainsListed{request.query_id, false, {}, {}});

@@ -25,6 +25,7 @@ class DispatchObserver {
   virtual void on_skip_shutdown(const SimHost&, VmId) {}
   virtual void on_resume(const SimHost&, VmId) {}
   virtual void on_devices_changed(const SimHost&, VmId) {}
+  virtual void on_reconfigure(const SimHost&, const DispatchReconfiguration&) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
   virtual void on_migrate_finish(const SimHost&, const FinishMigration&) {}
   // A migration copy is resumed although the guest has since written to its disks on the source.
@@ -73,6 +74,7 @@ class SimHypervisor final : public Hypervisor {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void reconfigure(const DispatchReconfiguration& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
   void finish_migration(const FinishMigration& request) override;
@@ -168,6 +170,7 @@ class SimHypervisor final : public Hypervisor {
   // Like vanish(), but returns the change record if `records_changes` is set.
   [[nodiscard]] ChangeRecord end_qemu(VmId vm, StopCause cause, bool records_changes);
   void finish_stop(const DispatchStop& request, std::uint64_t session);
+  void capture_snapshots(const CaptureFirmware& request);
   void restore_firmware(const DispatchStart& request);
   void boot_guest(VmId vm);
   void copy(const DispatchMigration& request, std::uint64_t session);

@@ -1,6 +1,7 @@
 // Simulates `virsh snapshot-revert` on the node that runs the VM (R23, R31), in libvirt and as a
-// fault.
+// fault, and the replication of the list of snapshots.
 #include <chrono>
+#include <string>
 #include <utility>
 
 #include "tests/sim/hypervisor.h"
@@ -20,7 +21,29 @@ bool SimHypervisor::take_snapshot(VmId vm) {
   const SimDomain& guest = host_.domains.at(vm);
   env_.world.snapshots[vm] = {
       .started_by = guest.started_by, .agent = true, .devices = guest.devices};
+  ++host_.snapshot_lists[vm].count;
+  post_later(SimTime(0), FirmwareChanged{vm, FileSet::snapshots});
   return true;
+}
+
+// The content is the lineage and the number of snapshots.
+void SimHypervisor::capture_snapshots(const CaptureFirmware& request) {
+  FirmwareCaptured captured{request.vm, request.query_id, {}, {}, FileSet::snapshots};
+  captured.unfinished =
+      request.active && (!host_.active(request.vm) || host_.outgoing.contains(request.vm));
+  if (!captured.unfinished) {
+    SimSnapshotList& snapshots = host_.snapshot_lists[request.vm];
+    const std::string lineage = std::to_string(request.lineage) + " ";
+    for (const auto& [kind, file] : request.logged) {
+      if (snapshots.received || !file.content.starts_with(lineage)) continue;
+      snapshots.count += std::stoull(file.content.substr(lineage.size()));
+    }
+    snapshots.received = true;
+    FirmwareFile& file = captured.files[FirmwareKind::snapshots];
+    file.key = kSimFirmwareKey;
+    file.content = Ciphertext(lineage + std::to_string(snapshots.count));
+  }
+  post_later(std::chrono::milliseconds(2), std::move(captured));
 }
 
 bool SimHypervisor::revert(VmId vm, SimTime gap, bool fails) {
@@ -58,7 +81,9 @@ void SimHypervisor::finish_revert(VmId vm, const SimDomain& next, bool fails) {
   const bool same_devices = env_.world.latest_devices[vm].devices == next.devices;
   // The run continues, so the guest's earlier firmware writes must still survive its end (R32).
   auto promise = env_.world.firmware_promises.extract(vm);
+  auto snapshots = host_.snapshot_lists.extract(vm);
   env_.world.domain_active(host_, vm, next);
+  host_.snapshot_lists.insert(std::move(snapshots));
   if (promise) env_.world.firmware_promises.insert(std::move(promise));
   // The adapter reports a QEMU that is still loading its memory as `paused_incoming`.
   host_.domains.at(vm).state = DomainState::paused_incoming;

@@ -15,6 +15,7 @@ void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
   domain.process = ++last_process_;
   firmware_promises.erase(vm);
   host.domains[vm] = domain;
+  host.snapshot_lists.erase(vm);
   host.kept_devices.erase(vm);
   host.final_devices.erase(vm);
   latest_devices[vm].devices = domain.devices;
@@ -49,6 +50,7 @@ void SimWorld::power_off(SimHost& host) {
   host.deferred.clear();
   host.grants.clear();
   host.revert_permits.clear();
+  host.snapshot_lists.clear();
   host.guest_shutdowns.clear();
   host.resources.clear();
   host.starting.clear();

@@ -52,6 +52,12 @@ struct SimFirmwarePromise {
   ClusterTime untrusted_since;  // changes if the cluster may have gone back to an older state
 };
 
+// libvirt's list of snapshots in the current or last run of a VM on one host.
+struct SimSnapshotList {
+  std::uint64_t count = 0;
+  bool received = false;  // it includes the replicated ones
+};
+
 // The target side of a migration. The copy does not run until the target's daemon resumes it.
 struct IncomingMigration {
   OpId op;
@@ -79,11 +85,12 @@ struct SimHost {
   std::set<VmId> departed;          // on disk: the hook's departure records
   std::set<VmId> revert_permits;    // on tmpfs, by the hook
   std::set<VmId> guest_shutdowns;   // on tmpfs, by the hook
-  std::map<VmId, SimFirmwareFile> firmware;       // on disk
-  std::map<VmId, RunningDevices> kept_devices;    // on disk, by the daemon
-  std::map<VmId, ObservedDevices> final_devices;  // on disk, by the hook
-  SimTime libvirt_failed_at{0};                   // when a query last got no reply
-  std::vector<std::function<void()>> deferred;    // actions that run when the host thaws
+  std::map<VmId, SimSnapshotList> snapshot_lists;  // on tmpfs
+  std::map<VmId, SimFirmwareFile> firmware;        // on disk
+  std::map<VmId, RunningDevices> kept_devices;     // on disk, by the daemon
+  std::map<VmId, ObservedDevices> final_devices;   // on disk, by the hook
+  SimTime libvirt_failed_at{0};                    // when a query last got no reply
+  std::vector<std::function<void()>> deferred;     // actions that run when the host thaws
 
   [[nodiscard]] bool active(VmId vm) const { return domains.count(vm) != 0; }
 };

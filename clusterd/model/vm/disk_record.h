@@ -3,11 +3,13 @@
 // therefore kept in ClusterState: that it is partly written, and that it is outdated.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/disks.h"
+#include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
 
@@ -17,10 +19,14 @@ struct DiskRecord {
   // The VM has once lost its backup policy or left a plan, so its images may have unused bitmaps.
   bool tracking_ended = false;
   ChangeRecord changed_blocks{};  // from the last stop or migration, until the guest runs again
+  FirmwareState snapshots{};      // libvirt's metadata of snapshots and checkpoints
+  std::uint64_t lineage = 0;      // rises when a restore or another site replaces the content
+  std::uint64_t run_lineage = 0;  // `lineage` when the VM was last started
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.watched, s.restore, s.tracking_ended, s.changed_blocks);
+    f(s.watched, s.restore, s.tracking_ended, s.changed_blocks, s.snapshots, s.lineage,
+      s.run_lineage);
   }
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };

@@ -1,5 +1,6 @@
 // The firmware state of a VM: its UEFI variables and the state of its emulated TPM. libvirt keeps
-// both in files on the host, so the cluster replicates them through the log (R32).
+// both in files on the host, so the cluster replicates them through the log (R32). libvirt's
+// metadata of snapshots and checkpoints is replicated in the same way (decision 0111).
 //
 // The hypervisor adapter encrypts the files. The engine, the log and recordings see only
 // ciphertext.
@@ -18,9 +19,16 @@
 
 namespace clusterd {
 
-enum class FirmwareKind : std::uint8_t { uefi, tpm2, tpm1 };
+// Each set has its own captures, reports and space, so that neither can delay the other.
+enum class FileSet : std::uint8_t { firmware, snapshots };
+constexpr FileSet enum_last(FileSet) {
+  return FileSet::snapshots;
+}
+
+// `snapshots` is the only file of FileSet::snapshots. It has no path and no location.
+enum class FirmwareKind : std::uint8_t { uefi, tpm2, tpm1, snapshots };
 constexpr FirmwareKind enum_last(FirmwareKind) {
-  return FirmwareKind::tpm1;
+  return FirmwareKind::snapshots;
 }
 
 // Arbitrary bytes, which are exempt from the validation of text.
@@ -80,10 +88,11 @@ struct ReportFirmware {
   FirmwareFiles files;
   std::string problem;  // why a file could not be captured; empty if all were
   bool delayed = false;
+  FileSet set = FileSet::firmware;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.files, s.problem, s.delayed);
+    f(s.vm, s.files, s.problem, s.delayed, s.set);
   }
 };
 
@@ -99,10 +108,15 @@ struct CaptureFirmware {
   FirmwarePaths paths;
   std::string name;
   std::string xml;
+  FileSet set = FileSet::firmware;
+  // For FileSet::snapshots, these replace the three members above `set`. The first capture of a run
+  // defines `logged` in libvirt, unless it was captured with another DiskRecord::run_lineage.
+  FirmwareFiles logged{};
+  std::uint64_t lineage = 0;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.active, s.paths, s.name, s.xml);
+    f(s.vm, s.query_id, s.active, s.paths, s.name, s.xml, s.set, s.logged, s.lineage);
   }
 };
 
@@ -111,20 +125,24 @@ struct FirmwareCaptured {
   std::uint64_t query_id = 0;
   FirmwareFiles files;
   std::string problem;
+  FileSet set = FileSet::firmware;
+  bool unfinished = false;  // the domain is busy, so the capture must be repeated
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.files, s.problem);
+    f(s.vm, s.query_id, s.files, s.problem, s.set, s.unfinished);
   }
 };
 
-// Event: a file of the VM has been written since its last capture.
+// Event: a file of the VM has been written since its last capture. For FileSet::snapshots, it also
+// comes without an earlier capture, and precedes the event that shows the domain as absent.
 struct FirmwareChanged {
   VmId vm;
+  FileSet set = FileSet::firmware;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.vm);
+    f(s.vm, s.set);
   }
 };
 

@@ -1,6 +1,6 @@
-// What the hook records about the end of a protected VM's QEMU process: its devices (R31),
-// whether libvirt is about to replace the process for `virsh snapshot-revert` (R23), and whether
-// the guest has powered itself off.
+// What the hook records about the end of a protected VM's QEMU process: its devices (R31) and
+// snapshots, whether libvirt is about to replace the process for `virsh snapshot-revert` (R23), and
+// whether the guest has powered itself off.
 #pragma once
 
 #include <sys/types.h>
@@ -13,13 +13,38 @@
 #include "clusterd/os/file.h"
 #include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
+#include "resource-agents/libvirt/snapshot_files.h"
 
 namespace clusterd::hook {
 
+// Returns whether libvirt's status file shows that the guest has run. libvirt also calls `stopped`
+// after a start that failed or that the hook rejected, with whatever XML the client gave.
+[[nodiscard]] inline bool has_guest_run(const pugi::xml_node& status, const Uuid& uuid) {
+  return Uuid::parse(status.child("domain").child_value("uuid")) == uuid &&
+         std::string_view(status.attribute("state").value()) != "shutoff" &&
+         std::string_view(status.attribute("reason").value()) != "starting up";
+}
+
+// Updates the snapshot metadata for an allowed `call`. A revert continues the run. Fails on an I/O
+// error.
+[[nodiscard]] inline Status record_snapshots(const Call& call, const GuardFiles& files,
+                                             const libvirt::SnapshotFiles& snapshots,
+                                             const std::string& status_directory) {
+  if (call.operation != "prepare" && call.operation != "stopped") return ok_status();
+  const auto uuid = uuid_of_domain(call.xml);
+  if (!uuid || files.protection(*uuid) != FilePresence::present) return ok_status();
+  const std::string name(call.guest);
+  if (call.operation == "prepare") {
+    const bool reverts = files.revert_permit(*uuid) == FilePresence::present;
+    return reverts ? ok_status() : snapshots.begin_run(VmId{*uuid}, name);
+  }
+  pugi::xml_document document;
+  document.load_file((status_directory + "/" + name + ".xml").c_str());
+  if (!has_guest_run(document.child("domstatus"), *uuid)) return ok_status();
+  return snapshots.end_run(VmId{*uuid}, name);
+}
+
 // Updates the files for an allowed `call`. Fails on an I/O error.
-//
-// libvirt also calls `stopped` after a start that failed or that the hook rejected, with whatever
-// XML the client gave. Only its status file shows that the guest has run.
 [[nodiscard]] inline Status record_end_of_run(const Call& call, const GuardFiles& files,
                                               const libvirt::SavedDomains& saved,
                                               const libvirt::RevertPermits& reverts,
@@ -41,9 +66,7 @@ namespace clusterd::hook {
   pugi::xml_document document;
   document.load_file((status_directory + "/" + std::string(call.guest) + ".xml").c_str());
   const auto status = document.child("domstatus");
-  const bool has_run = Uuid::parse(status.child("domain").child_value("uuid")) == uuid &&
-                       std::string_view(status.attribute("state").value()) != "shutoff" &&
-                       std::string_view(status.attribute("reason").value()) != "starting up";
+  const bool has_run = has_guest_run(status, *uuid);
   // libvirt 9.0 reverts in a start job, and later versions do so in a snapshot job.
   const std::string_view job = status.child("job").attribute("async").value();
   const Status permitted =

@@ -117,17 +117,27 @@ int main(int argc, char** argv) {
       clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set()};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
+    const clusterd::libvirt::SavedDomains saved(CLUSTERD_STATE_DIR);
+    const clusterd::libvirt::SnapshotFiles snapshots(CLUSTERD_RUN_DIR);
+    if (const auto own = clusterd::hook::check_reverted_disks(call, files, saved, snapshots);
+        !own) {
+      std::fprintf(stderr, "clusterd: revert rejected: %s\n", own.error().message.c_str());
+      return 1;
+    }
     auto recorded = clusterd::hook::update_records(
         call, files, clusterd::libvirt::HookRecords(CLUSTERD_STATE_DIR),
         clusterd::libvirt::kStatusDirectory);
     const auto ended = clusterd::hook::record_end_of_run(
-        call, files, clusterd::libvirt::SavedDomains(CLUSTERD_STATE_DIR),
-        clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR), clusterd::libvirt::kStatusDirectory);
+        call, files, saved, clusterd::libvirt::RevertPermits(CLUSTERD_RUN_DIR),
+        clusterd::libvirt::kStatusDirectory);
     if (recorded) recorded = ended;
     // Without this record the VM is only restarted, so a failure must not skip the steps below.
     const auto shut_down = clusterd::hook::record_guest_shutdown(
         call, files, clusterd::libvirt::GuestShutdowns(CLUSTERD_RUN_DIR), kDomainLogs, ::getppid());
     if (!shut_down) std::fprintf(stderr, "clusterd: %s\n", shut_down.error().message.c_str());
+    const auto kept = clusterd::hook::record_snapshots(call, files, snapshots,
+                                                       clusterd::libvirt::kStatusDirectory);
+    if (recorded) recorded = kept;
     const auto checked = clusterd::hook::check_status_format(
         call, clusterd::libvirt::HookFlag::unknown_status(CLUSTERD_RUN_DIR),
         clusterd::libvirt::kStatusDirectory);

@@ -1,6 +1,7 @@
 // Prepares the disks for `virsh snapshot-revert`. QEMU loads no internal snapshot into an image
 // that has a dirty bitmap, and libvirt has already ended the guest when it finds that out. A bitmap
 // would not record the revert, so the next backup or delta has to read the disks in full (D5).
+// The same holds for the checkpoints of other tools, which the daemon then deletes.
 #pragma once
 
 #include <algorithm>
@@ -8,18 +9,63 @@
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <pugixml.hpp>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "clusterd/model/data/capture_plan.h"
+#include "clusterd/domain/running_devices.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/tool.h"
+#include "resource-agents/libvirt/guard_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/stored_objects.h"
 #include "resource-agents/libvirt/qemu_users.h"
+#include "resource-agents/libvirt/snapshot_files.h"
 
 namespace clusterd::hook {
+
+// Returns the writable disks of the <domain> in `xml`, which may be that of a snapshot, and with
+// `chains` also their backing images.
+[[nodiscard]] inline std::set<std::string> images_in(std::string_view xml, bool chains) {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+  const auto element = document.select_node("/domain | /domainsnapshot/domain").node();
+  std::set<std::string> images;
+  for (const auto& [key, device] : domain::read_signatures(element)) {
+    if (!device.written) continue;
+    images.insert(device.source);
+    for (const auto& [detail, value] : device.details) {
+      if (chains && detail.starts_with("backing")) images.insert(value);
+    }
+  }
+  return images;
+}
+
+// Fails if `call` prepares a revert that would write to an image which the stopped guest no longer
+// had, or if that cannot be determined. The image may be outdated, or belong to another VM by now.
+// The overlay that libvirt creates for an external snapshot is in no snapshot, and is accepted.
+[[nodiscard]] inline Status check_reverted_disks(const Call& call, const GuardFiles& files,
+                                                 const libvirt::SavedDomains& saved,
+                                                 const libvirt::SnapshotFiles& snapshots) {
+  if (call.operation != "prepare") return ok_status();
+  const auto uuid = uuid_of_domain(call.xml);
+  if (!uuid || files.revert_permit(*uuid) != FilePresence::present) return ok_status();
+  const auto stopped = saved.read(VmId{*uuid}, libvirt::SavedBy::hook);
+  if (!stopped) return stopped.error();
+  auto added = images_in(call.xml, false);
+  for (const std::string& image : images_in(stopped.value(), true)) added.erase(image);
+  if (added.empty()) return ok_status();
+  const auto defined = snapshots.read_defined(std::string(call.guest));
+  if (!defined) return defined.error();
+  for (const auto& [name, xml] : defined.value().snapshots) {
+    for (const std::string& image : images_in(xml, false)) {
+      if (added.contains(image))
+        return Error{image + " is no longer a disk of the VM; attach it first"};
+    }
+  }
+  return ok_status();
+}
 
 struct RevertedImage {
   std::string name;                            // for QEMU's tools
@@ -49,10 +95,10 @@ struct RevertedImage {
   return run_tool(std::move(command), kTimeout, ToolStderr::captured, std::move(descriptors));
 }
 
-// Removes clusterd's bitmaps from the image, as `user` if that is given.
+// Removes all bitmaps from the image, as `user` if that is given.
 // Fails if qemu-img does, as it does for an image that a running QEMU has locked.
-[[nodiscard]] inline Status remove_backup_bitmaps(const RevertedImage& image,
-                                                  std::optional<uid_t> user = std::nullopt) {
+[[nodiscard]] inline Status remove_all_bitmaps(const RevertedImage& image,
+                                               std::optional<uid_t> user = std::nullopt) {
   const auto info = run_qemu_img(image, "info", {"--output=json", image.name}, user);
   if (!info) return info.error();
   // Warnings, such as those of Ceph, may precede the JSON.
@@ -66,15 +112,14 @@ struct RevertedImage {
   if (data.contains("data-file")) return ok_status();
   for (const auto& bitmap : data.value("bitmaps", nlohmann::json::array())) {
     const std::string name = bitmap.value("name", "");
-    if (!is_own_bitmap(name)) continue;
-    const auto removed = run_qemu_img(image, "bitmap", {"--remove", image.name, name}, user);
+    const auto removed = run_qemu_img(image, "bitmap", {"--remove", "--", image.name, name}, user);
     if (!removed) return removed.error();
     if (!removed.value().succeeded) return Error{removed.value().output};
   }
   return ok_status();
 }
 
-// Removes clusterd's bitmaps from the top image of a qcow2 `disk`, whose QEMU runs as `user`. Fails
+// Removes all bitmaps from the top image of a qcow2 `disk`, whose QEMU runs as `user`. Fails
 // if the image cannot be opened.
 [[nodiscard]] inline Status prepare_disk(const pugi::xml_node& disk, const StoredObjects& stored,
                                          std::optional<uid_t> user) {
@@ -86,9 +131,9 @@ struct RevertedImage {
   const auto options = libvirt::read_block_options(top, lookups_in(stored), image.secrets);
   if (!options) return options.error();
   image.name = "json:" + options.value().dump();
-  const Status removed = remove_backup_bitmaps(image);
+  const Status removed = remove_all_bitmaps(image);
   // On NFS with root_squash, only QEMU's user may write the image.
-  return !removed && user && *user != 0 ? remove_backup_bitmaps(image, user) : removed;
+  return !removed && user && *user != 0 ? remove_all_bitmaps(image, user) : removed;
 }
 
 // Does nothing unless the allowed `call` prepares the start of a revert. Tries every writable qcow2

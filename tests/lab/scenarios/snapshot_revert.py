@@ -14,6 +14,7 @@ from clusterlab.guest_exec import in_guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import (initialize_and_wait, kinds, last_event, wait_agents,  # noqa: E402
                              wait_online, wait_vms)
+from clusterlab.wait import wait_until  # noqa: E402
 
 MAC = "52:54:00:00:27:02"
 
@@ -55,6 +56,30 @@ def body(scenario):
         wait_vms(cluster, "n2", {"vm1": "n1"})
         events = kinds(cluster, "n2", mark)
         expect(not {"vm_failed", "vm_starting", "vm_stopped"} & set(events), f"{events}")
+
+        scenario.step("a revert does not roll back an image that the VM has given up")
+        former = guests.make_image(os.path.join(cluster.topology.shared_directory, "former.qcow2"))
+        vm.virsh("attach-disk", former, "vdb", "--subdriver", "qcow2")
+        n1.run(["virsh", "snapshot-create-as", "vm1", "tuesday"], timeout=120.0)
+        vm.virsh("blockcopy", "vdb", former + ".new", "--transient-job", "--pivot", "--wait")
+        n1.run(["qemu-io", "-c", "write -P 7 0 64k", former])
+        reverted = n1.run(["virsh", "snapshot-revert", "vm1", "tuesday"], check=False)
+        expect(reverted.returncode != 0, "the hook rejects the revert")
+        n1.run(["qemu-io", "-c", "read -P 7 0 64k", former])
+        wait_agents(cluster, {"vm1": "n1"})
+        wait_until(lambda: vm.virsh("snapshot-list", "--name").split() == ["monday", "tuesday"],
+                   60.0, "the restarted VM has its snapshots")
+
+        scenario.step("a checkpoint that has lost one of two bitmaps is deleted with the other one")
+        for name in ("broken", "intact"):
+            vm.virsh("checkpoint-create-as", name)
+        cluster.ctl("n2", "vm", "stop", "vm1", "--force")
+        n1.run(["qemu-img", "bitmap", "--remove", image, "broken"])
+        cluster.ctl("n2", "vm", "start", "vm1")
+        wait_agents(cluster, {"vm1": "n1"})
+        wait_until(lambda: vm.virsh("checkpoint-list", "--name").split() == ["intact"], 60.0,
+                   "only the intact checkpoint remains")
+        vm.virsh("checkpoint-create-as", "broken")
 
         scenario.step("the XML of the reverted domain cannot be started by hand")
         saved = os.path.join(cluster.topology.shared_directory, "reverted.xml")

@@ -6,7 +6,7 @@
 
 namespace clusterd {
 
-// Sets VmReport::firmware and VmReport::defined_on. Linear in the number of nodes.
+// Sets `firmware`, `snapshots` and `defined_on`. Linear in the number of nodes.
 void report_firmware(const ClusterState& state, const VmId& id, VmReport& report);
 
 // Adds an alarm for each VM whose firmware state cannot follow it, and for each stray definition.

@@ -70,6 +70,7 @@ std::optional<Notice> accept_partial_disks(ClusterState& state, const VmId& id) 
   }
   if (vm.disks.restore) vm.disks.restore->waiting = false;
   forget_partial_disks(state, disks);
+  ++vm.disks.lineage;
   record(state, EventKind::command, std::nullopt, id, notice::restore_disks_accepted(vm.name));
   demand_durable(state);
   return std::nullopt;

@@ -102,6 +102,7 @@ void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> fail
   } else {
     // The disks stay partial until the firmware files that belong to them are in the log (R32).
     operation.kind = VmOpKind::restore_finish;
+    ++state.vms.at(id).disks.lineage;
   }
 }
 

@@ -106,6 +106,7 @@ void note_replaced_disks(ClusterState& state, const VmId& id) {
   const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
   if (domain == nullptr) return;
   vm->second.definition.missed.clear();
+  ++vm->second.disks.lineage;
   forget_partial_disks(state, exclusive_disks(domain->devices));
 }
 

@@ -1,5 +1,6 @@
-// FirmwareTracker replicates the firmware state of the VMs that run on this node (R32). It is
-// level-triggered: it proposes the last capture of a VM until the replica agrees with it.
+// FirmwareTracker replicates the firmware state (R32) and the snapshot metadata of the VMs that run
+// on this node. It is level-triggered: it proposes the last capture of a VM until the replica
+// agrees with it.
 #pragma once
 
 #include <cstdint>
@@ -33,16 +34,29 @@ class FirmwareTracker {
   // returns true. The first call captures the files, regardless of the rate limit. It returns true
   // once the result is logged, which is a problem if the files could not be read in time.
   [[nodiscard]] bool flush(StepContext& context, const VmId& id);
+  // Like flush(), for the snapshot metadata alone, which a migration does not transfer.
+  [[nodiscard]] bool flush_snapshots(StepContext& context, const VmId& id);
   // Call this when the domain is active here. It takes back a flush(), because a tool such as
   // `virsh snapshot-revert` can replace a domain without ending the run.
   void on_active(const VmId& id);
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
-    f(s.followed_, s.copies_, s.changed_, s.pending_);
+    f(s.followed_, s.copies_, s.changed_, s.pending_, s.with_snapshots_);
   }
 
  private:
+  struct Key {
+    VmId vm;
+    FileSet set = FileSet::firmware;
+
+    template <class Self, class F>
+    static void fields(Self& s, F&& f) {
+      f(s.vm, s.set);
+    }
+    friend auto operator<=>(const Key&, const Key&) = default;
+  };
+
   struct Followed {
     FirmwarePaths paths;                   // of this run; empty until a capture has succeeded
     std::optional<Instant> due;            // of the next capture
@@ -53,6 +67,7 @@ class FirmwareTracker {
     bool was_limited = false;              // the same, for the capture in progress
     std::uint32_t failures = 0;            // consecutive
     std::optional<Generation> flushed;     // the VM's generation at its final capture
+    bool unfinished = false;               // see FirmwareCaptured
 
     // Returns the earliest time at which the rate limit allows a capture.
     [[nodiscard]] Instant allowed_at() const;
@@ -61,18 +76,21 @@ class FirmwareTracker {
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
       f(s.paths, s.due, s.query, s.report, s.paid_until, s.limited, s.was_limited, s.failures,
-        s.flushed);
+        s.flushed, s.unfinished);
     }
   };
 
-  void examine(StepContext& context, const VmId& id, const VmState& vm);
-  static void advance(StepContext& context, const VmId& id, Followed& followed);
-  static void capture(StepContext& context, const VmId& id, Followed& followed);
+  [[nodiscard]] bool has_files(const ClusterState& state, const Key& key) const;
+  [[nodiscard]] bool flush_set(StepContext& context, const Key& key);
+  void examine(StepContext& context, const Key& key, const VmState& vm);
+  static void advance(StepContext& context, const Key& key, Followed& followed);
+  static void capture(StepContext& context, const Key& key, Followed& followed);
 
-  std::map<VmId, Followed> followed_;
+  std::map<Key, Followed> followed_;
   std::map<VmId, FirmwareFiles> copies_;  // of all VMs, without content, for ForgetFirmware
   VmScope changed_ = VmScope::all();      // in the replica, since the last reconcile()
-  std::set<VmId> pending_;                // followed VMs that may have a `due` time or a report
+  std::set<Key> pending_;                 // followed VMs that may have a `due` time or a report
+  std::set<VmId> with_snapshots_;  // on this node; other VMs cost no capture and wait for none
 };
 
 }  // namespace clusterd

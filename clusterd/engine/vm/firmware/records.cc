@@ -18,13 +18,14 @@ bool has_run(const ObservedState& observed) {
 
 }  // namespace
 
-FirmwareRole firmware_role(const VmState& vm, const NodeBoot& host) {
+FirmwareRole firmware_role(const VmState& vm, const NodeBoot& host, FileSet set) {
   bool here = false;
   for (const auto& [holder, observed] : vm.holders) {
     if (!has_run(observed)) continue;
     if (holder != host) return FirmwareRole::none;
     here = true;
   }
+  if (set == FileSet::snapshots && !here) return FirmwareRole::none;
   // A restore has just written the files on its executor.
   const bool restored = vm.operation && vm.operation->kind == VmOpKind::restore_finish &&
                         vm.operation->executor == host;
@@ -36,6 +37,10 @@ bool has_firmware(const ClusterState& state, const VmState& vm) {
   if (!vm.firmware.files.empty()) return true;
   const VmDeclaration* declaration = vm_declaration(state, vm);
   return declaration != nullptr && declaration->domain.firmware_state;
+}
+
+bool has_snapshots(const VmState& vm) {
+  return !vm.disks.snapshots.files.empty() || !vm.disks.snapshots.problem.empty();
 }
 
 Digest report_digest(const ReportFirmware& report) {
@@ -68,16 +73,20 @@ FirmwareFiles without_content(const FirmwareFiles& files) {
   return bare;
 }
 
-std::optional<Notice> firmware_problem(const ClusterState& state, const VmState& vm) {
-  const FirmwareState& firmware = vm.firmware;
+std::optional<Notice> firmware_problem(const ClusterState& state, const VmState& vm, FileSet set) {
+  const FirmwareState& firmware = replicated_files(vm, set);
+  if (firmware.no_room && set == FileSet::snapshots) {
+    return notice::snapshots_no_room(Bytes{kSnapshotMetadataLimit});
+  }
   if (firmware.no_room) return notice::firmware_no_room(Bytes{kFirmwareAllowance});
   if (firmware.problem.empty()) return std::nullopt;
   return notice::firmware_capture_failed(node_name(state, firmware.node), firmware.problem);
 }
 
-bool lacks_firmware_key(const VmState& vm, NodeId node, const HostFacts& facts) {
-  if (vm.firmware.node == node) return false;  // it has the files themselves
-  return std::ranges::any_of(vm.firmware.files, [&](const auto& entry) {
+bool lacks_firmware_key(const VmState& vm, NodeId node, const HostFacts& facts, FileSet set) {
+  const FirmwareState& firmware = replicated_files(vm, set);
+  if (firmware.node == node) return false;  // it has the files themselves
+  return std::ranges::any_of(firmware.files, [&](const auto& entry) {
     return !entry.second.content.empty() && !facts.firmware_keys.contains(entry.second.key);
   });
 }

@@ -145,6 +145,7 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   vm.readiness.storage.recorder.boot = {};  // the node records the storage of the new run (R33)
   const VmDeclaration& declaration = *vm_declaration(state, vm);
   begin_run(state, body.vm, vm);
+  vm.disks.run_lineage = vm.disks.lineage;
   vm.definition.resources = resources_of(state.config, declaration);
   claim_resources(state, vm, body.on.node);
   vm.operation = new_operation(entry, VmOpKind::start, body.on, body.cause,

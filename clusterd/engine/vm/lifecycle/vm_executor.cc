@@ -149,6 +149,7 @@ void VmExecutor::report_results(StepContext& context) {
     if (!log_final_devices(context, local.vm, local.final_devices)) continue;
     // A completed migration has transferred the firmware state, and its guest is paused.
     const bool migrated = local.kind == VmOpKind::migrate && local.result.outcome == Outcome::done;
+    if (migrated && !firmware_.flush_snapshots(context, local.vm)) continue;
     const bool ended = local.result.state == DomainState::absent && !migrated;
     if (!ended || firmware_.flush(context, local.vm)) context.propose(local.result);
   }

@@ -6,6 +6,7 @@
 #include <fstream>
 #include <future>
 
+#include "clusterd/model/data/capture_plan.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -131,11 +132,11 @@ TEST_CASE("an ordinary start keeps the bitmaps of backups") {
   CHECK(image.has(image.bitmap));
 }
 
-TEST_CASE("a revert keeps the bitmaps of other programs, and continues after a missing image") {
+TEST_CASE("a revert removes the bitmaps of other programs, and continues after a missing image") {
   const BackedUpImage image;
   REQUIRE(image.qemu_img({"bitmap", "--add", image.path, "foreign"}));
   CHECK_FALSE(image.call("prepare", FilePresence::present, image.folder.path + "/missing"));
-  CHECK(image.has("foreign"));
+  CHECK_FALSE(image.has("foreign"));
   CHECK_FALSE(image.has(image.bitmap));
 }
 

@@ -128,6 +128,23 @@ TEST_CASE_METHOD(Bench, "firmware: a node whose files may be stale cannot report
   CHECK(cluster.deliver(report, n2).rejection == notice::firmware_report_unexpected);
 }
 
+TEST_CASE_METHOD(Bench, "firmware: snapshot metadata has its own limit and its own problems") {
+  ReportFirmware report{web, {}, "", false, FileSet::snapshots};
+  report.files[FirmwareKind::snapshots].content = Ciphertext(std::string(kFirmwareFileLimit, 'x'));
+  CHECK(cluster.deliver(report, n2).rejection == notice::firmware_report_unexpected);
+  for (std::size_t i = 0; i < kSnapshotMetadataLimit / kFirmwareFileLimit; ++i) {
+    const std::string name = "large" + std::to_string(i);
+    report.vm = cluster.vm(name, {.on = "n2"}).vm_id(name);
+    cluster.must(report, n2);
+    CHECK_FALSE(cluster.vm_state(name).disks.snapshots.no_room);
+  }
+  report.vm = web;
+  cluster.must(report, n1);
+  CHECK(firmware_problem(state(), web_state(), FileSet::snapshots) == notice::snapshots_no_room);
+  cluster.must(ReportFirmware{web, vars(std::string(kFirmwareFileLimit, 'x'))}, n1);
+  CHECK(status().state == FirmwareStatus::replicated);
+}
+
 TEST_CASE_METHOD(Bench, "firmware: large states cannot displace one of ordinary size") {
   const std::string large(kFirmwareFileLimit, 'x');
   std::size_t total = 0;
