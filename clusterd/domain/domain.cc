@@ -55,6 +55,7 @@ class DomainReader {
       for (const auto& element : root.child("devices").children()) add_device(element);
       add_device(root.child("os").child("nvram"));
       facts_.signatures = read_signatures(root);
+      facts_.settings = read_settings(root);
       facts_.xml = digest_of(xml);
     }
     return {std::move(facts_), std::move(problems_)};

@@ -19,31 +19,25 @@ namespace {
 
 using pugi::xml_node;
 
-constexpr const char* kVcpuKey = "vcpu";
-
 bool is_one_of(std::string_view name, std::initializer_list<std::string_view> names) {
   return std::ranges::find(names, name) != names.end();
 }
 
 // ---- Signatures --------------------------------------------------------------------------------
 
-// Returns the element of each device that can be hot-plugged and that libvirt never adds by itself.
-std::map<std::string, xml_node> followed_elements(const xml_node& domain) {
-  std::map<std::string, xml_node> elements;
-  std::map<std::string, std::size_t> counts;
-  if (domain.child(kVcpuKey)) elements[kVcpuKey] = domain.child(kVcpuKey);
-  for (const xml_node& element : domain.child("devices").children()) {
-    const std::string name = element.name();
-    if (is_one_of(name, {"disk", "interface", "hostdev", "filesystem"})) {
-      if (const auto device = read_device(element)) elements[device->key] = element;
-    } else if (is_one_of(name, {"memory", "rng", "shmem", "redirdev", "vsock", "lease"}) ||
-               (name == "watchdog" && attribute_of(element, "model") != "itco") ||
-               (name == "input" && attribute_of(element, "type") == "tablet") ||
-               (name == "channel" && attribute_of(element.child("target"), "type") == "virtio")) {
-      elements[fmt::format("{}/{}", name, counts[name]++)] = element;
-    }
+std::uint64_t memory_bytes(const xml_node& element, const std::string& amount) {
+  const std::uint64_t unit = unit_bytes(attribute_of(element, "unit")).value_or(1);
+  return std::min(parse_whole(amount).value_or(0), limits::kMemory / unit) * unit;
+}
+
+Hotplug disk_hotplug(const xml_node& disk) {
+  if (is_one_of(attribute_of(disk, "device"), {"cdrom", "floppy"})) return Hotplug::medium;
+  const std::string target = attribute_of(disk.child("target"), "dev");
+  const std::string bus = attribute_of(disk.child("target"), "bus");
+  if (bus.empty() ? target.starts_with("hd") : !is_one_of(bus, {"virtio", "scsi", "usb"})) {
+    return Hotplug::none;
   }
-  return elements;
+  return disk.child("boot") || is_one_of(target, {"vda", "sda"}) ? Hotplug::attach : Hotplug::full;
 }
 
 void add_detail(DeviceSignature& signature, const char* name, const std::string& value) {
@@ -56,6 +50,7 @@ void read_disk_signature(const xml_node& disk, DeviceSignature& signature) {
   if (signature.written || !facts.reads.empty()) {
     signature.source = signature.written ? facts.writes : facts.reads.front();
   }
+  signature.hotplug = disk_hotplug(disk);
   add_detail(signature, "bus", attribute_of(disk.child("target"), "bus"));
   // An empty <backingStore/> ends the chain. Without one, libvirt detects the rest of the chain.
   std::size_t depth = 0;
@@ -72,6 +67,8 @@ void read_interface_signature(const xml_node& interface, DeviceSignature& signat
   for (const char* kind : {"dev", "bridge", "network"}) {
     if (source.attribute(kind)) signature.source = attribute_of(source, kind);
   }
+  // A function of a host's device may belong to another VM, which only the scheduler checks.
+  if (attribute_of(interface, "type") != "hostdev") signature.hotplug = Hotplug::full;
   const bool down = attribute_of(interface.child("link"), "state") == "down";
   signature.details["link"] = down ? "down" : "up";
   signature.details["filter"] = attribute_of(interface.child("filterref"), "filter");
@@ -81,11 +78,8 @@ void read_interface_signature(const xml_node& interface, DeviceSignature& signat
 
 // libvirt rounds the size up to the alignment of the machine, so it is not part of the source.
 void read_memory_signature(const xml_node& memory, DeviceSignature& signature) {
-  const xml_node size = memory.child("target").child("size");
-  const std::uint64_t unit = unit_bytes(attribute_of(size, "unit")).value_or(1);
   signature.source = attribute_of(memory, "model");
-  signature.memory =
-      std::min(parse_whole(text_of(size)).value_or(0), limits::kMemory / unit) * unit;
+  signature.memory = memory_module_size(memory);
 }
 
 void read_vcpu_signature(const xml_node& vcpu, DeviceSignature& signature) {
@@ -95,6 +89,57 @@ void read_vcpu_signature(const xml_node& vcpu, DeviceSignature& signature) {
       listed != 0 ? listed : current.value_or(parse_whole(text_of(vcpu)).value_or(1));
   signature.vcpus = static_cast<std::uint32_t>(std::min<std::uint64_t>(online, limits::kVcpus));
   signature.source = std::to_string(signature.vcpus);
+  const auto removable =
+      vcpu.parent().select_nodes("vcpus/vcpu[@enabled='yes' and @hotpluggable='yes']");
+  signature.minimum = online - removable.size();
+  signature.maximum = parse_whole(text_of(vcpu)).value_or(1);
+}
+
+// Returns the signature of kMemoryKey. libvirt rounds each cell up to whole MiB.
+std::optional<DeviceSignature> base_memory(const xml_node& domain) {
+  const xml_node limit = domain.child("maxMemory");
+  const xml_node numa = domain.child("cpu").child("numa");
+  const xml_node total = domain.child("memory");
+  if (!total && !numa.child("cell")) return std::nullopt;
+  DeviceSignature signature;
+  const auto add = [&](std::uint64_t bytes) {
+    constexpr std::uint64_t kUnit = 1 << 20;
+    signature.memory =
+        std::min(signature.memory + (bytes + kUnit - 1) / kUnit * kUnit, limits::kMemory);
+  };
+  for (const xml_node& cell : numa.children("cell"))
+    add(memory_bytes(cell, attribute_of(cell, "memory")));
+  if (!numa.child("cell")) {
+    std::uint64_t bytes = memory_bytes(total, text_of(total));
+    for (const xml_node& module : domain.child("devices").children("memory")) {
+      bytes -= std::min(bytes, memory_module_size(module));
+    }
+    add(bytes);
+  }
+  signature.minimum = signature.memory;
+  for (const xml_node& module : domain.child("devices").children()) {
+    if (is_added_memory(module)) add(memory_module_size(module));
+  }
+  if (numa.child("cell")) signature.maximum = memory_bytes(limit, text_of(limit));
+  signature.source = std::to_string(signature.memory);
+  return signature;
+}
+
+// Does not depend on the layout or on the order of attributes.
+Digest element_digest(xml_node element) {
+  struct Walker : pugi::xml_tree_walker {
+    bool begin(xml_node& node) override { return for_each(node); }
+    bool for_each(xml_node& node) override {
+      text += fmt::format("<{} {} {}", depth(), node.name(), trimmed(node.value()));
+      std::map<std::string_view, std::string_view> sorted;
+      for (const auto& attribute : node.attributes()) sorted[attribute.name()] = attribute.value();
+      for (const auto& [name, value] : sorted) text += fmt::format(" {}={}", name, value);
+      return true;
+    }
+    std::string text;
+  } walker;
+  element.traverse(walker);
+  return digest_of(walker.text);
 }
 
 DeviceSignature signature_of(const xml_node& element) {
@@ -157,17 +202,6 @@ void remove_transient(xml_node element) {
     }
     child = next;
   }
-}
-
-// Controllers without an index are numbered in their order.
-xml_node scsi_controller(const xml_node& devices, const xml_node& user) {
-  const unsigned wanted = user.child("address").attribute("controller").as_uint();
-  unsigned position = 0;
-  for (const xml_node& controller : devices.children("controller")) {
-    if (attribute_of(controller, "type") != "scsi") continue;
-    if (controller.attribute("index").as_uint(position++) == wanted) return controller;
-  }
-  return {};
 }
 
 std::string portable_xml(const xml_node& element) {
@@ -263,17 +297,90 @@ void apply_change(xml_node domain, xml_node declared, const RunningDevice& devic
 
 }  // namespace
 
+bool is_added_memory(const xml_node& element) {
+  return std::string_view(element.name()) == "memory" &&
+         attribute_of(element.child("alias"), "name").starts_with(kAddedMemoryAlias);
+}
+
+std::uint64_t memory_module_size(const xml_node& module) {
+  const xml_node size = module.child("target").child("size");
+  return memory_bytes(size, text_of(size));
+}
+
+std::map<std::string, xml_node> followed_elements(const xml_node& domain) {
+  std::map<std::string, xml_node> elements;
+  std::map<std::string, std::size_t> counts;
+  if (domain.child(kVcpuKey)) elements[kVcpuKey] = domain.child(kVcpuKey);
+  for (const xml_node& element : domain.child("devices").children()) {
+    const std::string name = element.name();
+    if (is_added_memory(element)) continue;
+    if (is_one_of(name, {"disk", "interface", "hostdev", "filesystem"})) {
+      if (const auto device = read_device(element)) elements[device->key] = element;
+    } else if (is_one_of(name, {"memory", "rng", "shmem", "redirdev", "vsock", "lease"}) ||
+               (name == "watchdog" && attribute_of(element, "model") != "itco") ||
+               (name == "input" && attribute_of(element, "type") == "tablet") ||
+               (name == "channel" && attribute_of(element.child("target"), "type") == "virtio")) {
+      elements[fmt::format("{}/{}", name, counts[name]++)] = element;
+    }
+  }
+  return elements;
+}
+
+// Controllers without an index are numbered in their order.
+xml_node scsi_controller(const xml_node& devices, const xml_node& user) {
+  const unsigned wanted = user.child("address").attribute("controller").as_uint();
+  unsigned position = 0;
+  for (const xml_node& controller : devices.children("controller")) {
+    if (attribute_of(controller, "type") != "scsi") continue;
+    if (controller.attribute("index").as_uint(position++) == wanted) return controller;
+  }
+  return {};
+}
+
 Signatures read_signatures(const xml_node& domain) {
   // libvirt adds <vcpu>1</vcpu> to a domain that has no such element.
-  Signatures signatures{{kVcpuKey, {.source = "1", .vcpus = 1}}};
+  Signatures signatures{{kVcpuKey, {.source = "1", .vcpus = 1, .minimum = 1, .maximum = 1}}};
+  if (const auto memory = base_memory(domain)) signatures.emplace(kMemoryKey, *memory);
   for (const auto& [key, element] : followed_elements(domain)) {
     signatures.insert_or_assign(key, signature_of(element));
   }
   return signatures;
 }
 
+SharedMap<std::string, Digest> read_settings(const xml_node& domain) {
+  pugi::xml_document document;
+  xml_node rest = document.append_copy(domain);
+  SharedMap<std::string, Digest> settings;
+  for (const auto& [key, element] : followed_elements(rest)) {
+    if (key == kVcpuKey) continue;
+    settings.emplace(key, element_digest(element));
+    rest.child("devices").remove_child(element);
+  }
+  // Sizes are compared by themselves, and a SCSI controller is attached with its first disk.
+  for (const auto& found :
+       rest.select_nodes("memory | currentMemory[. = ../memory] | vcpus | devices/memory | "
+                         "devices/controller[@type='scsi']")) {
+    found.parent().remove_child(found.node());
+  }
+  rest.child(kVcpuKey).remove_attribute("current");
+  for (xml_node cell : rest.child("cpu").child("numa").children("cell")) {
+    cell.remove_attribute("memory");
+    cell.remove_attribute("unit");
+  }
+  settings.emplace(kDomainKey, element_digest(rest));
+  return settings;
+}
+
+std::string added_memory_xml(std::uint64_t bytes, std::uint64_t cell, std::size_t number) {
+  return fmt::format(
+      "<memory model='dimm'><target><size unit='KiB'>{}</size><node>{}</node></target>"
+      "<alias name='{}{}'/></memory>",
+      bytes / 1024, cell, kAddedMemoryAlias, number);
+}
+
 RunningDevices read_running_devices(const xml_node& domain) {
   RunningDevices devices;
+  if (const auto memory = base_memory(domain)) devices[kMemoryKey] = {*memory};
   for (const auto& [key, element] : followed_elements(domain)) {
     RunningDevice& device = devices[key] = {signature_of(element), {}, portable_xml(element)};
     if (auto known = read_device(element); known && known->key == key) {
@@ -289,7 +396,16 @@ std::string write_running_devices(const RunningDevices& devices) {
   for (const auto& [key, device] : devices) {
     (key == kVcpuKey ? vcpu : ordered[{key.size(), key}]) = device.xml;
   }
-  std::string xml = "<domain>" + vcpu + "<devices>";
+  std::string xml = "<domain>" + vcpu;
+  std::string added;
+  if (const auto found = devices.find(kMemoryKey); found != devices.end()) {
+    const DeviceSignature& memory = found->second.signature;
+    xml += fmt::format(
+        "<maxMemory unit='b'>{}</maxMemory><cpu><numa><cell memory='{}' unit='b'/></numa></cpu>",
+        memory.maximum, memory.minimum);
+    added = added_memory_xml(memory.memory - memory.minimum, 0, 0);
+  }
+  xml += "<devices>" + added;
   for (const auto& [key, device] : ordered) xml += device;
   return xml + "</devices></domain>\n";
 }

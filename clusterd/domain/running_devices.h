@@ -10,6 +10,26 @@
 
 namespace clusterd::domain {
 
+// Begins the alias of a memory module that stands for the growth of a declared NUMA cell. Such a
+// module is part of kMemoryKey, and no device of its own.
+inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
+[[nodiscard]] bool is_added_memory(const pugi::xml_node& element);
+// Returns such a module for the NUMA cell `cell`. Its alias ends in `number`.
+[[nodiscard]] std::string added_memory_xml(std::uint64_t bytes, std::uint64_t cell,
+                                           std::size_t number);
+// Returns the bytes of a <memory> device, or 0 if its size is invalid.
+[[nodiscard]] std::uint64_t memory_module_size(const pugi::xml_node& module);
+
+// Returns the element of each device that can be hot-plugged and that libvirt never adds by itself.
+[[nodiscard]] std::map<std::string, pugi::xml_node> followed_elements(const pugi::xml_node& domain);
+
+// Returns the controller in <devices> for the SCSI device `user`, or an empty node.
+[[nodiscard]] pugi::xml_node scsi_controller(const pugi::xml_node& devices,
+                                             const pugi::xml_node& user);
+
+// Returns DomainFacts::settings of a <domain> element.
+[[nodiscard]] SharedMap<std::string, Digest> read_settings(const pugi::xml_node& domain);
+
 // Returns the signatures of a <domain> element. A declaration and the domain that libvirt starts
 // from it have the same keys and sources. Devices that libvirt adds by itself are omitted.
 [[nodiscard]] Signatures read_signatures(const pugi::xml_node& domain);

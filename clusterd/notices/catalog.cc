@@ -66,6 +66,7 @@ struct Registration {
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/resources.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/review.h"
 #include "clusterd/notices/room.h"
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/scheduler.h"

@@ -28,9 +28,6 @@ CLUSTERD_NOTICE(ctl_reply_unreadable, (),
 CLUSTERD_NOTICE(ctl_file_invalid, (error), "{error}");
 CLUSTERD_NOTICE(ctl_write_failed, (error), "{error}");
 CLUSTERD_NOTICE(ctl_apply_done, (version), "Applied. The configuration version is now {version}");
-CLUSTERD_NOTICE(ctl_apply_xml_next_start, (vm),
-                "The new XML takes effect at the next start of {vm}, which may be a failover. A "
-                "running guest gets it with `clusterctl vm restart {vm}`");
 CLUSTERD_NOTICE(ctl_apply_xml_layout_only, (), "Only comments or formatting have changed");
 CLUSTERD_NOTICE(ctl_apply_invalid, (), "The configuration has errors. Nothing was applied");
 CLUSTERD_NOTICE(ctl_plan_invalid, (), "The input has errors. No plan was computed");

@@ -129,9 +129,6 @@ CLUSTERD_NOTICE(vm_shut_down_by_guest, (vm),
 CLUSTERD_NOTICE(vm_about_to_start, (node), "about to start on {node}");
 CLUSTERD_NOTICE(vm_unhealthy_alert_only, (reason),
                 "{reason:?%; }no action is taken (on_unhealthy: alert)");
-CLUSTERD_NOTICE(vm_size, (memory, vcpus), "{memory} and {vcpus:% vCPU|% vCPUs}");
-CLUSTERD_NOTICE(vm_resize_pending, (current, next),
-                "has {current} until its next start, then {next}");
 
 // `explain vm`.
 CLUSTERD_NOTICE(explain_not_synced, (reason),

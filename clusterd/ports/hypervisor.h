@@ -10,6 +10,7 @@
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/reconfiguration.h"
 #include "clusterd/model/vm/vm.h"
 
 namespace clusterd {
@@ -17,7 +18,7 @@ namespace clusterd {
 using HypervisorEvent =
     std::variant<VmOperationEnded, DomainQueried, DomainsListed, DomainChanged,
                  HypervisorConnection, GuestResumed, GuestRebooted, CopyProgress, FirmwareCaptured,
-                 FirmwareChanged, FirmwareKeysChanged>;
+                 FirmwareChanged, FirmwareKeysChanged, ReconfigurationEnded>;
 
 // How long a stop waits for the diagnostics of its guest, not counting a memory dump. Diagnostics
 // that take longer are omitted.
@@ -41,6 +42,9 @@ class Hypervisor {
   virtual void skip_shutdown(const SkipShutdown& request) = 0;
   // Posts GuestResumed, which is delayed if libvirt hangs.
   virtual void resume(const ResumeGuest& request) = 0;
+  // Posts exactly one ReconfigurationEnded, at the latest after the request's timeout. It does not
+  // delay a stop.
+  virtual void reconfigure(const DispatchReconfiguration& request) = 0;
   // A migration has no timeout: it runs until it completes, fails or is cancelled. The result is
   // `unknown` if libvirt does not report how it ended.
   virtual void migrate(const DispatchMigration& request) = 0;

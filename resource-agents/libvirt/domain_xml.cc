@@ -139,6 +139,9 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
   set_text(domain, "uuid", tag.vm.str());
   set_text(domain, "name", tag.name);
   const std::string declared_crash = domain.child("on_crash").text().get();
+  // The NUMA cells override <memory>. If only they have grown, the balloon must not undo that.
+  domain.remove_child(
+      domain.select_node("currentMemory[../cpu/numa/cell and . = ../memory]").node());
   set_text(domain, "on_poweroff", "destroy");
   set_text(domain, "on_reboot", "restart");
   set_text(domain, "on_crash", crash_action(declared_crash));
@@ -169,9 +172,9 @@ std::string adoptable_xml(const std::string& xml) {
   }
   hide_disk_activation(document.child("domain"), false);
   std::ostringstream out;
-  document.save(out, "  ",
-                pugi::format_indent | pugi::format_no_declaration |
-                    pugi::format_attribute_single_quote);
+  document.save(
+      out, "  ",
+      pugi::format_indent | pugi::format_no_declaration | pugi::format_attribute_single_quote);
   return out.str();
 }
 

@@ -71,6 +71,7 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void reconfigure(const DispatchReconfiguration& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
   void finish_migration(const FinishMigration& request) override;

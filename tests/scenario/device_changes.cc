@@ -26,6 +26,12 @@ void Player::add_device_changes() {
       throw Failure("libvirt rejects the revert");
     }
   };
+  // apply-device n1 vm1 disk/vdb [/san/data]: declares the device, or removes its declaration.
+  commands_["apply-device"] = [this](const Words& w) {
+    sim::SimNode& at = running_node(word(w, 1));
+    reply_ = cluster().request(at.id(), sim::declare_device(at.state().config, word(w, 2),
+                                                            word(w, 3), w.size() > 4 ? w[4] : ""));
+  };
   // apply-image n1 vm1 /san/base [--force]: declares the VM with this disk vda.
   commands_["apply-image"] = [this](const Words& w) {
     sim::SimNode& at = running_node(word(w, 1));

@@ -150,6 +150,7 @@ void Player::when(const Words& words) {
       {"ReportWatchdog", body_index<ReportWatchdog>()},
       {"Snapshot", body_index<Snapshot>()},
       {"SnapshotBarrier", body_index<SnapshotBarrier>()},
+      {"ReconfigureVm", body_index<ReconfigureVm>()},
       {"StartBackupJob", body_index<StartBackupJob>()},
       {"StartVm", body_index<StartVm>()},
       {"StopVm", body_index<StopVm>()},

@@ -117,6 +117,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void on_resource_change(const SimHost& host, const RunResourceAgent& request) override;
   // R31: a change of devices is recorded within two seconds, and no start uses an outdated disk.
   // Defined in devices.cc.
+  void on_reconfigure(const SimHost& host, const DispatchReconfiguration& request) override;
   void on_devices_changed(const SimHost& host, VmId vm) override;
   // D2 to D8, and J1: jobs respect their limits. Defined in backup_checkers.cc.
   void on_backup_job(const SimHost& host, const RunBackupJob& request) override;

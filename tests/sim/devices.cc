@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/definition.h"
 #include "tests/sim/nemesis.h"
 
@@ -15,8 +16,13 @@ constexpr SimTime kSequelDelay{std::chrono::milliseconds(120)};
 constexpr SimTime kUnrecordedWindow{std::chrono::seconds(2)};
 
 RunningDevice simulated_device(const std::string& key, const std::string& source) {
-  return {{.source = source, .written = key.starts_with(kDiskKey)}, {}, "<device/>"};
+  return {{.source = source, .written = key.starts_with(kDiskKey), .hotplug = Hotplug::full},
+          {},
+          "<device/>"};
 }
+
+// The simulated XML has a comment <!--KEY=SOURCE--> for each of these that it declares.
+constexpr const char* kDeclaredDevices[] = {"disk/vdb", "disk/vdc", "interface/1"};
 
 RunningDevices devices_at_start(const DispatchStart& request) {
   return devices_of(request.xml, request.changes);
@@ -43,6 +49,12 @@ RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes) 
     const std::string rest = xml.substr(mark + kImageMark.size());
     devices[kBootDisk] = simulated_device(kBootDisk, rest.substr(0, rest.find("-->")));
   }
+  for (const char* key : kDeclaredDevices) {
+    const auto mark = xml.find(std::string("<!--") + key + "=");
+    if (mark == std::string::npos) continue;
+    const std::string rest = xml.substr(xml.find('=', mark) + 1);
+    devices[key] = simulated_device(key, rest.substr(0, rest.find("-->")));
+  }
   for (const auto& [key, device] : changes) {
     devices.erase(key);
     if (device) devices[key] = *device;
@@ -64,6 +76,30 @@ void declare_image(Declarations& all, const std::string& name, const std::string
   domain.xml = digest_of(xml);
   domain.signatures[kBootDisk] = simulated_device(kBootDisk, source).signature;
   all.domain_xml[domain.xml] = xml;
+}
+
+ApplyConfiguration declare_device(const Configuration& config, const std::string& name,
+                                  const std::string& key, const std::string& source) {
+  ApplyConfiguration request;
+  request.base = config.version;
+  VmDeclaration vm = config.vms.at(name);
+  std::string xml = config.domain_xml.at(vm.domain.xml).text();
+  if (key.starts_with(kDiskSizeKey)) {
+    vm.disk_sizes[key.substr(kDiskSizeKey.size())] = std::stoull(source) << 30;
+  } else {
+    const std::string mark = "<!--" + key + "=";
+    if (const auto at = xml.find(mark); at != std::string::npos)
+      xml.erase(at, xml.find('>', at) + 1 - at);
+    vm.domain.signatures.erase(key);
+    if (!source.empty()) {
+      xml.insert(xml.rfind("</domain>"), mark + source + "-->");
+      vm.domain.signatures[key] = simulated_device(key, source).signature;
+    }
+  }
+  vm.domain.xml = digest_of(xml);
+  request.upsert.domain_xml[vm.domain.xml] = xml;
+  request.upsert.vms[name] = vm;
+  return request;
 }
 
 void draw_devices(SimOptions& sim, std::uint64_t seed) {
@@ -112,6 +148,37 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   observer_.on_devices_changed(host_, vm);
   if (post_) post_later(std::chrono::milliseconds(50), DomainChanged{vm, StopCause::none});
   return true;
+}
+
+// The calls continue when the daemon dies. A hung guest releases no device.
+void SimHypervisor::reconfigure(const DispatchReconfiguration& request) {
+  observer_.on_reconfigure(host_, request);
+  const auto process = [this, vm = request.vm] {
+    return host_.domains.contains(vm) ? host_.domains.at(vm).process : 0;
+  };
+  const SimTime delay = env_.between(std::chrono::seconds(1), std::chrono::seconds(2));
+  env_.on_host(host_, delay, [this, request, process, begun = process(), session = session_] {
+    const auto make = [&](const std::string& key,
+                          const DeclaredChange& change) -> std::optional<ChangeError> {
+      if (!available_) return ChangeError::unknown;
+      if (begun == 0 || process() != begun) return ChangeError::failed;
+      const SimDomain& guest = host_.domains.at(request.vm);
+      const auto device = guest.devices.find(device_of_change(key));
+      const auto* found = device == guest.devices.end() ? nullptr : &device->second.signature;
+      if (change.disk_size == 0 && is_same_device(found, device_or_null(change.to))) return {};
+      if (!is_same_device(found, device_or_null(change.from))) return ChangeError::failed;
+      if (!change.to && guest.hung) return ChangeError::not_released;
+      const bool done = change.disk_size != 0
+                            ? !env_.world.backups.captures.contains(request.vm)
+                            : change_device(request.vm, key, change.to ? change.to->source : "");
+      return done ? std::nullopt : std::optional(ChangeError::failed);
+    };
+    ReconfigurationEnded ended{request.op, request.vm};
+    for (const auto& [key, change] : request.changes) {
+      if (const auto error = make(key, change)) ended.failures[key] = {*error};
+    }
+    if (session == session_) post(ended);
+  });
 }
 
 void SimHypervisor::keep_devices(const KeepDevices& request) {
@@ -167,7 +234,40 @@ void Nemesis::device_changes(Prng& prng) {
   power_back_later(prng, node.id());
 }
 
+// The keys overlap with those of device_changes(), so that declarations and virsh interfere.
+void Nemesis::declared_devices(Prng& prng) {
+  const auto active = cluster_.active_nodes();
+  if (active.empty()) return;
+  SimNode& node = cluster_.node(*active.begin());
+  const Configuration& config = node.state().config;
+  ApplyConfiguration all;
+  all.base = config.version;
+  for (const auto& [name, vm] : config.vms) {
+    if (vm.domain.signatures.empty()) continue;
+    const bool grows = vm.domain.devices.contains(kBootDisk) && prng.chance(250);
+    const std::string key =
+        grows ? "size/vda" : kDeclaredDevices[prng.below(std::size(kDeclaredDevices))];
+    // New XML with an outdated disk would make the whole request invalid.
+    if (!grows && find_outdated(node.state(), vm.domain.uuid, "/san/" + name) != nullptr) continue;
+    std::string source = std::to_string(1 + prng.below(1000));
+    if (!grows) source = prng.chance(400) ? "" : "/san/" + name + "/" + key + source;
+    const Declarations one = declare_device(config, name, key, source).upsert;
+    all.upsert.vms[name] = one.vms.at(name);
+    for (const auto& [digest, xml] : one.domain_xml) all.upsert.domain_xml[digest] = xml;
+  }
+  if (!all.upsert.vms.empty()) cluster_.send(node.id(), std::move(all));
+}
+
 // ---- Checkers ----------------------------------------------------------------------------------
+
+void Checkers::on_reconfigure(const SimHost& host, const DispatchReconfiguration& request) {
+  check_may_act(host, "changes " + request.name);
+  for (const auto& [key, change] : request.changes) {
+    if (change.disk_size == 0 && change.from && change.from->written && change.to) {
+      fail("R31", "the writable " + key + " of " + request.name + " is replaced while it runs");
+    }
+  }
+}
 
 // Whether the other nodes receive the entry in time depends on the network. A node whose daemon and
 // libvirt work must have done its own part: logged the change, or proposed it and saved it on disk.

@@ -16,6 +16,11 @@ namespace clusterd::sim {
 
 // Declares `source` as the disk vda of the VM `name`, which must be in `all`.
 void declare_image(Declarations& all, const std::string& name, const std::string& source);
+// Returns the request that declares the device `key` of a VM with an image, or removes it if
+// `source` is empty. The keys are disk/vdb, disk/vdc, interface/1, and size/vda with a size in GiB.
+[[nodiscard]] ApplyConfiguration declare_device(const Configuration& config,
+                                                const std::string& name, const std::string& key,
+                                                const std::string& source);
 // Gives the VMs of some runs a disk.
 void draw_devices(SimOptions& sim, std::uint64_t seed);
 // Acts as an operator who gives up the data on each disk that a failed node could not report.

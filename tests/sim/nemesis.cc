@@ -70,6 +70,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"snapshot_revert", &Nemesis::snapshot_revert},
       {"guest_load", &Nemesis::guest_load},
       {"rack_failure", &Nemesis::rack_failure},
+      {"declared_devices", &Nemesis::declared_devices},
   };
   return kinds;
 }

@@ -7,6 +7,7 @@
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "tests/support/cluster_builder.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"
@@ -31,6 +32,8 @@ VmDeclaration declaration_of(Prng& prng, std::uint64_t number, std::uint64_t nod
   vm.domain.xml = digest_of(kXml);
   vm.domain.size = {gib(1 + prng.below(8)), 1};
   vm.domain.devices["disk/vda"] = {"/san/" + vm_of(number)};
+  vm.domain.signatures["disk/vda"] = {.source = "/san/" + vm_of(number), .written = true};
+  vm.disk_sizes["vda"] = vm.domain.size.memory;
   vm.policy.backup = {.repository = "vault", .every = Duration(10000), .quiesce = Quiesce::require};
   if (prng.chance(100)) vm.policy.state = DesiredState::stopped;
   if (prng.chance(50)) vm.policy.state = DesiredState::unmanaged;
@@ -48,6 +51,8 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   const VmState& vm = state.vms.at(id);
   const bool bad = prng.chance(300);
   const std::string problem = bad ? "timeout" : "";
+  if (vm.live.task) return ReconfigurationEnded{vm.live.task->id, id, {}, bad};
+  if (!due_changes(state, id).empty()) return ReconfigureVm{id};
   // A release of locks is accepted only after a report on the disks.
   const std::uint64_t kind = vm.disks.watched && prng.chance(500) ? 4 : prng.below(6);
   if (kind == 0) {

@@ -37,6 +37,7 @@ Result<VmDeclaration> saved_declaration(const mover::Manifest& manifest,
   const auto found = loaded.declarations.vms.find(manifest.vm_name);
   if (found == loaded.declarations.vms.end()) return Error{"its declaration lacks the VM"};
   VmDeclaration vm = found->second;
+  vm.disk_sizes.clear();  // the restored disks have their sizes, and others may be omitted
   if (const VmPolicy* declared = profile_of(config, vm); declared != nullptr && !options.copy) {
     if (options.trust_point || dropped_keys(*declared, filter_policy(*declared)).empty()) return vm;
   }

@@ -41,7 +41,7 @@ std::string format_change(const Json& change) {
 
 std::string format_consequence(const Consequence& consequence) {
   const auto& [vm, step, node, reason] = consequence;
-  if (step == NextStep::resize) return vm + " will keep running: " + render(reason) + "\n";
+  if (step == NextStep::reconfigure) return vm + ": " + render(reason) + "\n";
   if (step == NextStep::wait) {
     return fmt::format("{} will be pending{}: {}\n", vm, node.empty() ? "" : " for " + node,
                        render(reason));

@@ -234,6 +234,8 @@ class RollbackPlanner {
       return keep(path, vm, now, notice::rollback_keeps_received(plan.site));
     }
     limit(path, vm.policy, now.policy);
+    // The growth of a disk cannot be undone.
+    keep(path + ".disk_sizes", vm.disk_sizes, now.disk_sizes, storage_);
     // The earlier profile must not bring other values for the keys that stay.
     const ResolvedVm wanted = resolve(current_, now);
     // A VM cannot remove a label of its profile.

@@ -41,9 +41,7 @@ std::string format_xml_change(const Json& change) {
   std::istringstream lines(diff);
   for (std::string line; std::getline(lines, line);) text += "    " + line + "\n";
   if (!change.contains("vm")) return text;  // the change is not about to be applied
-  const Notice effect = diff.empty() ? notice::ctl_apply_xml_layout_only()
-                                     : notice::ctl_apply_xml_next_start(field(change, "vm"));
-  return text + "  " + render(effect) + "\n";
+  return diff.empty() ? text + "  " + render(notice::ctl_apply_xml_layout_only()) + "\n" : text;
 }
 
 }  // namespace clusterd::ctl

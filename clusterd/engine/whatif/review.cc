@@ -4,7 +4,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/commands/proposal.h"
-#include "clusterd/engine/admin/status/vm_status.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
@@ -12,9 +12,11 @@
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
+#include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/retention_changes.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/review.h"
 
 namespace clusterd {
 namespace {
@@ -34,6 +36,21 @@ std::vector<std::pair<std::string, std::string>> changed_by_profile(const Config
     changed.emplace_back(name, vm.profile);
   }
   return changed;
+}
+
+// A user who changes `memory` or `vcpus` of a declared VM probably expects it to be resized.
+void warn_about_scheduled_sizes(const Configuration& before, const Configuration& after,
+                                std::vector<Finding>& findings) {
+  for_each_difference(before.vms, after.vms, [&](const std::string& name, auto* old, auto* now) {
+    if (old == nullptr || now == nullptr) return;
+    const auto check = [&](const char* key, const auto& was, const auto& is, auto in_xml) {
+      if (!is || is == was || *is == in_xml) return;
+      findings.push_back(
+          {"vms." + name + "." + key, notice::review_size_only_scheduled(), Severity::warning});
+    };
+    check("memory", old->policy.memory, now->policy.memory, now->domain.size.memory);
+    check("vcpus", old->policy.vcpus, now->policy.vcpus, now->domain.size.vcpus);
+  });
 }
 
 Consequence wait_step(const ClusterState& state, const Placement& placement) {
@@ -82,9 +99,9 @@ std::vector<Consequence> await_dead_nodes(const ClusterState& before, ClusterSta
   return steps;
 }
 
-// Adds the running VMs whose new size takes effect only at their next start.
-void add_resized(const ClusterState& before, const ClusterState& after,
-                 const std::set<std::string>& forced, std::vector<Consequence>& steps) {
+// Adds the changes of running VMs, each with the time at which it takes effect.
+void add_reconfigured(const ClusterState& before, const ClusterState& after,
+                      const std::set<std::string>& forced, std::vector<Consequence>& steps) {
   const bool same_profiles = before.config.profiles == after.config.profiles;
   std::set<VmId> changed;
   for_each_difference(same_profiles ? before.config.vms : VmDeclarations(), after.config.vms,
@@ -94,11 +111,19 @@ void add_resized(const ClusterState& before, const ClusterState& after,
   for (const std::string& name : forced) changed.insert(after.config.vms.at(name).domain.uuid);
   for (const VmId& id : changed) {
     const VmState& vm = after.vms.at(id);
-    const auto known = before.vms.find(id);
-    const auto resize = pending_resize(after, vm);
-    if (!resize || known == before.vms.end()) continue;
-    if (resize == pending_resize(before, known->second)) continue;  // caused by an earlier change
-    steps.push_back({vm.name, NextStep::resize, node_name(after, active_on(vm)->node), resize});
+    if (!before.vms.contains(id)) continue;
+    const auto earlier = report_pending_changes(before, id);
+    for (const auto& change : report_pending_changes(after, id)) {
+      const bool is_old = std::ranges::any_of(earlier, [&](const auto& one) {
+        return one.reason == change.reason && one.declared == change.declared;
+      });
+      const auto xml = [&](const ClusterState& state) {
+        return effective_domain(state, state.vms.at(id))->xml;
+      };
+      if (is_old && xml(before) == xml(after)) continue;
+      steps.push_back(
+          {vm.name, NextStep::reconfigure, node_name(after, active_on(vm)->node), change.reason});
+    }
   }
 }
 
@@ -174,13 +199,14 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
   for (Finding& warning : retention_findings(state.config, result.validated.next)) {
     findings.push_back(std::move(warning));
   }
+  warn_about_scheduled_sizes(state.config, result.validated.next, findings);
   std::stable_sort(findings.begin(), findings.end(),
                    [](const Finding& a, const Finding& b) { return a.path < b.path; });
   result.consequences = await_dead_nodes(state, copy);
   const VmPlan plan = plan_vms(copy, now);
   for (Consequence& step : next_steps(copy, plan)) result.consequences.push_back(std::move(step));
   add_migrations(copy, plan, now, result);
-  add_resized(state, copy, change.force_vms, result.consequences);
+  add_reconfigured(state, copy, change.force_vms, result.consequences);
   result.blocked_by = start_blocker(copy);
   assume_applied(copy, result.consequences);
   result.reserve = report_reserve(copy, capacity, now);

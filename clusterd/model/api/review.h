@@ -20,13 +20,13 @@ struct ValidatedChange {
   Configuration next;
 };
 
-enum class NextStep : std::uint8_t { start, stop, wait, resize };
+enum class NextStep : std::uint8_t { start, stop, wait, reconfigure };
 
 struct Consequence {
   std::string vm;
   NextStep step = NextStep::start;
   std::string node;  // start: the target; wait: the reserved node, if any; else the current node
-  std::optional<Notice> reason = {};  // wait: the cause; resize: the old and the new size
+  std::optional<Notice> reason = {};  // wait: the cause; reconfigure: one change
 };
 
 struct ConfigurationReview {

@@ -6,6 +6,7 @@
 #include "clusterd/model/config/exclusive_needs.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/host_devices.h"
+#include "clusterd/notices/reconfigure.h"
 
 namespace clusterd {
 namespace {
@@ -131,6 +132,17 @@ void warn_about_domain(const std::string& name, const DomainFacts& domain, const
   }
 }
 
+void check_disk_sizes(const std::string& name, const VmDeclaration& vm,
+                      std::vector<Finding>& findings) {
+  if (vm.domain.xml == Digest{}) return;  // an offline plan needs no domain
+  const Devices& devices = vm.domain.devices;
+  for (const auto& [target, bytes] : vm.disk_sizes) {
+    const auto disk = devices.find(std::string(kDiskKey) + target);
+    if (disk != devices.end() && !disk->second.writes.empty() && !disk->second.shareable) continue;
+    findings.push_back({"vms." + name + ".disk_sizes", notice::config_disk_size_target(target)});
+  }
+}
+
 }  // namespace
 
 std::vector<Finding> check_domains(const VmDeclarations& vms,
@@ -139,6 +151,7 @@ std::vector<Finding> check_domains(const VmDeclarations& vms,
   check_disk_users(vms, findings);
   check_rivals(vms, resolved, findings);
   for (const auto& [name, vm] : vms) {
+    check_disk_sizes(name, vm, findings);
     warn_about_domain(name, vm.domain, resolved.at(name), findings);
   }
   return findings;

@@ -67,7 +67,7 @@ struct VmDefinition {
   std::set<std::string> disks;
   Resources started_with;  // the size of the current or last run; zero: unknown
   // The devices of the current or last run. A declaration that differs from them without an entry
-  // in `changes` is waiting for the next start.
+  // in `changes` is pending (reconfiguration.h).
   Signatures running;
   DeviceChanges changes;                     // where the next start differs from the declaration
   std::optional<DomainFacts> effective;      // the declaration with `changes`, if there are any

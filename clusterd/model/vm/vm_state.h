@@ -15,6 +15,7 @@
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/readiness.h"
+#include "clusterd/model/vm/reconfiguration.h"
 #include "clusterd/model/vm/vm.h"
 
 namespace clusterd {
@@ -67,13 +68,14 @@ struct VmState {
   FirmwareState firmware;
   VmReadiness readiness;
   DiskRecord disks;
+  LiveChanges live;
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
       s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
       s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.restraints,
-      s.definition, s.stale_target, s.hold, s.firmware, s.readiness, s.disks);
+      s.definition, s.stale_target, s.hold, s.firmware, s.readiness, s.disks, s.live);
   }
   friend bool operator==(const VmState&, const VmState&) = default;
 };

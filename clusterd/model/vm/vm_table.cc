@@ -37,6 +37,8 @@ bool is_in(VmSet set, const VmState& vm) {
       return vm.disks.restore.has_value();
     case VmSet::untracked:
       return vm.disks.tracking_ended;
+    case VmSet::changed:
+      return vm.live.task || (vm.live.pending && !vm.holders.empty());
     case VmSet::count:
       break;
   }

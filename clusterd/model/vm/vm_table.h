@@ -41,6 +41,7 @@ enum class VmSet : std::uint8_t {
   activating,  // lists resources that are activated for it
   restoring,   // has an unfinished restore
   untracked,   // may have unused bitmaps
+  changed,     // has a holder, and declared changes that have not taken effect
   count,       // not a set
 };
 

@@ -31,6 +31,16 @@ class Definition:
         """Returns {device: its running source, or None if it is detached}."""
         return {one["device"]: one["running"] for one in self.report()["drift"]}
 
+    def wait_changes(self, deadline=180.0):
+        """Waits until no live change remains. Returns {device: why it waits for a restart}."""
+        def done():
+            pending = self.report()["pending"]
+            tasks = self._cluster.ctl(self._via, "task", "list", "--json")["tasks"]
+            return all(one["needs_restart"] for one in pending) and all(
+                task["state"] == "ended" for task in tasks if task["kind"] == "reconfigure")
+        wait_until(done, deadline, f"the live changes of {self._name} have ended", 0.3)
+        return {one["device"]: one["reason"] for one in self.report()["pending"]}
+
     def wait_drift(self, expected):
         wait_until(lambda: self.drift() == expected, 30.0, f"the drift is {expected}", 0.1)
 

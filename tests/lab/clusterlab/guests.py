@@ -45,6 +45,7 @@ class Guest:
     io_threads: int = 0  # for disks whose driver has the attribute `iothread`
     portable: bool = False  # name no file outside the shared storage; see share_image
     memory_mib: int = MEMORY_MIB
+    vcpus: int = 0  # 1 or 2: leave room for hot-plugging vCPUs and memory
 
     @property
     def uuid(self):
@@ -87,11 +88,16 @@ class Guest:
     def domain_xml(self):
         image = shared_image(self.shared_directory) if self.portable else guest_image()
         logs = self.shared_directory if self.portable else "/var/log"
+        limits, numa = "<vcpu>1</vcpu>", ""
+        if self.vcpus:
+            limits = ("<maxMemory slots='4' unit='MiB'>1024</maxMemory>"
+                      f"<vcpu current='{self.vcpus}'>2</vcpu>")
+            numa = f"<numa><cell cpus='0-1' memory='{self.memory_mib}' unit='MiB'/></numa>"
         return f"""<domain type='{self.domain_type}'>
   <name>{self.name}</name>
   <uuid>{self.uuid}</uuid>
   <memory unit='MiB'>{self.memory_mib}</memory>
-  <vcpu>1</vcpu>{f"<iothreads>{self.io_threads}</iothreads>" if self.io_threads else ""}
+  {limits}{f"<iothreads>{self.io_threads}</iothreads>" if self.io_threads else ""}
   <os>
     <type arch='x86_64' machine='pc'>hvm</type>
     <kernel>{image.kernel}</kernel>
@@ -102,7 +108,7 @@ class Guest:
     <acpi/>
   </features>
   <cpu mode='custom' match='exact'>
-    <model>qemu64</model>
+    <model>qemu64</model>{numa}
   </cpu>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>

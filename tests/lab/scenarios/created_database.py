@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # ctest: full timeout=1500
 """On hosts with systemd and the packages, one command turns the image of the database guest into a
-protected VM. It commits transactions, migrates and fails over. QEMU runs as its own user."""
+protected VM. Its memory and disk grow while it commits transactions. It fails over, returns to a
+snapshot from before the failover, and migrates. QEMU runs as its own user."""
 
 import os
 import shutil
@@ -13,6 +14,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from clusterlab import database, hosts, network, tutorial, view  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.database import DEADLINE, VM  # noqa: E402
+from clusterlab.definition import Definition  # noqa: E402
 from clusterlab.guests import share_image  # noqa: E402
 from clusterlab.image import database_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -20,6 +22,10 @@ from clusterlab.shared_mount import shared_mount  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
+SECTORS = "cat /sys/block/vda/size"
+MEMORY_KIB = "sed -n 's/^MemTotal: *\\([0-9]*\\).*/\\1/p' /proc/meminfo"
+GROW = f"""sed -i 's/memory="384"/memory="640"/' /root/vms/domains/{VM}.xml
+echo '    disk_sizes: {{ vda: 3GiB }}' >> /root/vms/{VM}.yaml"""
 
 
 def body(scenario):
@@ -52,23 +58,58 @@ def create_and_move(scenario):
     review = cluster.ctl("n1", "apply", "-f", "/root/vms", "--dry-run", "--json")
     expect(not review["changes"], f"the files equal the declaration: {review}")
     guest.wait_commits()
-    expect(int(guest.shell("cat /sys/block/vda/size")) * 512 == 2 << 30, "the disk has grown")
+    expect(int(guest.shell(SECTORS)) * 512 == 2 << 30, "the disk has grown")
     wait_until(lambda: view.vms(cluster, "n1")[VM]["readiness"]["ready"] == list(cluster.nodes),
                DEADLINE, "all nodes are ready", 1.0)
 
-    scenario.step("the VM migrates")
+    scenario.step("its memory and disk grow while it commits")
     boot = guest.shell(BOOT_ID)
-    source = view.vms(cluster, "n1")[VM]["node"]
-    target = min(set(cluster.nodes) - {source})
-    cluster.ctl(source, "vm", "migrate", VM, "--to", target, timeout=DEADLINE)
+    before = int(guest.shell(MEMORY_KIB))
+    cluster.node("n1").run(["sh", "-ec", GROW])
+    print(cluster.ctl("n1", "apply", "-f", "/root/vms"))
+    waiting = Definition(scenario, VM, via="n1").wait_changes()
+    expect(not waiting, f"nothing waits for a restart: {waiting}")
+    expect(int(guest.shell(MEMORY_KIB)) - before == 256 << 10, "the guest uses the new memory")
+    expect(int(guest.shell(SECTORS)) * 512 == 3 << 30, "the guest sees the larger disk")
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) == boot, "the guest has kept running")
 
-    scenario.step(f"{target} loses power")
-    cluster.node(target).power_cut()
+    scenario.step("a snapshot is taken")
+    first = view.vms(cluster, "n1")[VM]["node"]
+    survivor = min(set(cluster.nodes) - {first})
+    vm = Definition(scenario, VM, via=survivor)
+    committed = guest.acks()
+    cluster.node(first).run(["virsh", "snapshot-create-as", VM, "before"], timeout=DEADLINE)
+    wait_until(lambda: (view.vms(cluster, survivor)[VM]["snapshots"] or {}).get("state")
+               == "replicated", DEADLINE, "the cluster has the snapshot", 1.0)
+    guest.shell("touch /root/later && sync")
+
+    scenario.step(f"{first} loses power")
+    cluster.node(first).power_cut()
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) != boot, "the guest has booted again")
     scenario.step(f"{len(guest.check_ledger(guest.acks()))} transactions are intact")
+    guest.shell("test -e /root/later")
+    expect(not vm.wait_changes(), f"the VM has started with its new size: {vm.report()}")
+
+    scenario.step("the snapshot is reverted on the new node")
+    node = cluster.node(view.vms(cluster, survivor)[VM]["node"])
+    wait_until(lambda: "before" in vm.virsh("snapshot-list"), DEADLINE, "libvirt lists it", 1.0)
+    event = view.last_event(cluster, survivor)
+    node.run(["virsh", "snapshot-revert", VM, "before"], timeout=DEADLINE)
+    guest.wait_commits()
+    expect(guest.shell(BOOT_ID) == boot, "the guest continues its earlier boot")
+    guest.shell("test ! -e /root/later")
+    guest.check_ledger(committed)
+    expect(not vm.wait_changes() and not vm.drift(), f"{vm.report()}")
+    expect(view.vms(cluster, survivor)[VM]["memory"] == 640 << 20, "the memory counts once")
+    expect("vm_failed" not in view.kinds(cluster, survivor, event), "the revert is no failure")
+
+    scenario.step("the VM migrates with its added memory")
+    (other,) = set(cluster.nodes) - {first, view.vms(cluster, survivor)[VM]["node"]}
+    cluster.ctl(survivor, "vm", "migrate", VM, "--to", other, timeout=DEADLINE)
+    guest.wait_commits()
+    expect(guest.shell(BOOT_ID) == boot, "the guest has kept running")
 
 
 if __name__ == "__main__":

@@ -35,13 +35,6 @@ HOT_PLUGGED = (
 DRIFT = {"disk/sda", "interface/52:54:00:aa:27:04", "memory/0", "watchdog/0", "vcpu"}
 
 
-def with_hot_plug(xml):
-    """Returns the domain XML with room for more vCPUs and memory."""
-    limits = "<maxMemory slots='2' unit='MiB'>512</maxMemory><vcpu current='1'>2</vcpu>"
-    cell = f"<numa><cell cpus='0-1' memory='{guests.MEMORY_MIB}' unit='MiB'/></numa></cpu>"
-    return xml.replace("<vcpu>1</vcpu>", limits).replace("</cpu>", cell)
-
-
 def body(scenario):
     cluster = scenario.cluster
     shared = cluster.topology.shared_directory
@@ -57,7 +50,7 @@ def body(scenario):
         vm2 = Definition(scenario, "vm2", via="n2")
         overlay = vm2.snapshot("overlay", wait=False)
         cluster.initialize(workers=["n1"], backup="n2", vms_per_node=2,
-                           hardware={"vm1": {"devices": DECLARED}},
+                           hardware={"vm1": {"devices": DECLARED, "vcpus": 1}},
                            keys={"vm1": "shutdown_timeout: 1s"})
         wait_online(cluster)
         vm2.wait_drift({"disk/vda": overlay})
@@ -66,9 +59,6 @@ def body(scenario):
         scenario.step("the declared devices of vm1 cause no drift")
         vm = Definition(scenario, "vm1", via="n2")
         wait_vms(cluster, "n2", {"vm1": "n1"})
-        reply = vm.apply(with_hot_plug(vm.declared()))
-        expect(reply.returncode == 0, f"{reply}")
-        cluster.ctl("n2", "vm", "restart", "vm1")
 
         scenario.step("hot-plug devices and a vCPU")
         data = guests.make_image(os.path.join(shared, "data.img"), "raw")

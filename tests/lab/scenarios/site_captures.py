@@ -16,9 +16,12 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import backups, guests  # noqa: E402
+from clusterlab.definition import Definition  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.records import Records  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.sites import Payload  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 DEADLINE = 90.0
@@ -31,6 +34,7 @@ class Test:
     """The state that the steps share."""
 
     def __init__(self, scenario):
+        self.scenario = scenario
         self.step = scenario.step
         self.sites = scenario.sites
         self.home = self.sites.home
@@ -141,6 +145,26 @@ def daemon_dies(test):
     expect("blkdebug" not in left and "capture.sock" not in left, f"QEMU has no capture: {left}")
 
 
+def declared_growth(test):
+    test.step("a declared growth waits for a backup, and ends the capture of replication")
+    vm = Definition(test.scenario, "vm1", via="n1")
+    path = os.path.join(test.home.topology.directory, "declarations", "lab.yaml")
+    with open(path, encoding="utf-8") as file:
+        grown = file.read().replace("  vm1:\n", "  vm1:\n    disk_sizes: { vda: 8MiB }\n")
+    write_file(path, grown)
+    data = test.write_for_backup()
+    with contextlib.ExitStack() as replication:
+        with test.slow_backup() as reply:
+            replication.enter_context(test.stopped(PACKER))
+            expect(test.captures() == 2, "both captures are open")
+            test.home.ctl("n1", "apply", "-f", path)
+            expect(has(vm.report(), "live_waits_for_task"), f"{vm.report()}")
+        expect(not vm.wait_changes(), f"{vm.report()}")
+    test.require_backup(reply.result(), data)
+    test.write("vda", 6)
+    test.wait_protected()
+
+
 def administrator_works(test):
     test.step("a snapshot succeeds while both captures are open")
     data = test.write_for_backup()
@@ -177,6 +201,7 @@ def body(scenario):
         qemu = test.home.qemu_pids()
         backup_beside_replication(test)
         daemon_dies(test)
+        declared_growth(test)
         program = administrator_works(test)
         expect(test.home.qemu_pids() == qemu, "QEMU has survived")
 

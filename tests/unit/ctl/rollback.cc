@@ -66,6 +66,12 @@ TEST_CASE_METHOD(Versions, "rollback: a disk keeps its source, format and backin
   CHECK(plan().changes_nothing());
 }
 
+TEST_CASE_METHOD(Versions, "rollback: the declared sizes of disks stay") {
+  earlier.vms["a"].disk_sizes["vda"] = 1ULL << 40;
+  CHECK(result().vms.at("a").disk_sizes.empty());
+  CHECK(warns("vms.a.disk_sizes", notice::rollback_keeps_storage));
+}
+
 TEST_CASE_METHOD(Versions, "rollback: no storage device or console password comes or goes") {
   const std::string extra = GENERATE(test::disk_text("file", "<source file='/second'/>", "vdb"),
                                      "<filesystem><source dir='/d'/><target dir='t'/></filesystem>",

@@ -1,6 +1,7 @@
 #include "clusterd/domain/running_devices.h"
 
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/live_steps.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "tests/support/catch.h"
 
@@ -47,6 +48,23 @@ const std::string kNic =
     "<interface type='network'><mac address='52:54:00:AA:00:01'/><source network='lan'/>"
     "</interface>";
 const std::string kOneCpu = "<vcpu placement='static'>1</vcpu>";
+
+// Returns a domain with two NUMA cells, of which the first has 1 GiB.
+std::string with_cells(int second_gib, const std::string& devices = "") {
+  return domain_with(devices, kOneCpu +
+                                  "<maxMemory slots='4' unit='GiB'>16</maxMemory><cpu><numa>"
+                                  "<cell memory='1048576'/><cell unit='GiB' memory='" +
+                                  std::to_string(second_gib) + "'/></numa></cpu>");
+}
+
+// Returns the steps for a change of the declaration from `before` to `after`.
+auto steps_for(const std::string& key, const std::string& before, const std::string& after,
+               const std::string& live) {
+  DeclaredChange change;
+  if (devices_of(before).contains(key)) change.from = devices_of(before).at(key).signature;
+  if (devices_of(after).contains(key)) change.to = devices_of(after).at(key).signature;
+  return domain::live_steps(live, after, key, change);
+}
 
 }  // namespace
 
@@ -117,6 +135,35 @@ TEST_CASE("running devices: attached devices are added without what belongs to o
 TEST_CASE("running devices: a writable disk without XML fails the start") {
   const DeviceChanges changes{{"disk/vda", RunningDevice{{.source = "/san/top", .written = true}}}};
   CHECK_FALSE(domain::apply_changes(domain_with(kDisk), changes).ok());
+}
+
+TEST_CASE("live steps: a cell grows by a module, which counts as part of the cell") {
+  const std::string module =
+      steps_for("memory", with_cells(1), with_cells(3), with_cells(1)).value().at(0).subject;
+  CHECK(has(module, "memory/target[size=2097152 and node=1]"));
+  const std::string grown = with_cells(1, module);
+  CHECK(changes_from(with_cells(3), grown).empty());
+  CHECK(devices_of(domain::write_running_devices(devices_of(grown))) == devices_of(grown));
+  CHECK(steps_for("memory", with_cells(1), with_cells(3), grown).value().empty());
+  CHECK(steps_for("memory", grown, with_cells(1), grown).value().at(0).kind ==
+        domain::LiveStep::Kind::detach);
+  CHECK_FALSE(steps_for("memory", grown, with_cells(2), grown));
+}
+
+TEST_CASE("live steps: a device that another program has changed is left alone") {
+  const std::string before = domain_with(kDisk);
+  const std::string switched =
+      domain_with("<disk type='file'><source file='/overlay'/><target dev='vda'/></disk>");
+  CHECK(steps_for("disk/vda", before, domain_with(""), before).value().size() == 1);
+  CHECK_FALSE(steps_for("disk/vda", before, domain_with(""), switched));
+}
+
+TEST_CASE("running devices: the settings cover what is not a size or a device") {
+  const auto settings = [](const std::string& xml) {
+    return domain::read(xml).facts.settings.at(kDomainKey);
+  };
+  CHECK(settings(with_cells(1)) == settings(with_cells(2, " <!-- new --> " + kDisk + kNic)));
+  CHECK(settings(with_cells(1)) != settings(with_cells(1, "<sound model='ich9'/>")));
 }
 
 }  // namespace running_devices_test

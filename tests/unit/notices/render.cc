@@ -5,6 +5,7 @@
 
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
 
@@ -63,7 +64,7 @@ TEST_CASE("render: optional text appears only if its argument is not empty") {
 }
 
 TEST_CASE("render: the singular is used for exactly one") {
-  const auto text = [](const auto& vcpus) { return render(notice::vm_size(Bytes{0}, vcpus)); };
+  const auto text = [](const auto& vcpus) { return render(notice::change_vcpus(0, vcpus)); };
   CHECK(text(1).ends_with(" 1 vCPU"));
   CHECK(text(0).ends_with(" 0 vCPUs"));
   CHECK(text(2).ends_with(" 2 vCPUs"));

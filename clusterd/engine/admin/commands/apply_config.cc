@@ -13,6 +13,7 @@
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
+#include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/fence_target.h"
@@ -51,10 +52,13 @@ void apply_declaration(ClusterState& state, const std::string& name,
   const DomainFacts& domain = effective_domain(vm, declaration);
   ResolvedVm policy = resolve(state.config, declaration);
   policy.size = size_of(state.config, declaration, domain.size);
-  // A running guest keeps its size until its next start, so it counts as the larger of the two.
-  vm.size = vm.holders.empty() ? policy.size
-                               : Resources{std::max(vm.size.memory, policy.size.memory),
-                                           std::max(vm.size.vcpus, policy.size.vcpus)};
+  // A running guest keeps its size until it is seen to shrink, so it counts as the larger of the
+  // two. A growth that is withdrawn before it has begun no longer counts.
+  const bool has_known_size =
+      vm.definition.started_with != Resources{} && !policy.memory && !policy.vcpus && active_on(vm);
+  vm.size = vm.holders.empty()
+                ? policy.size
+                : larger_size(has_known_size ? possible_size(vm) : vm.size, policy.size);
   update_resource_list(state.config, declaration, vm);
   // It also keeps its disks. A start in progress may use either the old or the new XML.
   const auto disks = exclusive_disks(domain.devices);
@@ -183,7 +187,10 @@ void install_configuration(ClusterState& state, Configuration config) {
   update_plan_records(state, config);
   state.config = std::move(config);
   assign_names(state);
-  for (const auto& [name, vm] : affected.vms) apply_declaration(state, name, vm);
+  for (const auto& [name, vm] : affected.vms) {
+    apply_declaration(state, name, vm);
+    update_pending_changes(state, state.vms.at(vm.domain.uuid));
+  }
   remove_undeclared_vms(state, deleted);
   if (affected.shared_disks) find_shared_disks(state);
   update_backup_records(state);

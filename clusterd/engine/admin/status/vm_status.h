@@ -29,9 +29,6 @@ struct VmOutlook {
 [[nodiscard]] Notice operation_cause(const ClusterState& state, const VmState& vm,
                                      const VmOperation& operation);
 
-// Returns the current and the declared size of an active VM if they differ, and otherwise nullopt.
-[[nodiscard]] std::optional<Notice> pending_resize(const ClusterState& state, const VmState& vm);
-
 // Returns the report of the VM, without `rto` and the downtimes.
 [[nodiscard]] VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId& id,
                                  VmOutlook& outlook, ClusterTime now);

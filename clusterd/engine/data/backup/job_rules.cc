@@ -8,9 +8,11 @@
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_server.h"
+#include "clusterd/notices/reconfigure.h"
 
 namespace clusterd {
 namespace {
@@ -54,7 +56,7 @@ std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
   if (vm.restraints.plan == PlanGate::evicted) return plan_blocker(state, id);
   if (restore_blocker(state, id, vm)) return notice::backup_vm_restoring(vm.name);
-  if (vm.operation) return notice::backup_vm_busy(vm.name);
+  if (vm.operation || is_changing_disks(vm)) return notice::backup_vm_busy(vm.name);
   if (vm.holders.empty()) {
     if (vm.hold) return notice::vm_held(vm.name, hold_reason(state, vm));
     // A reader would keep the resources from stopping, and so delay a start on another node (D7).
@@ -147,6 +149,11 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
     if (!job.run || !task.vm || job.task.vm != task.vm) continue;
     if (task_conflict(task_kind(job.task.kind), task_kind(task.kind)) != TaskConflict::beside) {
       return notice::backup_vm_has_job(subject_of(state, task), id.str());
+    }
+  }
+  if (task_conflict(TaskKind::reconfigure, task_kind(task.kind)) != TaskConflict::beside) {
+    if (const auto& open = state.vms.at(*task.vm).live.task) {
+      return notice::live_waits_for_task(open->id.str(), yaml_value(TaskKind::reconfigure));
     }
   }
   if (task.kind == backup) return capture_blocker(state, *task.vm);

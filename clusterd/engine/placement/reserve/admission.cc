@@ -56,6 +56,8 @@ VmDeclaration relevant(VmDeclaration vm) {
   vm.policy = relevant(vm.policy);
   vm.domain.xml = Digest{};
   vm.domain.devices.clear();
+  vm.domain.settings.clear();
+  vm.disk_sizes.clear();
   return vm;
 }
 

@@ -7,6 +7,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
@@ -14,6 +15,7 @@
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
@@ -111,11 +113,17 @@ void update_running(ClusterState& state, const VmId& id, VmState& vm, const std:
     add_former(state, id, before->source, switched ? device->signature.source : "");
     definition.disks.erase(before->source);
   }
-  if (definition.started_with != Resources{}) {
+  if (definition.started_with != Resources{} && key != kMemoryKey) {
     resize(definition.started_with, before, signature_of(device));
   }
   definition.running.erase(key);
   if (device) definition.running.emplace(key, device->signature);
+  // A domain that was adopted or reverted may have another size than the cluster assumed.
+  if (device && key == kMemoryKey) {
+    definition.started_with.memory = 0;
+    for (const auto& [other, part] : definition.running)
+      resize(definition.started_with, nullptr, &part);
+  }
 }
 
 // `apply` gives these warnings only for declared disks.
@@ -142,13 +150,17 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   std::size_t recorded = recorded_xml_size(state);
   for (const auto& [key, device] : report.changes) {
     const DeviceSignature* before = find_device(definition.running, key);
-    record(state, EventKind::configuration, node, report.vm,
-           change_notice(vm.name, key, before, signature_of(device)));
+    if (key != kMemoryKey) {
+      record(state, EventKind::configuration, node, report.vm,
+             change_notice(vm.name, key, before, signature_of(device)));
+    }
     update_running(state, report.vm, vm, key, device);
     const bool as_declared =
         declaration != nullptr &&
         is_same_device(find_device(declaration->domain.signatures, key), signature_of(device));
-    if (as_declared) continue;
+    const bool own = settle_attempt(vm, key, signature_of(device));
+    if ((own && as_declared) || !device) vm.live.settings.erase(key);
+    if (as_declared || own || key == kMemoryKey) continue;
     std::optional<RunningDevice>& change = definition.changes[key] = device;
     if (change && recorded + change->xml.size() > kRecordedXmlLimit) change->xml.clear();
     if (change) recorded += change->xml.size();
@@ -165,10 +177,8 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   find_shared_disks(state);
   if (declaration == nullptr) return;
   warn_of_decryption(state, node, report, *declaration);
-  const Resources now = size_of(state.config, *declaration, definition.started_with);
-  const Resources next =
-      size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
-  vm.size = {std::max(now.memory, next.memory), std::max(now.vcpus, next.vcpus)};
+  update_pending_changes(state, vm);
+  update_counted_size(state, vm);
 }
 
 // The guest has written to both the missed disk and its predecessor, so only an operator can
@@ -249,11 +259,14 @@ void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
   definition.disks = exclusive_disks(domain.devices);
   definition.started_with = domain.size;
   vm.size = size_of(state.config, declaration, domain.size);
+  vm.live = {};
+  update_pending_changes(state, vm);
 }
 
 void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts& after) {
   const VmDeclaration* before = vm_declaration(state, vm);
   if (before != nullptr && before->domain.xml == after.xml) return;
+  if (before != nullptr) follow_settings(vm, before->domain, after);
   std::erase_if(vm.definition.changes, [&](const auto& change) {
     const DeviceSignature* declared = find_device(after.signatures, change.first);
     const DeviceSignature* running = signature_of(change.second);
@@ -278,6 +291,11 @@ void discard_changes(ClusterState& state, const std::string& name, const DomainF
          notice::vm_devices_discarded(name));
   const auto vm = state.vms.find(declared.uuid);
   if (vm == state.vms.end()) return;
+  for (const auto& [key, device] : vm->second.definition.changes) {
+    ChangeAttempt& kept =
+        vm->second.live.attempts[key] = {{}, notice::live_drift_discarded(), false};
+    if (declared.signatures.contains(key)) kept.change.to = declared.signatures.at(key);
+  }
   vm->second.definition.changes.clear();
   vm->second.definition.missed.clear();
 }

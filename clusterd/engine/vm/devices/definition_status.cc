@@ -21,17 +21,6 @@ DefinitionReport report_definition(const ClusterState& state, const VmId& id) {
     report.drift.push_back({key, source_of(find_device(declared, key)),
                             source_of(device ? &device->signature : nullptr)});
   }
-  if (!active_on(vm)) return report;
-  const auto add_if_pending = [&](const std::string& key) {
-    const DeviceSignature* next = find_device(declared, key);
-    const DeviceSignature* running = find_device(definition.running, key);
-    if (definition.changes.contains(key) || is_same_device(next, running)) return;
-    report.pending.push_back({key, source_of(next), source_of(running)});
-  };
-  for (const auto& [key, device] : declared) add_if_pending(key);
-  for (const auto& [key, device] : definition.running) {
-    if (!declared.contains(key)) add_if_pending(key);
-  }
   return report;
 }
 

@@ -6,6 +6,7 @@
 
 namespace clusterd {
 
+// Returns the report without DefinitionReport::pending (reconfigure/change_rules.h).
 [[nodiscard]] DefinitionReport report_definition(const ClusterState& state, const VmId& id);
 
 // Adds the alarms for the definitions in `report.vms`.

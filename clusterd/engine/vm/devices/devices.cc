@@ -54,23 +54,6 @@ const FormerDisk* first_outdated(const ClusterState& state, const VmId& id,
 
 }  // namespace
 
-bool is_same_device(const DeviceSignature& a, const DeviceSignature& b) {
-  if (a.written != b.written || !is_same_disk(a.source, b.source)) return false;
-  return std::ranges::all_of(a.details, [&](const auto& detail) {
-    const auto other = b.details.find(detail.first);
-    return other == b.details.end() || is_same_disk(other->second, detail.second);
-  });
-}
-
-bool is_same_device(const DeviceSignature* a, const DeviceSignature* b) {
-  return a == nullptr || b == nullptr ? a == b : is_same_device(*a, *b);
-}
-
-const DeviceSignature* find_device(const Signatures& devices, const std::string& key) {
-  const auto found = devices.find(key);
-  return found == devices.end() ? nullptr : &found->second;
-}
-
 bool writes_disk(const Signatures& devices, const std::string& disk) {
   return std::ranges::any_of(devices, [&](const auto& device) {
     return device.second.written && is_same_disk(device.second.source, disk);

@@ -10,12 +10,6 @@
 
 namespace clusterd {
 
-// Returns true if both have the same source and agree on every detail that both give.
-[[nodiscard]] bool is_same_device(const DeviceSignature& a, const DeviceSignature& b);
-// Like the above. A null pointer is a missing device, which equals only another missing one.
-[[nodiscard]] bool is_same_device(const DeviceSignature* a, const DeviceSignature* b);
-// Returns nullptr if there is no such device.
-[[nodiscard]] const DeviceSignature* find_device(const Signatures& devices, const std::string& key);
 // Returns true if one of the devices writes `disk`.
 [[nodiscard]] bool writes_disk(const Signatures& devices, const std::string& disk);
 

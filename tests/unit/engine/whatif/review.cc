@@ -7,6 +7,8 @@
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/review.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
@@ -119,7 +121,7 @@ TEST_CASE_METHOD(Applying, "review: it lists the VMs that change only through th
   CHECK(reviewed().through_profile == web_alone);
 }
 
-TEST_CASE("review: a running VM gets its new size at its next start") {
+TEST_CASE("review: a VM without room for hot-plugging gets its new size at its next start") {
   ClusterBuilder cluster;
   cluster.node("n1").node("n2").vm("web", {.on = "n1"}).vm("db", {.on = "n2"});
   cluster.settings([](ClusterSettings& s) { s.reserve_host_failures = 0; });
@@ -134,9 +136,27 @@ TEST_CASE("review: a running VM gets its new size at its next start") {
   const ConfigurationReview reviewed = review(cluster.build(), change, cluster.state().time);
   REQUIRE(reviewed.consequences.size() == 1);
   CHECK(reviewed.consequences[0].vm == "web");
-  CHECK(reviewed.consequences[0].step == NextStep::resize);
+  CHECK(reviewed.consequences[0].step == NextStep::reconfigure);
   CHECK(reviewed.consequences[0].node == "n1");
-  CHECK(reviewed.consequences[0].reason == notice::vm_resize_pending);
+  CHECK(reviewed.consequences[0].reason == notice::change_needs_restart);
+}
+
+TEST_CASE("review: a changed `vcpus` key gets a warning unless the domain XML agrees") {
+  ClusterBuilder cluster;
+  cluster.node("n1").node("n2").vm("web", {.on = "n1"});
+  cluster.state().config.domain_xml[cluster.declaration("web").domain.xml] = "<domain/>";
+  const ClusterState state = cluster.build();
+  const auto warns = [&](std::uint32_t added) {
+    auto web = state.config.vms.at("web");
+    web.policy.vcpus = web.domain.size.vcpus + added;
+    ChangeConfiguration change;
+    change.upsert.vms["web"] = web;
+    return std::ranges::any_of(
+        review(state, change, state.time).validated.findings,
+        [](const Finding& one) { return one.notice == notice::review_size_only_scheduled; });
+  };
+  CHECK(warns(1));
+  CHECK_FALSE(warns(0));
 }
 
 TEST_CASE("review: a profile can be deleted only when no VM uses it") {

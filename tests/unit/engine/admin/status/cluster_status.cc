@@ -8,6 +8,7 @@
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/migration.h"
+#include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "clusterd/notices/scheduler.h"
@@ -324,8 +325,7 @@ TEST_CASE_METHOD(StatusBench, "status: a running VM shows what affects it or is 
   SECTION("declared with another size") {
     web.definition.started_with = {gib(1), 1};
     cluster.declaration("web").domain.size = {gib(2), 2};
-    CHECK(vm() ==
-          Vm{running, vm_resize_pending(vm_size(Bytes{gib(1)}, 1), vm_size(Bytes{gib(2)}, 2))});
+    CHECK(vm() == Vm{running, vm_changes_need_restart(Names{"memory", "vcpu"})});
     web.definition.started_with = {gib(2), 2};
     CHECK(vm() == Vm{running, nullopt});
   }

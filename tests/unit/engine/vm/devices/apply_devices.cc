@@ -1,15 +1,22 @@
 #include "clusterd/engine/vm/devices/apply_devices.h"
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
+#include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
+#include "clusterd/engine/vm/reconfigure/change_rules.h"
+#include "clusterd/engine/vm/reconfigure/reconfigure_executor.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/readiness.h"
+#include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/vm.h"
 #include "tests/support/component_bench.h"
 
@@ -21,7 +28,9 @@ using namespace clusterd::test;
 namespace {
 
 RunningDevice disk(const std::string& source) {
-  return {{.source = source, .written = true}, DeviceFacts{source}, "<disk/>"};
+  return {{.source = source, .written = true, .hotplug = Hotplug::full},
+          DeviceFacts{source},
+          "<disk/>"};
 }
 
 // web runs on n1 with the disk /san/base.
@@ -66,6 +75,44 @@ struct DeviceBench : ComponentBench {
     domains.on(*this, reply);
     next_step();
     tracker.reconcile(*this, VmScope::all());
+  }
+};
+
+RunningDevice memory_of(std::uint64_t bytes) {
+  return {
+      {.source = std::to_string(bytes), .memory = bytes, .minimum = gib(1), .maximum = gib(9000)}};
+}
+
+// web has 1 GiB, and room for more.
+struct LiveBench : DeviceBench {
+  const std::map<std::string, std::string> base{{"disk/vda", "/san/base"}};
+  const std::map<std::string, std::string> with_data{{"disk/vda", "/san/base"},
+                                                     {"disk/vdb", "/san/data"}};
+
+  LiveBench() {
+    cluster.state().config.cluster.reserve_host_failures = 0;
+    cluster.must(sized(base));
+    begin_run(cluster.state(), web, web_state());
+  }
+  ChangeConfiguration sized(const std::map<std::string, std::string>& disks,
+                            std::uint64_t memory = gib(1)) {
+    ChangeConfiguration change = declaring(disks, "web", std::to_string(memory));
+    DomainFacts& domain = change.upsert.vms["web"].domain;
+    domain.size.memory = memory;
+    domain.signatures[kMemoryKey] = memory_of(memory).signature;
+    return change;
+  }
+  void end_task(std::map<std::string, ChangeFailure> failures = {}) {
+    cluster.must(ReconfigurationEnded{web_state().live.task.value().id, web, std::move(failures)},
+                 n1);
+  }
+  // Returns whether nothing is due, and every pending change has this reason.
+  template <class Reason>
+  bool waits_for(const Reason& reason) {
+    const auto pending = report_pending_changes(state(), web);
+    return plan_reconfigurations(state()).empty() && !pending.empty() &&
+           std::ranges::all_of(pending,
+                               [&](const auto& one) { return one.reason->contains(reason); });
   }
 };
 
@@ -135,7 +182,7 @@ TEST_CASE_METHOD(DeviceBench, "devices: a declared change is pending, and is not
   CHECK(none<ReportDevices>());
   const DefinitionReport status = report_definition(state(), web);
   CHECK(status.drift.empty());
-  CHECK(status.pending.at(0).declared == "/san/new");
+  CHECK(report_pending_changes(state(), web).at(0).declared == "/san/new");
 }
 
 TEST_CASE_METHOD(DeviceBench, "devices: an unrelated change of the XML keeps an attached disk") {
@@ -264,6 +311,117 @@ TEST_CASE_METHOD(DeviceBench, "devices: a VM that could not start is not stopped
   CHECK(cluster.deliver(stop).rejection == notice::disk_missed);
   CHECK(cluster.deliver(VmCommandEntry{web, VmCommandKind::restart}).rejection ==
         notice::disk_missed);
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: memory counts until a shrink is observed") {
+  cluster.must(sized(base, gib(4)));
+  cluster.must(ReconfigureVm{web});
+  cluster.must(sized(base));
+  CHECK(web_state().size.memory == gib(4));
+  report({{kMemoryKey, memory_of(gib(4))}});
+  end_task();
+  CHECK(web_state().definition.changes.empty());
+  cluster.must(ReconfigureVm{web});
+  end_task({{kMemoryKey, {ChangeError::not_released}}});
+  CHECK(waits_for(notice::live_not_released));
+  CHECK(web_state().size.memory == gib(4));
+  report({{kMemoryKey, memory_of(gib(1))}});
+  CHECK(web_state().size.memory == gib(1));
+  CHECK(web_state().live == LiveChanges{});
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a VM grows only within its node and its limits") {
+  cluster.must(sized(base, gib(8000)));
+  CHECK(waits_for(notice::live_node_full));
+  cluster.must(sized(base, gib(9001)));
+  CHECK(waits_for(notice::live_out_of_range));
+  cluster.must(sized(base, gib(1) + (1 << 20)));
+  CHECK(waits_for(notice::live_memory_step));
+  cluster.must(sized(base, gib(2)));
+  CHECK(plan_reconfigurations(state()).size() == 1);
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a writable disk is neither replaced nor moved") {
+  cluster.must(sized({{"disk/vda", "/san/new"}}));
+  CHECK(waits_for(notice::live_disk_replaced));
+  cluster.must(sized({{"disk/vdb", "/san/base"}}));
+  CHECK(waits_for(notice::live_disk_replaced));
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a disk that may get attached is no other VM's") {
+  cluster.must(sized(with_data));
+  cluster.must(ReconfigureVm{web});
+  CHECK(read_blocker(state(), web));
+  cluster.must(sized(base));
+  const ChangeError error = GENERATE(ChangeError::failed, ChangeError::unknown);
+  end_task({{"disk/vdb", {error}}});
+  const auto other = cluster.deliver(declaring({{"disk/vda", "/san/data"}}, "other"), n1);
+  CHECK(other.rejection.has_value() == (error == ChangeError::unknown));
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a disk is attached only if the node may open it") {
+  const Need file{NeedKind::writable_file, "/san/data"};
+  ChangeConfiguration change = sized(with_data);
+  change.upsert.vms["web"].domain.devices["disk/vdb"].needs = {file};
+  change.upsert.vms["web"].domain.devices["disk/vda"].needs = {{file.kind, "/san/base"}};
+  cluster.must(change);
+  CHECK(waits_for(notice::need_not_checked));
+  web_state().readiness.unready[n1] = {{key_of(file), CheckCause::missing}};
+  CHECK(waits_for(notice::need_missing));
+  web_state().readiness.unready[n1] = {
+      {key_of({file.kind, "/san/base"}), CheckCause::different_storage}};
+  CHECK(waits_for(notice::change_is_delayed));
+  web_state().readiness.unready.clear();
+  web_state().readiness.ready.insert(n1);
+  CHECK(plan_reconfigurations(state()).size() == 1);
+  cluster.must(declaring({{"disk/vda", "/san/link"}}, "other"));
+  web_state().readiness.aliases[n1] = {
+      {.need = key_of(file), .other = cluster.vm_id("other"), .written = true}};
+  CHECK(waits_for(notice::disk_has_alias));
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a removal waits for its successor, and stays visible") {
+  ChangeConfiguration change = sized({{"disk/sdb", "/san/data"}});
+  change.upsert.vms["web"].domain.signatures["disk/sdb"].hotplug = Hotplug::none;
+  cluster.must(change);
+  CHECK(plan_reconfigurations(state()).empty());
+  cluster.must(sized({}));
+  cluster.must(ReconfigureVm{web});
+  end_task({{"disk/vda", {ChangeError::not_released}}});
+  cluster.must(sized(base));
+  CHECK(waits_for(notice::change_removal_outstanding));
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a task begins once it is durable, if it is still due") {
+  ReconfigureExecutor executor{domains};
+  const auto dispatches = [&](bool captured) {
+    next_step();
+    executor.reconcile(*this, [&](const VmId&) { return captured; });
+    return !none<DispatchReconfiguration>();
+  };
+  cluster.must(sized(with_data));
+  cluster.must(ReconfigureVm{web});
+  CHECK_FALSE(dispatches(true));
+  all_durable = false;
+  CHECK_FALSE(dispatches(false));
+  all_durable = true;
+  const bool withdrawn = GENERATE(false, true);
+  if (withdrawn) cluster.must(sized(base));
+  CHECK(dispatches(false) == !withdrawn);
+  CHECK_FALSE(dispatches(false));
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a disk size needs a disk, and is ensured in each run") {
+  ChangeConfiguration change = sized(base);
+  change.upsert.vms["web"].disk_sizes = {{"vdx", gib(5)}};
+  CHECK(cluster.deliver(change, n1).rejection.value().contains(notice::config_disk_size_target));
+  change.upsert.vms["web"].disk_sizes = {{"vda", gib(5)}};
+  cluster.must(change);
+  cluster.must(ReconfigureVm{web});
+  end_task();
+  CHECK(plan_reconfigurations(state()).empty());
+  begin_run(cluster.state(), web, web_state());
+  CHECK(plan_reconfigurations(state()).size() == 1);
 }
 
 }  // namespace apply_devices_test

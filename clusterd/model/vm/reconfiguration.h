@@ -1,0 +1,140 @@
+// Declared changes that take effect while a VM runs (docs/decisions/0110). A change is named by the
+// key of its device in Signatures, or by one of the keys in device_signature.h.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "clusterd/base/notice.h"
+#include "clusterd/model/vm/definition.h"
+
+namespace clusterd {
+
+// Linux uses hot-plugged memory only in aligned blocks of at least this size.
+inline constexpr std::uint64_t kLiveMemoryStep = 128 << 20;
+
+// Returns the key of the device that a change concerns, such as disk/vda for size/vda.
+[[nodiscard]] inline std::string device_of_change(const std::string& key) {
+  return key.starts_with(kDiskSizeKey) ? std::string(kDiskKey) + key.substr(kDiskSizeKey.size())
+                                       : key;
+}
+
+// A side without a value has no such device.
+struct DeclaredChange {
+  std::optional<DeviceSignature> from{};  // as the VM runs
+  std::optional<DeviceSignature> to{};    // as it would start
+  std::uint64_t disk_size = 0;            // for kDiskSizeKey: the minimum, in bytes
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.from, s.to, s.disk_size);
+  }
+  friend bool operator==(const DeclaredChange&, const DeclaredChange&) = default;
+};
+using DeclaredChanges = std::map<std::string, DeclaredChange>;
+
+struct ChangeAttempt {
+  DeclaredChange change;
+  std::optional<Notice> failure{};  // if set, the same change is not tried again
+  // It may still take effect, for example when the guest releases a device, and must then not be
+  // mistaken for a change with virsh.
+  bool unsettled = true;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.change, s.failure, s.unsettled);
+  }
+  friend bool operator==(const ChangeAttempt&, const ChangeAttempt&) = default;
+};
+
+// An open task of the kind `reconfigure`.
+struct Reconfiguration {
+  OpId id;
+  NodeBoot executor;
+  Incarnation incarnation;  // of the executor's daemon
+  DeclaredChanges changes;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.id, s.executor, s.incarnation, s.changes);
+  }
+  friend bool operator==(const Reconfiguration&, const Reconfiguration&) = default;
+};
+
+// Belongs to one run of a VM. Every start resets it.
+struct LiveChanges {
+  bool pending = false;  // the run differs from the next start
+  std::optional<Reconfiguration> task{};
+  std::map<std::string, ChangeAttempt> attempts{};  // that have not taken effect
+  Resources reserved{};                             // the size to which an attempt may grow the VM
+  std::map<std::string, std::uint64_t> disk_sizes{};  // the bytes that are ensured, by change key
+  // The entries of DomainFacts::settings that the run has, where the declaration has others.
+  std::map<std::string, Digest> settings{};
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings);
+  }
+  friend bool operator==(const LiveChanges&, const LiveChanges&) = default;
+};
+
+// Log entry: the holder of the VM is to make those of its declared changes that are possible now.
+struct ReconfigureVm {
+  VmId vm;
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.vm);
+  }
+};
+
+enum class ChangeError : std::uint8_t {
+  failed,        // without effect, except that some of the vCPUs or of the memory may have changed
+  not_released,  // the guest has not released the device yet
+  unknown,       // libvirt has not replied, so the change may still take effect
+};
+constexpr ChangeError enum_last(ChangeError) {
+  return ChangeError::unknown;
+}
+
+struct ChangeFailure {
+  ChangeError error = ChangeError::unknown;
+  std::string detail{};  // the hypervisor's message
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.error, s.detail);
+  }
+};
+
+// The reply to DispatchReconfiguration. It becomes a log entry once the log has the VM's devices.
+struct ReconfigurationEnded {
+  OpId op;
+  VmId vm;
+  std::map<std::string, ChangeFailure> failures{};  // all other changes are done
+  bool declined = false;  // nothing was tried, because the changes were no longer due
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.failures, s.declined);
+  }
+};
+
+// Makes each change whose device is still as in `from`. A repetition has no further effect.
+struct DispatchReconfiguration {
+  OpId op;
+  VmId vm;
+  std::string name;
+  std::string xml;  // as declared
+  DeclaredChanges changes;
+  Duration timeout{0};  // no call to libvirt begins after this time
+
+  template <class Self, class F>
+  static void fields(Self& s, F&& f) {
+    f(s.op, s.vm, s.name, s.xml, s.changes, s.timeout);
+  }
+};
+
+}  // namespace clusterd
