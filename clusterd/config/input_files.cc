@@ -44,7 +44,7 @@ class YamlFileFinder {
     errors_.push_back({{path, 1, 1}, message});
   }
 
-  // Returns whether `path` is or contains a file to read. An argument may have any extension.
+  // Returns whether `path` is or contains a file to read. An argument needs no extension.
   bool visit(const std::filesystem::path& path, bool is_argument) {
     struct stat info {};
     if (::stat(path.c_str(), &info) != 0) {
@@ -63,6 +63,10 @@ class YamlFileFinder {
         fail(path, "not a regular file");
         return false;
       }
+    }
+    if (!is_directory && extension == ".xml") {
+      fail(path, "expected YAML. Give the file that declares the VM with this domain XML");
+      return false;
     }
     const auto [seen, is_new] = seen_.emplace(Identity(info.st_dev, info.st_ino), !is_directory);
     if (is_new && is_directory) seen->second = visit_directory(path);

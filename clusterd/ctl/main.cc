@@ -127,9 +127,27 @@ std::string invocation(const CLI::App& app) {
   return (app.get_parent() == nullptr ? "" : invocation(*app.get_parent()) + " ") + app.get_name();
 }
 
+// Commands that users of other tools try, and their equivalents. The nearest spelling would
+// mislead, as `get` does for `vm set`.
+constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = {
+    {"clusterctl vm set", "clusterctl edit vm NAME --xml"},
+    {"clusterctl vm resize", "clusterctl edit vm NAME"},
+    {"clusterctl vm snapshot", "virsh snapshot-create-as"},
+    {"clusterctl vm config", "clusterctl vm export"},
+    {"clusterctl vm status", "clusterctl vm show"},
+    {"clusterctl vm shutdown", "clusterctl vm stop"},
+    {"clusterctl vm reboot", "clusterctl vm restart"},
+    {"clusterctl node show", "clusterctl get node"},
+    {"clusterctl token delete", "clusterctl token revoke"},
+    {"clusterctl user delete", "clusterctl user revoke"},
+};
+
 // Returns the commands that `word` resembles most. It searches the subcommands of `parent`, then
 // theirs, as for `drain`, and then the commands beside `parent`, as for `vm delete`.
 std::vector<std::string> similar_commands(const CLI::App& parent, const std::string& word) {
+  for (const auto& [tried, equivalent] : kEquivalentCommands) {
+    if (tried == invocation(parent) + " " + word) return {std::string(equivalent)};
+  }
   std::map<std::pair<std::size_t, int>, std::vector<std::string>> found;  // by distance and rank
   const auto search = [&](const CLI::App& app, int rank) {
     for (const CLI::App* command : app.get_subcommands({})) {
