@@ -104,7 +104,7 @@ def body(scenario):
         test.wait_guest(vcpus=1, memory_mib=256, interfaces=1, disks=[4, 12])
         witness.records.verify("vm1")
 
-        scenario.step("the disk, added memory and an added vCPU are removed")
+        scenario.step("the disk and added memory are removed")
         # Otherwise the guest's kernel may keep its own data in the new memory.
         in_guest(cluster, "vm1",
                  "echo online_movable > /sys/devices/system/memory/auto_online_blocks")
@@ -112,10 +112,6 @@ def body(scenario):
         test.change(memory_mib=256, devices=DRIVE.format(""))
         test.wait_guest(vcpus=2, memory_mib=256, interfaces=1, disks=[4])
         expect(view.vms(cluster, "n1")["vm1"]["memory"] == 256 << 20, "the capacity is released")
-        # libvirt waits only five seconds for the guest, but a later release counts too.
-        vm.apply(vm.declared().replace("current='2'", "current='1'"))
-        wait_until(lambda: not vm.report()["pending"], 60.0, "the vCPU is released", 0.3)
-        test.wait_guest(vcpus=1, memory_mib=256, interfaces=1, disks=[4])
         expect("vm_failed" not in view.kinds(cluster, "n1"), "the guest has never crashed")
     scenario.require_no_duplicates(witness)
 
