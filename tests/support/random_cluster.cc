@@ -51,7 +51,9 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   const VmState& vm = state.vms.at(id);
   const bool bad = prng.chance(300);
   const std::string problem = bad ? "timeout" : "";
-  if (vm.live.task) return ReconfigurationEnded{vm.live.task->id, id, {}, bad};
+  for (const auto& [held, one] : state.vms.on(node)) {
+    if (one.live.task) return ReconfigurationEnded{one.live.task->id, held, {}, bad};
+  }
   if (!due_changes(state, id).empty()) return ReconfigureVm{id};
   // A release of locks is accepted only after a report on the disks.
   const std::uint64_t kind = vm.disks.watched && prng.chance(500) ? 4 : prng.below(6);
