@@ -6,14 +6,14 @@
 namespace clusterd::notice {
 
 CLUSTERD_NOTICE(api_unknown_path, (),
-                "This path does not exist. /api/v1/openapi.json lists all paths");
+                "This path does not exist, or needs POST. /api/v1/openapi.json lists all paths");
 CLUSTERD_NOTICE(api_unknown_parameter, (name, known),
                 "Unknown parameter {name}{known:? (known parameters: %)}");
 CLUSTERD_NOTICE(api_invalid_number, (name), "Parameter {name} must be a non-negative integer");
 CLUSTERD_NOTICE(api_invalid_time, (name),
                 "Parameter {name} must be a UTC time such as 2026-01-31T03:00:00Z");
 CLUSTERD_NOTICE(api_invalid_body, (),
-                "The body must be a JSON object of strings, with the content type "
+                "The body must be a JSON object of strings. A login also needs the content type "
                 "application/json");
 CLUSTERD_NOTICE(api_token_invalid, (),
                 "The bearer token is missing, incorrect, expired or revoked");

@@ -51,10 +51,6 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
   const VmState& vm = state.vms.at(id);
   const bool bad = prng.chance(300);
   const std::string problem = bad ? "timeout" : "";
-  for (const auto& [held, one] : state.vms.on(node)) {
-    if (one.live.task) return ReconfigurationEnded{one.live.task->id, held, {}, bad};
-  }
-  if (!due_changes(state, id).empty()) return ReconfigureVm{id};
   // A release of locks is accepted only after a report on the disks.
   const std::uint64_t kind = vm.disks.watched && prng.chance(500) ? 4 : prng.below(6);
   if (kind == 0) {
@@ -131,6 +127,15 @@ LogEntry RandomCluster::next() {
     const std::optional<VmId> vm = any_vm();
     const auto host = vm ? active_on(state_.vms.at(*vm)) : std::nullopt;
     if (host) submission = submit(host->node, data_report(prng_, state_, *vm, host->node));
+  }
+  for (const auto& [id, vm] : state_.vms.in(VmSet::changed)) {
+    if (submission) break;
+    if (const auto& task = vm.live.task; task && prng_.chance(100)) {
+      submission =
+          submit(task->executor.node, ReconfigurationEnded{task->id, id, {}, prng_.chance(300)});
+    } else if (!due_changes(state_, id).empty() && prng_.chance(50)) {
+      submission = submit(active_on(vm)->node, ReconfigureVm{id});
+    }
   }
   if (!state_.sites.plans.empty() && !submission && prng_.chance(400)) submission = site_entry();
   if (!submission && prng_.chance(100)) submission = backup_entry();

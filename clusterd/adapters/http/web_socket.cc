@@ -137,7 +137,7 @@ bool WebSocket::transfer() {
     const auto bytes = receive_some(stream_.get(), buffer);
     open = bytes && (bytes->empty() || queue_message(context_, WSLAY_BINARY_FRAME, *bytes));
   } else if (pollfd closed{stream_.get(), 0, 0}; ::poll(&closed, 1, 0) > 0) {
-    open = false;  // a client that does not read must not outlast its stream
+    open = false;  // a client that does not read is closed together with its stream
   }
   // This has no effect if wslay has already queued its own close frame.
   if (!open) wslay_event_queue_close(context_, WSLAY_CODE_NORMAL_CLOSURE, nullptr, 0);

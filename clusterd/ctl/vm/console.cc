@@ -9,7 +9,9 @@
 #include "clusterd/ctl/vm/viewer.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/config/libvirt_uri.h"
+#include "clusterd/notices/console.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
@@ -36,6 +38,7 @@ int open_console(const Options& options, const std::string& name, bool force) {
   if (options.json || ::isatty(STDIN_FILENO) != 1) {
     return finish(options, {ReplyCode::usage, {notice::ctl_console_needs_terminal()}});
   }
+  if (::geteuid() != 0) print_error(render(notice::console_serial_needs_libvirt()));
   auto uri = local_uri_of_domain(options, vm.uuid);
   if (!uri) {
     const auto stored = fetch_configuration(options);

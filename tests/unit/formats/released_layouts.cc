@@ -59,10 +59,10 @@ TEST_CASE("formats: a protocol changes only together with its version") {
 }
 
 TEST_CASE("formats: a layout has the name, the type and the position of each part") {
-  const SampleLines expected{"Fragment 01 value: uint64",     "Fragment 02 number: uint32",
-                             "Fragment 03 total: uint32",     "Message.body 00 Hello",
-                             "NoticePartKind 01 text",        "HealthPolicy has 8 at level 1",
-                             "HealthPolicy has 9 at level 2", "HealthPolicy yaml repair.timeout"};
+  const SampleLines expected{"Fragment 01 value: uint64",      "Fragment 02 number: uint32",
+                             "Fragment 03 total: uint32",      "Message.body 00 Hello",
+                             "NoticePartKind 01 text",         "HealthPolicy has 10 at level 1",
+                             "HealthPolicy has 11 at level 2", "HealthPolicy yaml repair.timeout"};
   CHECK(lost_lines(expected, layout_of<Fragment, Message>(Growth::by_level)) == SampleLines{});
   CHECK(lost_lines({"Fragment 02 total: uint32"}, layout_of<Fragment>(Growth::never)).size() == 1);
 }

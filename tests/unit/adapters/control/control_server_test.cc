@@ -195,6 +195,10 @@ class ServiceWithRoles {
       bound_to_version = request->authorized_for == state_.config.version;
       service_->reply(request->client, {});
     };
+    hooks.open_console = [this](ClientId client, const auto&...) {
+      ++consumed;
+      service_->reply(client, {});
+    };
     hooks.warn = [](const std::string&) {};
     hooks.state = [this]() -> const ClusterState& { return state_; };
     service_.emplace(*loop_, metrics_, audit_, folder_.path, hooks);
