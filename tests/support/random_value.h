@@ -173,6 +173,8 @@ class RandomValue {
                          std::is_same_v<T, std::map<std::string, std::set<std::string>>>) {
       format.is_required = true;
       for (auto& [key, list] : value) fit(list, format);
+    } else if constexpr (std::is_same_v<T, std::map<std::string, std::uint64_t>>) {
+      for (auto& [key, amount] : value) fit(amount, format);
     }
   }
 

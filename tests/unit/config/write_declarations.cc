@@ -177,7 +177,6 @@ class Loadable {
   }
   void rules(VmDeclaration& vm) {
     if (prng_.chance(500)) vm.profile.clear();
-    for (auto& [target, bytes] : vm.disk_sizes) bytes = prng_.between(1ULL << 20, 1ULL << 50);
   }
   void rules(Configuration& config) {
     config.domain_xml.clear();
