@@ -40,7 +40,7 @@ constexpr Rule kRules[] = {
     {kMovers, kWriters | any_of({backup}), waits},
     // QEMU changes no device during a migration, and no disk during a capture.
     {any_of({reconfigure}), kWriters | kMovers | any_of({backup, reconfigure}), waits},
-    {kWriters | kMovers | any_of({backup}), any_of({reconfigure}), waits},
+    {kWriters | kMovers | any_of({backup, switchover}), any_of({reconfigure}), waits},
     // A backup never delays its VM (D7).
     {any_of({backup}), kWriters | kMovers | any_of({switchover}), ends},
     {any_of({backup}), any_of({backup}), waits},

@@ -201,6 +201,13 @@ ClientId delete_vm(SimSite& site, const SimNode& via) {
   return site.cluster().send(via.id(), change);
 }
 
+ClientId grow_disk(SimSite& site, const SimNode& via) {
+  const Configuration& config = via.state().config;
+  ApplyConfiguration change{.base = config.version};
+  (change.upsert.vms["vm1"] = config.vms.at("vm1")).disk_sizes["vda"] += 1ULL << 30;
+  return site.cluster().send(via.id(), change);
+}
+
 // Makes the other site accept a false confirmation at once. This site still receives its views, and
 // so can begin a switchover. Its guests ignore a shutdown, so only their destruction is in time.
 void prepare_plan_loss(SimSite& site) {
@@ -300,6 +307,7 @@ std::vector<Operation> all_operations() {
              return site.cluster().send(via.id(), NodeCommand{name_of(node_of_vm(via.state())),
                                                               NodeCommandKind::drain, true});
            }},
+          {"disk_growth", reconfigure, grow_disk},
           {"vm_deletion", {}, delete_vm},
           {"external_snapshot", {}, with_virsh(take_external_snapshot)},
           {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
