@@ -19,7 +19,7 @@ struct Principal {
   std::vector<RoleBinding> bindings{};
   std::string source{};              // "socket, pid 4711", or the address of an HTTP client
   std::optional<OpId> credential{};  // Credential::id of a token or a user
-  // For access that outlasts its request. Returns the bindings as they are now, and none after a
+  // For access beyond a single request. Returns the bindings as they are now, and none after a
   // logout, an expiry or a revocation. Any thread may call it, and it may read files.
   std::function<std::vector<RoleBinding>()> current_bindings{};
 

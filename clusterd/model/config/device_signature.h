@@ -14,8 +14,7 @@ namespace clusterd {
 
 // The pseudo-device for the number of online vCPUs.
 inline constexpr const char* kVcpuKey = "vcpu";
-// The pseudo-device for the NUMA cells and the memory modules that clusterd has added to them. Only
-// a domain with room for such modules has it.
+// The pseudo-device for the NUMA cells and the memory modules that clusterd has added to them.
 inline constexpr const char* kMemoryKey = "memory";
 // These name changes that are not devices: "size/vda" is the size of a disk, and "domain" is the
 // part of the XML that belongs to no signature.
