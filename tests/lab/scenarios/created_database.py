@@ -110,6 +110,7 @@ def create_and_move(scenario):
     cluster.ctl(survivor, "vm", "migrate", VM, "--to", other, timeout=DEADLINE)
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) == boot, "the guest has kept running")
+    guest.check_ledger(committed)
 
 
 if __name__ == "__main__":
