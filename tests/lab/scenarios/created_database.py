@@ -97,20 +97,24 @@ def create_and_move(scenario):
     wait_until(lambda: "before" in vm.virsh("snapshot-list"), DEADLINE, "libvirt lists it", 1.0)
     event = view.last_event(cluster, survivor)
     node.run(["virsh", "snapshot-revert", VM, "before"], timeout=DEADLINE)
+    before_revert = guest.acks()
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) == boot, "the guest continues its earlier boot")
     guest.shell("test ! -e /root/later")
-    guest.check_ledger(committed)
+    guest.forget(before_revert.difference(guest.check_ledger(committed)))
     expect(not vm.wait_changes() and not vm.drift(), f"{vm.report()}")
     expect(view.vms(cluster, survivor)[VM]["memory"] == 640 << 20, "the memory counts once")
     expect("vm_failed" not in view.kinds(cluster, survivor, event), "the revert is no failure")
 
     scenario.step("the VM migrates with its added memory")
     (other,) = set(cluster.nodes) - {first, view.vms(cluster, survivor)[VM]["node"]}
+    # Under emulation, QEMU can miss writes to a page that it sends again while the guest runs; see
+    # docs/explanation/limitations.md. With this downtime, it pauses the guest before that.
+    node.run(["virsh", "migrate-setmaxdowntime", VM, str(int(DEADLINE * 1000))])
     cluster.ctl(survivor, "vm", "migrate", VM, "--to", other, timeout=DEADLINE)
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) == boot, "the guest has kept running")
-    guest.check_ledger(committed)
+    scenario.step(f"{len(guest.check_ledger(guest.acks()))} transactions are intact")
 
 
 if __name__ == "__main__":
