@@ -207,18 +207,26 @@ void ControlServer::accept_one() {
 
 ControlPeer ControlServer::identify(uid_t uid, gid_t gid, pid_t pid) const {
   Principal principal{.name = user_of(uid, pid), .source = "socket, pid " + std::to_string(pid)};
-  principal.current_bindings = [=, this] { return identify(uid, gid, pid).principal.bindings; };
   if (uid == 0) {
     principal.bindings.push_back({Role::administrator});
+    principal.current_bindings = [bindings = principal.bindings] { return bindings; };
     return {uid, pid, ClientClass::root, principal};
   }
-  std::map<std::string, RoleBinding> roles;
-  if (handlers_.declared_groups) roles = handlers_.declared_groups();
-  roles[kOperatorGroup] = {Role::operator_};
-  roles[options_.group] = {Role::administrator};
-  for (const std::string& group : groups_of(uid, gid)) {
-    if (roles.contains(group)) principal.bindings.push_back(roles.at(group));
-  }
+  const auto bindings_of = [this](const std::set<std::string>& groups) {
+    std::map<std::string, RoleBinding> roles;
+    if (handlers_.declared_groups) roles = handlers_.declared_groups();
+    roles[kOperatorGroup] = {Role::operator_};
+    roles[options_.group] = {Role::administrator};
+    std::vector<RoleBinding> bindings;
+    for (const std::string& group : groups) {
+      if (roles.contains(group)) bindings.push_back(roles.at(group));
+    }
+    return bindings;
+  };
+  principal.bindings = bindings_of(groups_of(uid, gid));
+  principal.current_bindings = [bindings_of, watch = std::make_shared<GroupWatch>(uid, gid)] {
+    return bindings_of(watch->current());
+  };
   return {uid, pid, class_of(principal.role()), principal};
 }
 

@@ -3,16 +3,36 @@
 
 #include <sys/types.h>
 
+#include <chrono>
+#include <future>
 #include <optional>
 #include <set>
 #include <string>
 
 namespace clusterd::control {
 
-// Returns the groups of a client with this effective uid and gid: the group with that gid, and
+// Returns the groups of a client with this effective uid and gid: the user's primary group, and
 // those that list the user as a member. Only /etc/group and /etc/passwd are read, because a network
-// name service could block. Users that exist only in such a service use `sg GROUP -c ...`.
+// name service could block. `gid` counts only for users that /etc/passwd lacks, who select it with
+// `sg GROUP -c ...`, because a process keeps its gid after its user has left the group.
 [[nodiscard]] std::set<std::string> groups_of(uid_t uid, gid_t gid);
+
+// Repeats groups_of() for a client that stays connected. For one thread at a time.
+class GroupWatch {
+ public:
+  GroupWatch(uid_t uid, gid_t gid) : uid_(uid), gid_(gid) {}
+
+  // For a user that /etc/passwd lacks, this asks the name service in the background. Later calls
+  // return no group if it has denied the membership, or has not answered for 10 s. Never waits.
+  [[nodiscard]] std::set<std::string> current();
+
+ private:
+  uid_t uid_;
+  gid_t gid_;
+  bool member_ = true;
+  std::future<bool> answer_;
+  std::chrono::steady_clock::time_point deadline_;  // of answer_
+};
 
 // Returns the id of `group` in /etc/group, or nullopt if the file has no such group.
 [[nodiscard]] std::optional<gid_t> group_id(const std::string& group);

@@ -82,7 +82,8 @@ class Desktop:
                     "XDG_DATA_HOME=/run/viewer"]
 
     def command(self, user, vm):
-        return [*self.env, "setpriv", f"--reuid={user}", "--regid=65534", "--init-groups",
+        group = "clusterd-operator" if user == "olga" else 65534  # as under `sg`
+        return [*self.env, "setpriv", f"--reuid={user}", f"--regid={group}", "--init-groups",
                 CLUSTERCTL, "--json", "vm", "console", "--graphical", vm]
 
     def refuses(self, user, vm, code):
@@ -128,7 +129,7 @@ def endings(scenario, cluster, desktop):
     with desktop.viewing(start("sam"), "red"):
         cluster.declare(**declared("bank"))
     with desktop.viewing(start("olga"), "green"):
-        desktop.node.run(["sh", "-c", "grep -v olga /run/group >/run/new; cp /run/new /run/group"])
+        desktop.node.run(["sh", "-c", "sed s/olga// /run/group >/run/new; cp /run/new /run/group"])
 
     scenario.step("it ends with a new key on the VM's node, which then refuses the old one")
     key = pathlib.Path(cluster.node("n3").disk("/etc/corosync/authkey"))

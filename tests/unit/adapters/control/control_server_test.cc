@@ -287,6 +287,27 @@ TEST_CASE("control: the peer is identified by the kernel's credentials") {
   CHECK(groups_of(kAdministrator.uid, kAdministrator.gid) == std::set<std::string>{kGroup});
 }
 
+TEST_CASE("control: a process loses the role of a group that its user has left") {
+  Service service;
+  const auto principal_of = [&](Identity who) {
+    service.ask(who, GetStatus{});
+    return service.seen().peers.back().principal;
+  };
+  const Principal removed = principal_of({kUser.uid, kAdministrator.gid});
+  CHECK(removed.bindings.empty());
+  CHECK(removed.current_bindings().empty());
+  CHECK(principal_of({1, kUser.gid}).current_bindings().size() == 1);  // its primary group
+  CHECK(principal_of(kRoot).current_bindings().size() == 1);
+
+  const Principal deleted = principal_of(kAdministrator);  // no name service has this uid
+  CHECK(deleted.current_bindings().size() == 1);
+  const auto deadline = std::chrono::steady_clock::now() + kTimeout;
+  while (!deleted.current_bindings().empty() && std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::yield();
+  }
+  CHECK(deleted.current_bindings().empty());
+}
+
 TEST_CASE("control: only root and the group can open the admin socket") {
   Service service(ControlReply{}, {.admin_only = true});
   CHECK(service.ask(kRoot, GetStatus{}).code == ReplyCode::done);
