@@ -57,6 +57,7 @@
 #include "clusterd/runtime/notifier.h"
 #include "clusterd/web/action_api.h"
 #include "clusterd/web/alert_webhook.h"
+#include "clusterd/web/api.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
@@ -506,6 +507,7 @@ void Daemon::make_web(const std::string& name) {
   http::HttpServerOptions options = http_options(settings_.web_listen, "web");
   options.names.insert(lower_ascii(name));
   for (const std::string& other : settings_.web_names) options.names.insert(lower_ascii(other));
+  options.wrong_token = web::api_error(401, notice::api_token_invalid());
   options.on_wrong_secret = [this](const std::string& address) {
     audit_->deny({"", "", "http", address}, AuditAction{"authenticate"},
                  notice::api_wrong_secret());

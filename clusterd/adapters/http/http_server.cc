@@ -35,8 +35,9 @@ constexpr const char* kTls13 = "NORMAL:-VERS-ALL:+VERS-TLS1.3";
 constexpr const char* kTls12And13 = "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2";
 
 // Forbids external resources, inline code, framing, and forms that are sent to other sites.
+// noVNC draws the guest's cursor and JPEG rectangles from data: URLs.
 constexpr const char* kContentPolicy =
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
     "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const char* header(MHD_Connection* of, const char* name) {
@@ -531,8 +532,8 @@ bool HttpServer::deny_access(MHD_Connection* to, Access why) {
                     "this request requires TLS except on the loopback interface: set web_config in "
                     "clusterd.yaml, and replace the token or password");
     case Access::wrong_token:
-      return reject(to, 401, "wrong_password",
-                    "the bearer token is missing, incorrect, expired or revoked");
+      options_.on_rejected("wrong_password");
+      return send(to, options_.wrong_token);
     case Access::no_certificate:
       return reject(to, 403, "no_certificate",
                     "a client certificate signed by this server's client CA is required");

@@ -40,6 +40,8 @@ struct HttpServerOptions {
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
   std::vector<PostHandler> handlers;
+  // The response to a bearer token that a handler requires or does not accept.
+  HttpResponse wrong_token{401, "text/plain; charset=utf-8", "a valid token is required\n"};
   // A WebSocket at this path carries the stream that `redeem` returns for its parameter `ticket`.
   // The ticket replaces basic authentication. `redeem` must not block, and bounds the streams.
   std::optional<std::string> web_socket_path;

@@ -79,8 +79,8 @@ def with_token(scenario, cluster):
     expect("RFB 003.008" in record, f"a message is not split into tiny records: {record}")
     check(200, "n1", "tasks")
     cluster.ctl("n3", "token", "revoke", "ci")
-    check(401, "n1", "vms/vm1/start", "-XPOST")
-    check(401, "n1", "tasks")
+    for reply in (check(401, "n1", "vms/vm1/start", "-XPOST"), check(401, "n1", "tasks")):
+        expect(json.loads(reply)["code"] == "api_token_invalid", f"the body is an Error: {reply}")
 
 
 def in_browser(scenario, cluster):

@@ -160,6 +160,7 @@ TEST_CASE("http server: a response has security headers and supports ETag and HE
   CHECK(reply.status == 200);
   CHECK(reply.body == "/a b|x=1|x=\xC3\xA4|y=a b");
   CHECK(reply.head.find("Content-Security-Policy: default-src 'none'") != std::string::npos);
+  CHECK(reply.head.find("img-src 'self' data:;") != std::string::npos);
   CHECK(reply.head.find("X-Content-Type-Options: nosniff") != std::string::npos);
   const std::size_t tag = reply.head.find("ETag: ") + 6;
   const std::string known =
