@@ -5,6 +5,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
+#include "clusterd/codec/json_notice.h"
 #include "clusterd/config/root_commands.h"
 #include "clusterd/ctl/cluster/forecast.h"
 #include "clusterd/ctl/config/apply.h"
@@ -16,12 +17,16 @@
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/remote.h"
+#include "clusterd/ctl/core/ssh.h"
 #include "clusterd/ctl/vm/xml_changes.h"
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/review.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -95,6 +100,51 @@ std::string format_review(const Json& json) {
   return text;
 }
 
+// Returns why `path` is not found on the daemon's host. Another process checks it, because the
+// storage may hang.
+std::optional<std::string> image_lookup_error(const Options& options, const std::string& path) {
+  constexpr Duration kLookupTimeout{15'000};
+  Result<std::vector<std::string>> line = std::vector<std::string>{"stat", "-L", "--", path};
+  if (!options.host.empty()) line = ssh_command_line(options.host, line.value());
+  if (!line) return line.error().message;
+  const auto ran = run_tool(line.value(), kLookupTimeout, ToolStderr::captured);
+  if (!ran) return ran.error().message;
+  if (ran.value().succeeded) return std::nullopt;
+  return last_lines(ran.value().output, 500);
+}
+
+// The nodes check an image only once it is declared, so the review assumes that it exists. Warns
+// about each new file or block device of a running VM that is not found, and corrects its
+// consequence. This is no error, because the VM's node may have storage that this one lacks.
+std::vector<Finding> check_new_images(const Options& options, const Declarations& applied,
+                                      Json& consequences) {
+  std::vector<Finding> warnings;
+  for (Json& step : consequences) {
+    const auto text_at = [&](const std::string& path) {
+      return step.value(Json::json_pointer("/reason" + path), std::string());
+    };
+    const auto vm = applied.vms.find(field(step, "vm"));
+    if (vm == applied.vms.end() || !step.at("reason").is_object()) continue;
+    const std::string key = text_at("/args/change/args/device");
+    const Devices& devices = vm->second.domain.devices;
+    if (!key.starts_with(kDiskKey) || !devices.contains(key)) continue;
+    if (text_at("/args/reason/code") == notice::live_resource_inactive.name) continue;
+    for (const Need& need : devices.at(key).needs) {
+      const bool is_path = need.kind == NeedKind::writable_file ||
+                           need.kind == NeedKind::writable_device ||
+                           need.kind == NeedKind::readable_path;
+      const auto error = is_path ? image_lookup_error(options, need.name) : std::nullopt;
+      if (!error) continue;
+      warnings.push_back({"vms." + vm->first + ".domain",
+                          notice::review_image_not_found(key, *error), Severity::warning});
+      if (text_at("/code") == notice::change_is_live.name) {
+        step["reason"] = notice_json(notice::review_change_needs_image(key, need.name));
+      }
+    }
+  }
+  return warnings;
+}
+
 // Asks before the objects in `pruned` are deleted. Returns a failure if they must be kept.
 std::optional<ControlReply> confirm_pruning(const Options& options,
                                             const ApplyConfiguration& request,
@@ -134,6 +184,8 @@ ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
                {pruned.empty() ? notice::ctl_edit_conflict() : notice::ctl_prune_conflict()}}};
     }
     findings = review.at("findings");
+    const auto missing = check_new_images(options, request.upsert, review.at("consequences"));
+    for (const Json& warning : json_of(missing)) findings.push_back(warning);
   }
   for (const Json& warning : json_of(warnings)) findings.push_back(warning);
   findings = print_findings(findings, loaded, "stored configuration");

@@ -61,6 +61,18 @@ def body(scenario):
         witness.records.wait_write("vm1")
         run_id = vm.virsh("domid")
 
+        scenario.step("apply warns about a new disk until its image exists")
+        image = os.path.join(cluster.topology.shared_directory, "late.img")
+        xml = vm.declared().replace("</devices>", guests.disk_element(image, "vdc") + "</devices>")
+        reply = vm.apply(xml, "--dry-run")
+        expect(reply.has("review_image_not_found", disk="disk/vdc")
+               and reply.has("review_change_needs_image", image=image)
+               and not reply.has("change_is_live"), f"the image is missing: {reply}")
+        print(reply.stderr)
+        guests.make_image(image, "raw")
+        reply = vm.apply(xml, "--dry-run")
+        expect(reply.has("change_is_live") and not reply.has("review_image_not_found"), f"{reply}")
+
         scenario.step("memory, a vCPU, a disk, an interface and a medium are added")
         test.change(vcpus=2, memory_mib=256, devices=drive + disk + INTERFACE)
         test.wait_guest(vcpus=2, memory_mib=256, interfaces=2, disks=[4, 4])
