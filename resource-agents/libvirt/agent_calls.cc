@@ -52,14 +52,6 @@ bool is_frozen(Session& session, virDomainPtr domain, Duration timeout) {
   return status && contains(status.get(), "\"frozen\"");
 }
 
-// The timeout belongs to the domain, so a short one would also apply to other clients of libvirt,
-// such as a backup tool that freezes the guest. If the call fails, the next check repeats it.
-struct RelaxAgentTimeout {
-  Session& session;
-  virDomainPtr domain;
-  ~RelaxAgentTimeout() { std::ignore = set_agent_timeout(session, domain, Duration(60000)); }
-};
-
 struct FreeInterfaces {
   virDomainInterfacePtr* list = nullptr;
   int count = 0;
@@ -116,6 +108,10 @@ bool set_agent_timeout(Session& session, virDomainPtr domain, Duration timeout) 
   return virDomainAgentSetResponseTimeout(domain, whole_seconds(timeout), 0) == 0;
 }
 
+RelaxAgentTimeout::~RelaxAgentTimeout() {
+  std::ignore = set_agent_timeout(session, domain, Duration(60000));
+}
+
 AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout) {
   const Domain domain = find_domain(session, vm);
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
@@ -140,6 +136,7 @@ AgentReply<std::string> run_agent_command(Session& session, VmId vm, const std::
   if (!domain) return last_agent_failure("cannot find domain " + vm.str());
   if (!set_agent_timeout(session, domain.get(), timeout))
     return last_agent_failure(kCannotSetTimeout);
+  const RelaxAgentTimeout relax{session, domain.get()};
   const Text reply(call_agent(session, "virDomainQemuAgentCommand", vm, [&] {
     return virDomainQemuAgentCommand(domain.get(), json.c_str(), whole_seconds(timeout), 0);
   }));

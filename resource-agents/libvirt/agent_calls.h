@@ -27,6 +27,15 @@ namespace clusterd::libvirt {
 // Returns false if libvirt fails.
 [[nodiscard]] bool set_agent_timeout(Session& session, virDomainPtr domain, Duration timeout);
 
+// Sets a long timeout when it is destroyed.
+// The timeout belongs to the domain, so a short one would also apply to other clients of libvirt,
+// such as a backup tool that freezes the guest. If the call fails, the next check repeats it.
+struct RelaxAgentTimeout {
+  Session& session;
+  virDomainPtr domain;
+  ~RelaxAgentTimeout();
+};
+
 // Checks that the agent responds. Returns libvirt's domain ID, which identifies this run.
 [[nodiscard]] AgentReply<int> ping_agent(Session& session, VmId vm, Duration timeout);
 [[nodiscard]] AgentReply<std::string> run_agent_command(Session& session, VmId vm,

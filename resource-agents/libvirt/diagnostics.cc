@@ -109,6 +109,7 @@ Result<std::string> read_guest(Session& session, virDomainPtr domain) {
   if (!set_agent_timeout(session, domain, kGuestInfoTimeout)) {
     return last_error("cannot set the guest agent timeout");
   }
+  const RelaxAgentTimeout relax{session, domain};
   virTypedParameterPtr values = nullptr;
   int count = 0;
   const int returned = session.call("virDomainGetGuestInfo", [&] {
