@@ -19,8 +19,9 @@ CLUSTERD_NOTICE(vm_devices_discarded, (vm),
 
 CLUSTERD_NOTICE(alarm_vm_drift, (vm, devices),
                 "{vm} was changed while it ran ({devices}), and every start repeats these changes. "
-                "Show them with `clusterctl vm diff {vm}`, and declare the output of `clusterctl "
-                "vm export {vm}`");
+                "Show them with `clusterctl vm diff {vm}`. To keep them, declare the output of "
+                "`clusterctl vm export {vm}`. Otherwise undo them with virsh, for example with "
+                "`virsh attach-device` for a disk that a snapshot revert has removed");
 CLUSTERD_NOTICE(alarm_vm_disks_unsafe, (vm, reason),
                 "{vm} will not be started or recovered: {reason}");
 

@@ -76,6 +76,11 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   // Without an ID, the domain has just stopped, and libvirt may have described an older definition.
   if (queried.xml.find(" id='") < queried.xml.find('>')) {
     queried.observation.devices = std::move(devices).value();
+    // The details of the memory identify the QEMU process, so that the engine notices every revert.
+    RunningDevices& found = queried.observation.devices->devices;
+    if (found.contains(kMemoryKey)) {
+      found.at(kMemoryKey).signature.details["domain_id"] = std::to_string(queried.domain_id);
+    }
   }
   return Reply(queried);
 }

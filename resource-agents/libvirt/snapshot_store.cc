@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 #include <memory>
+#include <optional>
 #include <pugixml.hpp>
 #include <sstream>
 #include <utility>
@@ -107,6 +108,47 @@ bool has_same_process(Session& session, virDomainPtr domain) {
   return now && id != static_cast<unsigned>(-1) && virDomainGetID(now.get()) == id;
 }
 
+// Before 11.2, libvirt loads an internal snapshot before it adds the hot-pluggable vCPUs, so QEMU
+// rejects their state. Returns the snapshot with those vCPUs on QEMU's command line, or nullopt if
+// it needs no change. The command line cannot express a gap between vCPUs.
+std::optional<std::string> with_boot_vcpus(Session& session, const std::string& xml) {
+  const auto document = parse_entry(xml);
+  const auto guest = document.select_node("/*[memory/@snapshot='internal']/domain").node();
+  const auto added = guest.select_nodes("vcpus/vcpu[@enabled='yes' and @hotpluggable='yes']");
+  unsigned long version = 0;
+  if (added.empty() ||
+      guest.select_node("vcpus/vcpu[@enabled='no']/following-sibling::vcpu[@enabled='yes']") ||
+      (virConnectGetLibVersion(session.connection(), &version) == 0 && version >= 11'002'000)) {
+    return std::nullopt;
+  }
+  // By default, these devices have one queue for each vCPU on the command line.
+  const std::size_t queues = guest.select_nodes("vcpus/vcpu[@hotpluggable='no']").size();
+  for (const pugi::xpath_node& device :
+       guest.select_nodes("devices/disk[target/@bus='virtio'] | "
+                          "devices/controller[@type='scsi' and starts-with(@model, 'virtio')]")) {
+    auto driver = device.node().child("driver");
+    if (!driver) driver = device.node().append_child("driver");
+    if (!driver.attribute("queues")) driver.append_attribute("queues") = queues;
+  }
+  for (const pugi::xpath_node& vcpu : added) vcpu.node().attribute("hotpluggable") = "no";
+  return print_entry(document);
+}
+
+// Returns whether with_boot_vcpus() would change a snapshot that libvirt has.
+Result<bool> needs_boot_vcpus(Session& session, virDomainPtr domain, const SnapshotFiles& files) {
+  const auto defined = files.read_defined(virDomainGetName(domain));
+  if (!defined) return defined.error();
+  for (const auto& [name, xml] : defined.value().snapshots) {
+    if (!with_boot_vcpus(session, xml)) continue;
+    // This query waits for a running deletion, which a redefinition would undo.
+    virDomainMemoryStatStruct unused{};
+    session.count("virDomainMemoryStats");
+    if (virDomainMemoryStats(domain, &unused, 1, 0) < 0) return last_error("cannot check " + name);
+    return true;
+  }
+  return false;
+}
+
 }  // namespace
 
 SnapshotStore::SnapshotStore(const std::string& run_dir, FirmwareStore& keys, Outbox& outbox,
@@ -178,7 +220,14 @@ Status SnapshotStore::capture_active(Session& session, const CaptureFirmware& re
   // The paused copy on the target of a migration has not loaded its bitmaps yet.
   const bool may_change = lock && is_guest_running(session, domain.get());
   if (may_change) {
-    if (updated) updated = define_pending(session, domain.get());
+    if (updated) {
+      // libvirt rejects other numbers of queues for a snapshot that it still has.
+      const auto needed = needs_boot_vcpus(session, domain.get(), files_);
+      if (!needed) updated = needed.error();
+      if (needed && needed.value()) updated = move_aside(session, domain.get());
+      const Status restored = define_pending(session, domain.get());
+      if (updated) updated = restored;
+    }
     const Status checked = delete_broken_checkpoints(session, domain.get());
     if (updated) updated = checked;
   }
@@ -266,7 +315,8 @@ Status SnapshotStore::define_pending(Session& session, virDomainPtr domain) {
     const NamedXml& entries = pending.value().*kind;
     for (const std::string& name : parents_first(entries)) {
       if ((defined.value().*kind).contains(name)) continue;
-      const std::string xml = adapt_entry(entries.at(name), domain, all.*kind);
+      std::string xml = adapt_entry(entries.at(name), domain, all.*kind);
+      xml = with_boot_vcpus(session, xml).value_or(xml);
       const bool accepted =
           kind == &SnapshotMetadata::snapshots
               ? define_snapshot(session, domain, xml, name == all.current) != nullptr

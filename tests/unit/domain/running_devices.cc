@@ -132,6 +132,13 @@ TEST_CASE("running devices: attached devices are added without what belongs to o
   CHECK(devices_of(domain::write_running_devices(devices_of(live))) == devices_of(live));
 }
 
+TEST_CASE("running devices: memory that cannot be resized is followed too") {
+  const DeviceChanges changes =
+      changes_from(domain_with(""), "<domain><memory unit='GiB'>4</memory></domain>");
+  CHECK(changes.at(kMemoryKey).value().signature.memory == 4ULL << 30);
+  CHECK(changes.at(kMemoryKey).value().signature.maximum == 0);
+}
+
 TEST_CASE("running devices: a writable disk without XML fails the start") {
   const DeviceChanges changes{{"disk/vda", RunningDevice{{.source = "/san/top", .written = true}}}};
   CHECK_FALSE(domain::apply_changes(domain_with(kDisk), changes).ok());

@@ -14,6 +14,16 @@ bool are_devices_logged(const StepContext& context, const ReportDevices& report)
   return report.changes.empty() && (report.late || !context.is_unsettled(report));
 }
 
+// The details of the memory identify the QEMU process. Once they are logged, another process is a
+// change, even if this node missed the revert that started it. Only disk sizes depend on that.
+bool must_log_process(const ClusterState& state, const VmState& vm, const RunningDevices& found) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr || declaration->disk_sizes.empty()) return false;
+  const DeviceSignature* logged = find_device(vm.definition.running, kMemoryKey);
+  return logged != nullptr && logged->details.empty() && found.contains(kMemoryKey) &&
+         !found.at(kMemoryKey).signature.details.empty();
+}
+
 }  // namespace
 
 void DeviceTracker::reconcile(StepContext& context, const VmScope& changed) {
@@ -43,6 +53,9 @@ void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& v
     if (!may_report_devices(vm, self) || (absent && vm.operation)) return;
     if (context.may_act()) held_.insert(id);
     report.changes = changes_between(vm.definition.running, devices);
+    if (must_log_process(context.state(), vm, devices)) {
+      report.changes[kMemoryKey] = devices.at(kMemoryKey);
+    }
   } else if (!absent) {
     return;  // VmReporter first makes this node a holder
   } else if (!held_.contains(id)) {

@@ -34,6 +34,16 @@ TEST_CASE("domain xml: the prepared XML has the operation, the UUID and the life
   CHECK(contains(xml.value(), "<on_reboot>restart</on_reboot>"));
 }
 
+TEST_CASE("domain xml: the balloon does not undo the growth of a NUMA cell") {
+  const auto keeps_balloon = [](const std::string& current) {
+    const std::string xml = domain("<memory>4096</memory><currentMemory>" + current +
+                                   "</currentMemory><cpu><numa><cell memory='8192'/></numa></cpu>");
+    return contains(prepare_domain_xml(xml, tag()).value(), "<currentMemory>");
+  };
+  CHECK_FALSE(keeps_balloon("4096"));
+  CHECK(keeps_balloon("2048"));
+}
+
 TEST_CASE("domain xml: no crash action lets libvirt restart the guest") {
   const auto crash = [](const std::string& declared) {
     const auto xml = prepare_domain_xml(domain("<on_crash>" + declared + "</on_crash>"), tag());

@@ -7,6 +7,7 @@
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -422,6 +423,47 @@ TEST_CASE_METHOD(LiveBench, "live changes: a disk size needs a disk, and is ensu
   CHECK(plan_reconfigurations(state()).empty());
   begin_run(cluster.state(), web, web_state());
   CHECK(plan_reconfigurations(state()).size() == 1);
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a disk size is ensured again after a revert") {
+  const auto find_process = [&](const std::string& id) {
+    RunningDevice memory = memory_of(gib(1));
+    memory.signature.details["domain_id"] = id;
+    find(DomainState::running, {{{"disk/vda", disk("/san/base")}, {kMemoryKey, memory}}});
+    if (none<ReportDevices>()) return false;
+    cluster.must(only<ReportDevices>(), n1);
+    proposal_delivered(only<ReportDevices>());
+    return true;
+  };
+  CHECK_FALSE(find_process("1"));
+  ChangeConfiguration change = sized(base);
+  change.upsert.vms["web"].disk_sizes = {{"vda", gib(5)}};
+  cluster.must(change);
+  CHECK(find_process("1"));
+  cluster.must(ReconfigureVm{web});
+  end_task();
+  CHECK_FALSE(find_process("1"));
+  CHECK(plan_reconfigurations(state()).empty());
+  SECTION("The node sees QEMU load the snapshot") {
+    for (const DomainState seen : {DomainState::paused_incoming, DomainState::running}) {
+      observe_domain_state(cluster.state(), web, web_state(), self_boot(), seen);
+    }
+  }
+  SECTION("The node only finds another process") {
+    CHECK(find_process("2"));
+  }
+  CHECK(plan_reconfigurations(state()).size() == 1);
+  CHECK(web_state().definition.changes.empty());
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: the fixed memory of a snapshot counts, and is pending") {
+  RunningDevice memory = memory_of(gib(4));
+  memory.signature.minimum = gib(4);
+  memory.signature.maximum = 0;
+  report({{kMemoryKey, memory}});
+  CHECK(web_state().size.memory == gib(4));
+  CHECK(report_pending_changes(state(), web).size() == 1);
+  CHECK(plan_reconfigurations(state()).empty());
 }
 
 }  // namespace apply_devices_test
