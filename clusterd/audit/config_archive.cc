@@ -41,9 +41,17 @@ Authorship authorship_of(const ClusterState& state) {
 // Each part is a Declarations in the layout that later versions of clusterd can read.
 std::vector<std::string> split_configuration(const Configuration& config) {
   std::map<std::uint64_t, Declarations> parts;
-  parts[kVmParts] = {
-      config.cluster,   config.fence_devices, config.nodes, config.profiles,      {}, {},
-      config.resources, config.repositories,  config.sites, config.recovery_plans};
+  parts[kVmParts] = {config.cluster,
+                     config.fence_devices,
+                     config.nodes,
+                     config.profiles,
+                     {},
+                     {},
+                     config.resources,
+                     config.repositories,
+                     config.sites,
+                     config.recovery_plans,
+                     config.mirrors};
   for (auto vm = config.vms.begin(); vm != config.vms.end(); ++vm) {
     Declarations& part = parts[digest_of(vm->first).value % kVmParts];
     part.vms.adopt(vm);

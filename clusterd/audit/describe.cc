@@ -152,6 +152,11 @@ struct Describer {
              {"dry_run", shown(r.dry_run)},
              {"no_wait", shown(!r.wait)}}};
   }
+  AuditAction operator()(const MirrorCommand& r) const {
+    return {words("mirror", yaml_value(r.kind)),
+            r.mirror,
+            {{"node", r.node}, {"no_wait", shown(!r.wait)}}};
+  }
   AuditAction operator()(const PairSite& r) const {
     return {r.credentials ? "site pair" : "site unpair", r.site};
   }
@@ -189,6 +194,7 @@ Json changed_objects(const ApplyConfiguration& request, const Configuration& sto
   add(upsert.fence_devices, stored.fence_devices, request.delete_fence_devices);
   add(upsert.profiles, stored.profiles, request.delete_profiles);
   add(upsert.resources, stored.resources, request.delete_resources);
+  add(upsert.mirrors, stored.mirrors, request.delete_mirrors);
   add(upsert.repositories, stored.repositories, request.delete_repositories);
   add(upsert.sites, stored.sites, request.delete_sites);
   add(upsert.recovery_plans, stored.recovery_plans, request.delete_recovery_plans);

@@ -100,6 +100,11 @@ class Loader {
                   read_section(v, resource);
                   add(d.resources, name, v, std::move(resource));
                 })},
+               {"mirrors", section([&](const std::string& name, const YamlValue& v) {
+                  MirrorDeclaration mirror;
+                  read_section(v, mirror);
+                  add(d.mirrors, name, v, std::move(mirror));
+                })},
                {"repositories", section([&](const std::string& name, const YamlValue& v) {
                   Repository repository;
                   read_section(v, repository);

@@ -127,6 +127,7 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   root["fence_devices"] = to_yaml(config.fence_devices);
   root["nodes"] = to_yaml(config.nodes);
   if (!config.resources.empty()) root["resources"] = to_yaml(config.resources);
+  if (!config.mirrors.empty()) root["mirrors"] = to_yaml(config.mirrors);
   if (!config.repositories.empty()) root["repositories"] = to_yaml(config.repositories);
   root["profiles"] = to_yaml(config.profiles);
   root["vms"] = to_yaml(vms);

@@ -189,6 +189,10 @@ void add_source(const pugi::xml_node& owner, std::string_view type, bool writabl
       !owner.child("backingStore")) {
     need.details[need_detail::kProbedFormat] = "qcow2";
   }
+  if (const std::string image = attribute_of(format, "type");
+      need.kind == NeedKind::writable_device && !image.empty() && image != "raw") {
+    need.details[need_detail::kFormat] = image;
+  }
   (writable ? device.writes : device.reads.emplace_back()) =
       sanitize_text(identity, limits::kDetail);
   device.needs.insert(std::move(need));

@@ -79,12 +79,13 @@ struct ChangeConfiguration {
   std::set<std::string> delete_repositories = {};
   std::set<std::string> delete_sites = {};
   std::set<std::string> delete_recovery_plans = {};
+  std::set<std::string> delete_mirrors = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command, s.by,
       s.delete_profiles, s.decision, s.delete_resources, s.force_vms, s.delete_repositories,
-      s.delete_sites, s.delete_recovery_plans);
+      s.delete_sites, s.delete_recovery_plans, s.delete_mirrors);
   }
 };
 

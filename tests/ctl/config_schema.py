@@ -32,6 +32,9 @@ VALUES = [None, True, "True", "yes", "off", "maybe", 0, 1, 200, "7", -1, 1.25, 1
 REQUIRED = {"fence_devices.*": {"agent": "fence_dummy"}, "resources.*": {"agent": "ocf:a:b"},
             "repositories.*": {"location": "/srv"}, "sites.*": {"addresses": ["192.0.2.1"]},
             "recovery_plans.*": {"site": "south", "vms": ["web1"]},
+            "mirrors.*": {"nodes": ["n1", "n2"], "minor": 1, "port": 7701},
+            "existing.*": {"device": "/dev/sdb"},
+            "mirroring": {"volume_group": "vg0", "address": "192.0.2.1"},
             "capacity": {"memory": "1GiB", "vcpus": 1}, "repair": {"command": ["/bin/true"]},
             "tcp": {"port": 1}, "http": {"port": 1}, "heartbeat": {"port": 1},
             "exec": {"command": ["/bin/true"]}, "script": {"command": ["/bin/true"]}}

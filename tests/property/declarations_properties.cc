@@ -16,9 +16,9 @@ using namespace clusterd::test;
 
 // Returns declarations that contain the whole configuration.
 Declarations all_of(const Configuration& config) {
-  return {config.cluster, config.fence_devices, config.nodes,     config.profiles,
-          config.vms,     config.domain_xml,    config.resources, config.repositories,
-          config.sites,   config.recovery_plans};
+  return {config.cluster, config.fence_devices,  config.nodes,     config.profiles,
+          config.vms,     config.domain_xml,     config.resources, config.repositories,
+          config.sites,   config.recovery_plans, config.mirrors};
 }
 
 // Gives the objects names from a small set, so that a merge replaces objects as well as adding
@@ -41,6 +41,7 @@ T random_declarations(Prng& prng) {
   share_names(prng, all.repositories);
   share_names(prng, all.sites);
   share_names(prng, all.recovery_plans);
+  share_names(prng, all.mirrors);
   return all;
 }
 
@@ -84,6 +85,7 @@ TEST_CASE("declarations property: a merge keeps undeclared objects and is idempo
     check_overlay(stored.repositories, first.repositories, once.repositories);
     check_overlay(stored.sites, first.sites, once.sites);
     check_overlay(stored.recovery_plans, first.recovery_plans, once.recovery_plans);
+    check_overlay(stored.mirrors, first.mirrors, once.mirrors);
     check_overlay(stored.profiles, first.profiles, once.profiles);
     check_overlay(stored.fence_devices, first.fence_devices, once.fence_devices);
     for (const auto& [name, ignored] : first.vms) replaced += stored.vms.contains(name) ? 1 : 0;

@@ -21,9 +21,11 @@
 #include "clusterd/ctl/vm/xml_changes.h"
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/review.h"
 #include "clusterd/os/tool.h"
@@ -119,6 +121,7 @@ std::optional<std::string> image_lookup_error(const Options& options, const std:
 std::vector<Finding> check_new_images(const Options& options, const Declarations& applied,
                                       Json& consequences) {
   std::vector<Finding> warnings;
+  const Configuration with_mirrors{.mirrors = applied.mirrors};
   for (Json& step : consequences) {
     const auto text_at = [&](const std::string& path) {
       return step.value(Json::json_pointer("/reason" + path), std::string());
@@ -130,6 +133,7 @@ std::vector<Finding> check_new_images(const Options& options, const Declarations
     if (!key.starts_with(kDiskKey) || !devices.contains(key)) continue;
     if (text_at("/args/reason/code") == notice::live_resource_inactive.name) continue;
     for (const Need& need : devices.at(key).needs) {
+      if (mirror_at(with_mirrors, need.name) != nullptr) continue;  // the cluster creates it
       const bool is_path = need.kind == NeedKind::writable_file ||
                            need.kind == NeedKind::writable_device ||
                            need.kind == NeedKind::readable_path;
@@ -159,6 +163,14 @@ std::optional<ControlReply> confirm_pruning(const Options& options,
   const auto error = check_stopped_for_pruning(request.delete_vms, std::get<StatusReport>(status));
   if (error) return ControlReply{ReplyCode::rejected, {*error}};
   return std::nullopt;
+}
+
+// An outdated file would undo a `mirror move`, and so give up a current copy.
+bool confirm_mirror_moves(const Options& options, const Json& findings) {
+  const bool moves = std::any_of(findings.begin(), findings.end(), [](const Json& finding) {
+    return field(finding, "code") == notice::config_mirror_moves.name;
+  });
+  return !moves || ask_to_confirm(options, "Move these copies of mirrors?");
 }
 
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
@@ -205,6 +217,9 @@ ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
   const bool idle = review.at("changes").empty() && request.force_vms.empty();
   if (dry_run || idle) return {{}, review};
   if (const auto failed = confirm_pruning(options, request, pruned)) return {*failed};
+  if (!confirm_mirror_moves(options, findings)) {
+    return {{ReplyCode::rejected, {notice::ctl_not_confirmed()}}};
+  }
 
   request.dry_run = false;
   request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
@@ -238,6 +253,13 @@ ApplyResult apply_file(const Options& options, const std::string& file, const Ap
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
   return review_and_apply(options, std::move(request), loaded, mode.dry_run, warnings, mode.base);
+}
+
+ApplyResult apply_declarations(const Options& options, const Declarations& declarations,
+                               ConfigVersion base) {
+  ApplyConfiguration request;
+  request.upsert = declarations;
+  return review_and_apply(options, std::move(request), {}, false, {}, base);
 }
 
 int apply_rollback(const Options& options, const Rollback& rollback, bool dry_run) {
@@ -282,6 +304,7 @@ Commands apply_commands() {
     if (kind == "fence-device") request.delete_fence_devices = names;
     if (kind == "profile") request.delete_profiles = names;
     if (kind == "resource") request.delete_resources = names;
+    if (kind == "mirror") request.delete_mirrors = names;
     if (kind == "repository") request.delete_repositories = names;
     if (kind == "site") request.delete_sites = names;
     if (kind == "recovery-plan") request.delete_recovery_plans = names;
@@ -309,8 +332,8 @@ Commands apply_commands() {
          .target = &kind,
          .help = "Kind of object",
          .required = true,
-         .choices = {"vm", "node", "fence-device", "profile", "resource", "repository", "site",
-                     "recovery-plan"}},
+         .choices = {"vm", "node", "fence-device", "profile", "resource", "mirror", "repository",
+                     "site", "recovery-plan"}},
         {.name = "name", .target = &names, .help = "One or more names", .required = true},
         preview},
        delete_object}};

@@ -86,7 +86,7 @@ Commands edit_commands() {
              .target = &edit.kind,
              .help = "Kind of object",
              .required = true,
-             .choices = {"cluster", "vm", "node", "fence-device", "profile", "resource",
+             .choices = {"cluster", "vm", "node", "fence-device", "profile", "resource", "mirror",
                          "repository", "site", "recovery-plan"}},
             {"name", &edit.name, "Name of the object (none for the cluster)"},
             {"--xml", &edit.xml, "Edit the domain XML of the VM instead of its YAML"},

@@ -1,5 +1,6 @@
 #include "clusterd/ctl/config/prune.h"
 
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -63,6 +64,12 @@ Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& store
   request.delete_vms = prune("vms", vms, files.vms.empty());
   request.delete_profiles = prune_all("profiles", stored.profiles, files.profiles);
   request.delete_resources = prune_all("resources", stored.resources, files.resources);
+  Names mirrors = undeclared_names(stored.mirrors, files.mirrors);
+  for (const auto& [name, vm] : stored.vms) {
+    if (files.vms.contains(name) || request.delete_vms.contains(name)) continue;
+    for (const std::string& mirror : mirrors_of(stored, vm.domain.devices)) mirrors.erase(mirror);
+  }
+  request.delete_mirrors = prune("mirrors", mirrors, files.mirrors.empty());
   request.delete_repositories = prune_all("repositories", stored.repositories, files.repositories);
   request.delete_fence_devices =
       prune_all("fence_devices", stored.fence_devices, files.fence_devices);

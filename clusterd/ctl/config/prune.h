@@ -17,11 +17,11 @@ struct Pruning {
   std::vector<Finding> findings;     // the request must not be applied if one is an error
 };
 
-// Adds to `request` the deletion of the VMs, profiles, resources, fence devices and repositories
-// that `stored` has and `request.upsert` lacks. Sites and the VMs of received plans are kept. So
-// are, with a warning, plans, VMs with firmware state and all objects of a kind of which the
-// request declares none. It is an error if the request lacks a node, or a VM that is not stopped on
-// purpose according to `status`.
+// Adds to `request` the deletion of the VMs, profiles, resources, mirrors, fence devices and
+// repositories that `stored` has and `request.upsert` lacks. Sites and the VMs of received plans
+// are kept. So are, with a warning, plans, VMs with firmware state and all objects of a kind of
+// which the request declares none. It is an error if the request lacks a node, or a VM that is not
+// stopped on purpose according to `status`.
 [[nodiscard]] Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& stored,
                                        const StatusReport& status);
 

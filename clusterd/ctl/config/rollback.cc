@@ -106,6 +106,7 @@ class RollbackPlanner {
     restore("fence_devices", current_.fence_devices, earlier_.fence_devices, upsert.fence_devices);
     restore("nodes", current_.nodes, earlier_.nodes, upsert.nodes);
     restore("resources", current_.resources, earlier_.resources, upsert.resources);
+    restore("mirrors", current_.mirrors, earlier_.mirrors, upsert.mirrors);
     restore("repositories", current_.repositories, earlier_.repositories, upsert.repositories);
     restore("sites", current_.sites, earlier_.sites, upsert.sites);
     restore("recovery_plans", current_.recovery_plans, earlier_.recovery_plans,
@@ -171,6 +172,7 @@ class RollbackPlanner {
   // Each limit() resets the parts of an earlier object that must stay as they are `now`.
   void limit(const std::string& path, NodeDeclaration& node, const NodeDeclaration& now) {
     keep(path + ".provides", node.provides, now.provides, storage_);
+    keep(path + ".mirroring", node.mirroring, now.mirroring, storage_);
     keep(path + ".fencing", node.fencing, now.fencing, notice::rollback_keeps_fencing());
   }
   void limit(const std::string& path, FenceDevice& device, const FenceDevice& now) {
@@ -189,6 +191,12 @@ class RollbackPlanner {
       return std::tie(r.agent, r.parameters, r.secrets, r.exclusive);
     };
     if (fixed(resource) != fixed(now)) keep(path, resource, now, storage_);
+  }
+  void limit(const std::string& path, MirrorDeclaration& mirror, const MirrorDeclaration& now) {
+    const auto fixed = [](const MirrorDeclaration& m) {
+      return std::tie(m.nodes, m.size, m.minor, m.port, m.existing);
+    };
+    if (fixed(mirror) != fixed(now)) keep(path, mirror, now, storage_);
   }
   void limit(const std::string& path, Repository& repository, const Repository& now) {
     const auto fixed = [](const Repository& r) {

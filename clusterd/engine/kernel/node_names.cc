@@ -88,6 +88,10 @@ Configuration with_new_names(Configuration config,
     config.nodes[to] = config.nodes.extract(from).mapped();
     for (auto& [name, profile] : config.profiles) rename_in(profile, from, to);
     for (auto& [name, vm] : config.vms.edit_all()) rename_in(vm.policy, from, to);
+    for (auto& [name, mirror] : config.mirrors) {
+      std::ranges::replace(mirror.nodes, from, to);
+      if (auto copy = mirror.existing.extract(from)) mirror.existing[to] = copy.mapped();
+    }
   }
   config.vms = VmDeclarations(config.vms);  // a copy can share its elements again
   return config;

@@ -20,6 +20,7 @@
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/task.h"
+#include "clusterd/model/vm/mirror.h"
 
 namespace clusterd {
 
@@ -88,12 +89,13 @@ struct ApplyConfiguration {
   std::set<std::string> delete_sites = {};
   std::set<std::string> delete_recovery_plans = {};
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
+  std::set<std::string> delete_mirrors = {};
 
   template <class Self, class F>
   static void fields(Self& s, F&& f) {
     f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
       s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories, s.delete_sites,
-      s.delete_recovery_plans, s.rollback_to);
+      s.delete_recovery_plans, s.rollback_to, s.delete_mirrors);
   }
 };
 struct VmCommand {
@@ -307,7 +309,7 @@ using ControlRequest =
                  ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
                  RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
                  SiteTestRequest, GetTasks, CancelTask, CredentialCommand, GetCredentials, GetAudit,
-                 ReportAction, GetConfigurationHistory, OpenConsole>;
+                 ReportAction, GetConfigurationHistory, OpenConsole, MirrorCommand>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {
@@ -323,6 +325,7 @@ using ControlRequest =
   change.delete_repositories = apply.delete_repositories;
   change.delete_sites = apply.delete_sites;
   change.delete_recovery_plans = apply.delete_recovery_plans;
+  change.delete_mirrors = apply.delete_mirrors;
   return change;
 }
 

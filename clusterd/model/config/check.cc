@@ -8,6 +8,7 @@
 #include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/check_backups.h"
 #include "clusterd/model/config/check_domains.h"
+#include "clusterd/model/config/check_mirrors.h"
 #include "clusterd/model/config/check_placement.h"
 #include "clusterd/model/config/check_scope.h"
 #include "clusterd/model/config/check_sites.h"
@@ -43,6 +44,7 @@ class Checker {
     findings_ = check_resources(config_);
     for (Finding& finding : check_backups(config_)) findings_.push_back(std::move(finding));
     for (Finding& finding : check_sites(config_)) findings_.push_back(std::move(finding));
+    for (Finding& finding : check_mirrors(config_)) findings_.push_back(std::move(finding));
     check_watchdog();
     check_heartbeats();
     check_access_groups();

@@ -7,7 +7,9 @@
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/anti_affinity.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/mirror_config.h"
 
 namespace clusterd {
 namespace {
@@ -24,7 +26,7 @@ struct Node {
 struct Vm {
   const std::string* name = nullptr;
   const ResolvedVm* rules = nullptr;
-  Indices allowed;  // the nodes that `allow` and `avoid` permit
+  Indices allowed;  // the nodes that `allow`, `avoid` and the copies of its mirrors permit
   Indices fits;     // the allowed nodes that meet `requires` and are large enough
   Indices linked;   // the VMs with an affinity rule from or to this VM
   std::size_t group = 0;
@@ -107,9 +109,12 @@ class PlacementChecker {
   void find_candidates(Vm& vm) {
     Indices providing;
     const ResolvedVm& rules = *vm.rules;
+    const Devices& devices = config_.vms.at(*vm.name).domain.devices;
+    const auto with_copies = nodes_with_copies(config_, devices);
     for (std::uint32_t i = 0; i < nodes_.size(); ++i) {
       const Node& node = nodes_[i];
       if (!allows(rules, node)) continue;
+      if (with_copies && !with_copies->contains(*node.name)) continue;
       vm.allowed.push_back(i);
       if (!provides(node, rules.requires_)) continue;
       providing.push_back(i);
@@ -117,6 +122,9 @@ class PlacementChecker {
     }
     if (nodes_.empty()) {
       report(vm, "", notice::config_no_nodes());
+    } else if (vm.allowed.empty() && with_copies) {
+      report_unmet(vm, "",
+                   notice::config_mirror_no_allowed_node(*vm.name, mirrors_of(config_, devices)));
     } else if (vm.allowed.empty()) {
       report_unmet(vm, ".placement",
                    notice::config_no_allowed_node(*vm.name, exclusive_nodes({vm_index(vm)})));

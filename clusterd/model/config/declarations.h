@@ -20,6 +20,7 @@
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/config/keys.h"
+#include "clusterd/model/config/mirror.h"
 #include "clusterd/model/config/roles.h"
 #include "clusterd/model/config/sites.h"
 #include "clusterd/model/config/utc_offsets.h"
@@ -306,13 +307,14 @@ struct NodeDeclaration {
   bool exclusive = false;  // accepts only VMs that list the node in placement.allow
   std::string address;     // for migrations to this node; empty: the node name
   std::string description{};
+  std::optional<NodeMirroring> mirroring{};
 
   CLUSTERD_KEYS(Key("role", s.role), Key("provides", s.provides, as::kName),
                 Key("labels", s.labels, as::text(limits::kName)),
                 Key("host_reserved", s.host_reserved), Key("capacity", s.capacity),
                 Key("fencing", s.fencing, as::kName.items(16)), Key("exclusive", s.exclusive),
                 Key("address", s.address, as::kName),
-                Key("description", s.description, as::kDescription));
+                Key("description", s.description, as::kDescription), Key("mirroring", s.mirroring));
   friend bool operator==(const NodeDeclaration&, const NodeDeclaration&) = default;
 };
 
@@ -558,12 +560,13 @@ struct Declarations {
   std::map<std::string, Repository> repositories;
   std::map<std::string, Site> sites;
   std::map<std::string, RecoveryPlan> recovery_plans;
+  MirrorDeclarations mirrors{};
 
   CLUSTERD_KEYS(Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
-                Key("recovery_plans", s.recovery_plans));
+                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
   friend bool operator==(const Declarations&, const Declarations&) = default;
 };
 
@@ -585,6 +588,7 @@ struct Configuration {
   std::map<std::string, Repository> repositories;
   std::map<std::string, Site> sites;
   std::map<std::string, RecoveryPlan> recovery_plans;
+  MirrorDeclarations mirrors{};
   Memo<KnownRelations> relations;  // see relations.h
   Memo<CheckedVms> checked{};
   Memo<DeclaredSize> measured{};
@@ -593,7 +597,7 @@ struct Configuration {
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
-                Key("recovery_plans", s.recovery_plans));
+                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
   friend bool operator==(const Configuration&, const Configuration&) = default;
 };
 

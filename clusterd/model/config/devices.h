@@ -52,6 +52,7 @@ namespace need_detail {
 inline constexpr const char* kWritable = "writable";  // pool_volume, network_disk: "yes"
 // A file, device or volume: "qcow2" if only the header of the image names its backing file.
 inline constexpr const char* kProbedFormat = "probed_format";
+inline constexpr const char* kFormat = "format";  // writable_device: its format, unless it is raw
 inline constexpr const char* kProtocol = "protocol";  // network_disk: rbd, iscsi, nbd, ...
 inline constexpr const char* kImage = "image";        // network_disk: the `name` of <source>
 inline constexpr const char* kSnapshot = "snapshot";  // network_disk

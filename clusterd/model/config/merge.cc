@@ -54,7 +54,7 @@ Configuration without_memos(Configuration config) {
 
 bool has_same_vm_context(const Configuration& a, const Configuration& b) {
   return a.cluster == b.cluster && a.nodes == b.nodes && a.profiles == b.profiles &&
-         a.resources == b.resources && a.repositories == b.repositories;
+         a.resources == b.resources && a.repositories == b.repositories && a.mirrors == b.mirrors;
 }
 
 Configuration merge(const Configuration& stored, const Declarations& declared) {
@@ -63,6 +63,7 @@ Configuration merge(const Configuration& stored, const Declarations& declared) {
   overlay(merged.fence_devices, declared.fence_devices);
   overlay(merged.nodes, declared.nodes);
   overlay(merged.resources, declared.resources);
+  overlay(merged.mirrors, declared.mirrors);
   overlay(merged.repositories, declared.repositories);
   overlay(merged.sites, declared.sites);
   overlay(merged.recovery_plans, declared.recovery_plans);
@@ -83,6 +84,7 @@ Configuration with_deletions(Configuration config, const ChangeConfiguration& ch
   for (const auto& name : change.delete_fence_devices) config.fence_devices.erase(name);
   for (const auto& name : change.delete_profiles) config.profiles.erase(name);
   for (const auto& name : change.delete_resources) config.resources.erase(name);
+  for (const auto& name : change.delete_mirrors) config.mirrors.erase(name);
   for (const auto& name : change.delete_repositories) config.repositories.erase(name);
   for (const auto& name : change.delete_sites) config.sites.erase(name);
   for (const auto& name : change.delete_recovery_plans) config.recovery_plans.erase(name);
@@ -95,6 +97,7 @@ Notice summarize_changes(const Configuration& before, const Configuration& after
   add_changes(changes, "fence_devices", before.fence_devices, after.fence_devices);
   add_changes(changes, "nodes", before.nodes, after.nodes);
   add_changes(changes, "resources", before.resources, after.resources);
+  add_changes(changes, "mirrors", before.mirrors, after.mirrors);
   add_changes(changes, "repositories", before.repositories, after.repositories);
   add_changes(changes, "sites", before.sites, after.sites);
   add_changes(changes, "recovery_plans", before.recovery_plans, after.recovery_plans);

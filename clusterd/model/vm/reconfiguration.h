@@ -69,7 +69,9 @@ struct LiveChanges {
   std::optional<Reconfiguration> task{};
   std::map<std::string, ChangeAttempt> attempts{};  // that have not taken effect
   Resources reserved{};                             // the size to which an attempt may grow the VM
-  std::map<std::string, std::uint64_t> disk_sizes{};  // the bytes that are ensured, by change key
+  // The bytes that are ensured, by change key. A disk whose mirror grows during this run has an
+  // entry, which is 0 at first.
+  std::map<std::string, std::uint64_t> disk_sizes{};
   // The entries of DomainFacts::settings that the run has, where the declaration has others.
   std::map<std::string, Digest> settings{};
 

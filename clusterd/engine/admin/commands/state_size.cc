@@ -39,6 +39,8 @@ constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shor
 constexpr std::size_t kOutcomeAllowance = 384;   // of a backup job, without repository names
 constexpr std::size_t kScanAllowance = 96;       // KnownPoints, without the repository's name
 constexpr std::size_t kCheckAllowance = 64;      // RepositoryCheck
+// A Mirror with its name, its task, and two explanations of a failure for each copy.
+constexpr std::size_t kMirrorAllowance = 1024 + kTaskAllowance + 4 * kMirrorProblemLimit;
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
@@ -186,7 +188,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
                      nodes * kNodeAllowance + stored_size(config);
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
-  size += kSnapshotMetadataLimit;
+  size += kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;
@@ -232,6 +234,7 @@ std::vector<Finding> check_state_limits(const ClusterState& state, const Configu
   count("nodes", &Configuration::nodes, limits::kNodes);
   count("fence_devices", &Configuration::fence_devices, limits::kElements);
   count("repositories", &Configuration::repositories, limits::kElements);
+  count("mirrors", &Configuration::mirrors, kMaxMirrors);
   count("sites", &Configuration::sites, kMaxSites);
   count("recovery_plans", &Configuration::recovery_plans, kMaxRecoveryPlans);
   count("profiles", &Configuration::profiles, limits::kElements);

@@ -15,6 +15,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/fence_target.h"
@@ -107,6 +108,10 @@ std::vector<Finding> check_against_state(const ClusterState& state,
   for (const auto& name : change.delete_resources) {
     if (state.config.resources.contains(name)) continue;
     add("resources." + name, notice::delete_not_declared(name));
+  }
+  for (const auto& name : change.delete_mirrors) {
+    if (state.config.mirrors.contains(name)) continue;
+    add("mirrors." + name, notice::delete_not_declared(name));
   }
   for (const auto& name : change.delete_repositories) {
     if (state.config.repositories.contains(name)) continue;
@@ -246,6 +251,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change));
   append(check_resources_in_use(state, result.next));
+  append(check_mirror_changes(state, result.next));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);

@@ -1,0 +1,201 @@
+#include "clusterd/engine/vm/mirrors/mirror_changes.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "clusterd/engine/kernel/node_names.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/mirror_config.h"
+
+namespace clusterd {
+namespace {
+
+// Returns the devices or else the volume group of the node's copy.
+std::vector<std::string> copy_location(const Configuration& config, const std::string& mirror,
+                                       const std::string& node) {
+  const auto& existing = config.mirrors.at(mirror).existing;
+  if (existing.contains(node)) return {existing.at(node).device, existing.at(node).metadata};
+  const auto declared = config.nodes.find(node);
+  if (declared == config.nodes.end() || !declared->second.mirroring) return {};
+  return {declared->second.mirroring->volume_group};
+}
+
+class MirrorChangeChecker {
+ public:
+  MirrorChangeChecker(const ClusterState& state, const Configuration& next)
+      : state_(state), next_(next), renamed_(renamed_nodes(state, next.nodes)) {}
+
+  std::vector<Finding> run() && {
+    for (const auto& [name, before] : state_.config.mirrors) {
+      if (next_.mirrors.contains(name)) {
+        check_changed(name, before, next_.mirrors.at(name));
+      } else {
+        warn(name, notice::config_mirror_volumes_kept(name, before.nodes));
+      }
+    }
+    for (const auto& [name, vm] : next_.vms) check_declared_vm(name, vm);
+    for (const auto& [id, vm] : state_.vms) check_known_vm(id, vm);
+    return std::move(findings_);
+  }
+
+ private:
+  void error(const std::string& key, Notice problem) {
+    const Finding finding{"mirrors." + key, std::move(problem)};
+    if (std::ranges::count(findings_, finding) == 0) findings_.push_back(finding);
+  }
+  void warn(const std::string& key, Notice consequence) {
+    findings_.push_back({"mirrors." + key, std::move(consequence), Severity::warning});
+  }
+
+  [[nodiscard]] std::string next_name(const std::string& node) const {
+    return renamed_.contains(node) ? renamed_.at(node) : node;
+  }
+
+  void check_changed(const std::string& name, const MirrorDeclaration& before,
+                     const MirrorDeclaration& after) {
+    if (after.minor != before.minor) {
+      error(name + ".minor", notice::config_mirror_minor_fixed(name, before.minor));
+    }
+    const std::uint64_t size = reported_mirror_size(state_, name);
+    if (after.size && after.size < before.size && *after.size < size) {
+      warn(name + ".size", notice::config_mirror_never_shrinks(name, Bytes{size}));
+    }
+    const Mirror* mirror = find_mirror(state_, name);
+    if (mirror == nullptr || after.nodes.size() != 2) return;
+    std::vector<NodeId> dropped;
+    for (const auto& [id, copy] : mirror->copies) {
+      const std::string node = node_name(state_, id);
+      if (!has_copy_on(after, next_name(node))) {
+        dropped.push_back(id);
+      } else if (is_in_use(*mirror, id, before.existing.contains(node)) &&
+                 copy_location(state_.config, name, node) !=
+                     copy_location(next_, name, next_name(node))) {
+        error(name, notice::config_mirror_volume_fixed(name, node));
+      }
+    }
+    if (dropped.empty()) check_link(name, *mirror);
+    if (dropped.size() == 1) check_move(name, *mirror, dropped.front());
+    if (dropped.size() == 2) {
+      error(name + ".nodes", notice::config_mirror_both_moved(name, before.nodes));
+    }
+  }
+
+  // A wrong device must be correctable during an adoption, and a failed one must be replaceable.
+  [[nodiscard]] bool is_in_use(const Mirror& mirror, NodeId node, bool adopted) const {
+    if (adopted && mirror.phase == MirrorPhase::undecided) return false;
+    const CopyObservation* observed = last_observation(state_, mirror, node);
+    return is_current(mirror, node) ||
+           (observed != nullptr && observed->facts.disk != MirrorDisk::diskless);
+  }
+
+  void check_link(const std::string& name, const Mirror& mirror) {
+    const MirrorDeclaration& before = state_.config.mirrors.at(name);
+    const MirrorDeclaration& after = next_.mirrors.at(name);
+    const auto keeps_address = [&](const std::string& node) {
+      return mirror_address(state_.config, before, node) ==
+             mirror_address(next_, after, next_name(node));
+    };
+    if (before.port == after.port && std::ranges::all_of(before.nodes, keeps_address)) return;
+    for (const auto& [node, copy] : mirror.copies) {
+      const CopyObservation* seen = last_observation(state_, mirror, node);
+      const bool reads_from_peer = seen != nullptr && seen->facts.is_connected() &&
+                                   seen->facts.disk != MirrorDisk::up_to_date;
+      if (!reads_from_peer || !is_in_use_on(state_, mirror, node)) continue;
+      return error(name, notice::config_mirror_link_needed(vm_of(state_, mirror)->name, name));
+    }
+    warn(name, notice::config_mirror_reconnects(name));
+  }
+
+  void check_move(const std::string& name, const Mirror& mirror, NodeId dropped) {
+    const std::string key = name + ".nodes";
+    const std::string from = node_name(state_, dropped);
+    const NodeId kept = peer_of(mirror, dropped);
+    if (const auto reason = unusable_copy(state_, name, kept)) {
+      return error(key, notice::config_mirror_move_unsafe(from, *reason));
+    }
+    // The last report of a node that has just failed still calls its copy up to date.
+    if (synced_member(state_, kept) == nullptr) {
+      const Notice absent = notice::node_not_synced(node_name(state_, kept));
+      return error(key, notice::config_mirror_move_unsafe(from, absent));
+    }
+    const auto& nodes = next_.mirrors.at(name).nodes;
+    const std::string& to = nodes[nodes[0] == next_name(node_name(state_, kept)) ? 1 : 0];
+    // An outdated file must not move the copy back to the host that it was rescued from.
+    const auto target = node_by_name(state_, to);
+    if (!target ||
+        (synced_member(state_, dropped) != nullptr && synced_member(state_, *target) == nullptr)) {
+      return error(key, notice::config_mirror_target_absent(from, to));
+    }
+    warn(key, notice::config_mirror_moves(name, from, to));
+  }
+
+  void check_declared_vm(const std::string& name, const VmDeclaration& vm) {
+    for (const std::string& mirror : mirrors_of(state_.config, vm.domain.devices)) {
+      if (!next_.mirrors.contains(mirror))
+        error(mirror, notice::config_mirror_in_use(mirror, name));
+    }
+    const auto stored = state_.config.vms.find(name);
+    const bool is_known =
+        stored != state_.config.vms.end() && stored->second.domain.uuid == vm.domain.uuid;
+    for (const std::string& mirror : mirrors_of(next_, vm.domain.devices)) {
+      if (is_known && mirrors_of(state_.config, stored->second.domain.devices).contains(mirror)) {
+        continue;
+      }
+      new_users_[mirror] = vm.domain.uuid;
+      const auto known = state_.vms.find(vm.domain.uuid);
+      if (known != state_.vms.end()) check_holders(known->second, mirror);
+    }
+  }
+
+  // A guest keeps a disk that is no longer declared, and may have one that was attached by virsh.
+  void check_known_vm(const VmId& id, const VmState& vm) {
+    const bool keeps_disks =
+        !vm.holders.empty() || vm.hold || (vm.definition.effective && next_.vms.contains(vm.name));
+    if (!keeps_disks) return;
+    for (const std::string& mirror : mirrors_of(state_, vm)) {
+      const bool is_taken = new_users_.contains(mirror) && new_users_.at(mirror) != id;
+      if (is_taken || !next_.mirrors.contains(mirror)) {
+        error(mirror, notice::config_mirror_in_use(mirror, vm.name));
+      } else if (next_.mirrors.at(mirror).nodes != state_.config.mirrors.at(mirror).nodes) {
+        check_holders(vm, mirror);
+      }
+    }
+  }
+
+  void check_holders(const VmState& vm, const std::string& mirror) {
+    for (const auto& [host, observed] : vm.holders) {
+      const std::string node = node_name(state_, host.node);
+      if (has_copy_on(next_.mirrors.at(mirror), next_name(node))) continue;
+      error(mirror + ".nodes", notice::config_mirror_holder_needs_copy(vm.name, node, mirror));
+    }
+  }
+
+  const ClusterState& state_;
+  const Configuration& next_;
+  const std::map<std::string, std::string> renamed_;
+  std::map<std::string, VmId> new_users_;  // by the mirror that the change gives to the VM
+  std::vector<Finding> findings_;
+};
+
+}  // namespace
+
+std::vector<Finding> check_mirror_changes(const ClusterState& state, const Configuration& next) {
+  if (state.config.mirrors.empty() && next.mirrors.empty()) return {};
+  return MirrorChangeChecker(state, next).run();
+}
+
+std::uint64_t reported_mirror_size(const ClusterState& state, const std::string& name) {
+  const Mirror* mirror = find_mirror(state, name);
+  if (mirror == nullptr) return 0;
+  std::uint64_t size = 0;
+  for (const auto& [node, copy] : mirror->copies) {
+    if (copy.observed) size = std::max(size, copy.observed->facts.size);
+  }
+  return size;
+}
+
+}  // namespace clusterd
