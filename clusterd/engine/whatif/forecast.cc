@@ -19,11 +19,13 @@
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/disks.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/whatif.h"
@@ -282,6 +284,9 @@ class Projection {
       const auto vms = synced_member(state_, node) != nullptr ? unplanned_vms(state_, node, planned)
                                                               : unconfirmed_vms(state_, node);
       result.drain_problems.insert(result.drain_problems.end(), vms.begin(), vms.end());
+      for (Notice& vm : vms_needing_copies(state_, node)) {
+        result.drain_problems.push_back(std::move(vm));
+      }
     }
     const auto leaves = [&](const PlannedAction& step) {
       return step.from && drained_.contains(*step.from);
@@ -343,6 +348,20 @@ class Projection {
     return true;
   }
 
+  // After a failure of its own disk, a guest runs on the copy of another node.
+  [[nodiscard]] std::optional<Notice> lost_mirror(const VmState& vm) const {
+    for (const std::string& name : mirrors_of(state_, vm)) {
+      const Mirror* mirror = find_mirror(state_, name);
+      if (mirror == nullptr || mirror->phase == MirrorPhase::undecided) continue;
+      const bool is_lost = std::ranges::all_of(mirror->copies, [&](const auto& copy) {
+        return !is_current(*mirror, copy.first) || unconfirmed_.contains(copy.first) ||
+               last_observation(state_, *mirror, copy.first) == nullptr;
+      });
+      if (is_lost) return notice::forecast_mirror_lost(name);
+    }
+    return std::nullopt;
+  }
+
   void collect_unplaced(Forecast& result) {
     const Relations relations = relations_of(state_);
     for (Placement& placement : plan_.placements) {
@@ -354,8 +373,8 @@ class Projection {
     }
     // The planner omits a VM whose disks block its start (R31).
     for (const auto& [id, vm] : state_.vms) {
-      if (!should_run(vm) || !vm.holders.empty()) continue;
-      auto unsafe = disk_blocker(state_, id, vm);
+      if (!should_run(vm) || is_stranded(id)) continue;
+      auto unsafe = vm.holders.empty() ? disk_blocker(state_, id, vm) : lost_mirror(vm);
       if (!unsafe) continue;
       const bool guaranteed = !is_preemptible(state_, relations, id);
       if (guaranteed) result.feasible = false;

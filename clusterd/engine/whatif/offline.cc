@@ -6,6 +6,7 @@
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/engine/vm/mirrors/assumed_mirrors.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/whatif.h"
@@ -58,6 +59,7 @@ class Offline {
     for (Finding& finding : check(out_.state.config, Purpose::plan)) {
       out_.findings.push_back(std::move(finding));
     }
+    add_mirrors();
     add_votes(device);
     add_fencing();
     for (Finding& finding : check_state_limits({}, out_.state.config)) {
@@ -301,6 +303,22 @@ class Offline {
         saved.state == VmStatus::paused ? DomainState::paused : DomainState::running;
     vm.holders[host] = ObservedState{domain, saved.health == Health::healthy, {}};
     vm.last_host = host;
+  }
+
+  // A copy counts as usable unless the saved status shows that it is not.
+  void add_mirrors() {
+    if (std::ranges::count(out_.findings, Severity::error, &Finding::severity) != 0) return;
+    assume_healthy_mirrors(out_.state);
+    if (saved_ == nullptr) return;
+    for (const MirrorReport& saved : saved_->mirrors) {
+      const auto mirror = out_.state.mirrors.find(saved.name);
+      if (mirror == out_.state.mirrors.end()) continue;
+      for (const MirrorCopyReport& copy : saved.copies) {
+        if (copy.usable || !ids_.contains(copy.node)) continue;
+        const NodeId node = ids_.at(copy.node);
+        if (mirror->second.copies.contains(node)) assume_stale_copy(mirror->second, node);
+      }
+    }
   }
 
   // Nodes without a saved problem count as ready. read_status() returns each reason as one text.

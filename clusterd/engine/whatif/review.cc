@@ -191,7 +191,7 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
   const Reserve capacity = reserve_of(repaired ? *repaired : copy, now);
   // Admission control would repeat this proof, unless it counts VMs that cannot start yet.
   if (!capacity.ok || !copy.vms.in(VmSet::awaiting).empty() ||
-      !copy.vms.in(VmSet::restoring).empty()) {
+      !copy.vms.in(VmSet::restoring).empty() || !copy.mirrors.empty()) {
     result.validated = evaluate_change(state, change);
     if (first_error(findings) != nullptr) return result;
   }

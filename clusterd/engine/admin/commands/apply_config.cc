@@ -14,10 +14,12 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
+#include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/config.h"
 #include "clusterd/notices/plans.h"
@@ -106,6 +108,11 @@ Affected affected_by(const ClusterState& state, const Configuration& next) {
   for_each_difference(state.config.vms, next.vms, [&](const auto& name, auto*, auto* now) {
     if (now != nullptr) names.insert(names.end(), name);
   });
+  if (state.config.mirrors != next.mirrors) {
+    for (const auto& [name, vm] : next.vms) {
+      if (!mirrors_of(next, vm.domain.devices).empty()) names.insert(name);
+    }
+  }
   for (const auto& [id, vm] : state.vms) {
     // These may still have a resource, a device or a disk that they have lost in the meantime.
     const VmDefinition& definition = vm.definition;
@@ -281,6 +288,7 @@ ClusterState with_configuration(ClusterState state, const Configuration& config,
   for (const std::string& name : forced) discard_changes(state, name, config.vms.at(name).domain);
   const auto declared_plans = state.config.recovery_plans;
   install_configuration(state, config);
+  follow_mirror_declarations(state);
   for (const VmId& id : added) state.vms.at(id).awaiting.clear();
   // The other site will clear a new plan, and its VMs then start without a further admission.
   for (auto& [name, plan] : state.sites.plans) {

@@ -15,6 +15,7 @@
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/mirrors/assumed_mirrors.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -39,6 +40,7 @@ void project_instant_restores(ClusterState& copy) {
 
 // A new VM cannot start until every node has reported that it does not run there. It counts against
 // the reserve already, or the next command would be admitted to the same capacity.
+// Likewise, the VM of a mirror that is still being synchronized needs room on both of its nodes.
 template <class Change>
 std::optional<AdmissionDenial> check_reserve(const ClusterState& before, ClusterTime now,
                                              ScratchState& scratch, Change change) {
@@ -46,13 +48,15 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     change(after);
     for (const auto& [id, vm] : after.vms.in(VmSet::awaiting)) after.vms.at(id).awaiting.clear();
     project_instant_restores(after);
+    assume_healthy_mirrors(after);
     after.settle();
     // The reserve ignores a VM that waits for room, although that VM will use capacity.
     const auto with_room = after_making_room(after, now);
-    const bool restores = !before.vms.in(VmSet::restoring).empty();
-    if (!restores && !with_room) return check_admission(before, after, now);
+    const bool projects = !before.vms.in(VmSet::restoring).empty() || !before.mirrors.empty();
+    if (!projects && !with_room) return check_admission(before, after, now);
     ClusterState admitted = before;
     project_instant_restores(admitted);
+    assume_healthy_mirrors(admitted);
     if (!with_room) return check_admission(admitted, after, now);
     admitted.settle();
     const auto admitted_with_room = after_making_room(admitted, now);

@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/model/data/capture_plan.h"
 
 namespace clusterd {
@@ -143,6 +144,13 @@ void BackupExecutor::try_begin_restore(StepContext& context, const OpId& id, con
   if (std::holds_alternative<std::monostate>(dispatch)) return;
   if (auto* reason = std::get_if<Notice>(&dispatch)) {
     return decline(context, id, job, BackupError::other, std::move(*reason));
+  }
+  // The primary role follows the holder, which this node has become with the restore (M5).
+  const VmState& vm = context.state().vms.at(*job.task.vm);
+  if (auto closed = mirror_access_blocker(context.state(), vm, context.self().node)) {
+    const ClusterTime limit = job.run->since + kPromotionTimeout;
+    if (context.cluster_now() < limit) return context.wake_at(limit);
+    return decline(context, id, job, BackupError::other, std::move(*closed));
   }
   if (!context.begin_once(job.run->intent)) {
     return decline(context, id, job, BackupError::interrupted);

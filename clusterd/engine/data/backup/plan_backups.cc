@@ -16,6 +16,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -197,11 +198,13 @@ class BackupPlanner {
   }
 
   // A node that cannot run the guest, for lack of a bridge or a CPU model, can still read its
-  // disks.
+  // disks. Only the primary can read a mirror, whatever the placement rules are.
   bool can_read(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
-    return !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
-                               node_declaration(state_, node), Detail::omit) &&
-           !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);
+    const bool is_allowed =
+        !mirrors_of(state_, vm).empty() ||
+        !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
+                            node_declaration(state_, node), Detail::omit);
+    return is_allowed && !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);
   }
 
   // The copy reads the restore point, and never the disks of the VM.

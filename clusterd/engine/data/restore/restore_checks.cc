@@ -10,6 +10,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/resources/holders.h"
@@ -156,7 +157,8 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
     return std::tuple(restore.overlay_node != node,
                       state.backups.is_unusable(restore.order.repository, node),
                       check_constraints(state, id, node, now).has_value(), readiness_on(vm, node),
-                      !ran_here, capacity_of(state, node).memory_used);
+                      mirror_access_blocker(state, vm, node).has_value(), !ran_here,
+                      capacity_of(state, node).memory_used);
   };
   std::optional<NodeBoot> best;
   std::vector<Notice> reasons;

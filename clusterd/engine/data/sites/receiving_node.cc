@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/readiness.h"
@@ -23,7 +24,7 @@ std::optional<Exclusion> replica_exclusion(const ClusterState& state, const Plan
                                            const VmId& id, NodeId node, Detail detail) {
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || vm->second.tombstone || !is_kept(plan, plan.vms.at(id))) return {};
-  return disk_access_exclusion(state, vm->second, node, DiskAccess::use, detail);
+  return disk_access_exclusion(state, vm->second, node, DiskAccess::own, detail);
 }
 
 std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& plan, NodeId node) {
@@ -126,6 +127,12 @@ std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState
                                       const VmId& id) {
   if (const auto vm = state.vms.find(id); vm != state.vms.end() && is_kept(plan, plan.vms.at(id))) {
     if (auto alias = alias_write_blocker(state, vm->second)) return alias;
+    if (plan.receiving_node) {
+      const NodeId node = plan.receiving_node->node;
+      if (const auto closed = mirror_access_blocker(state, vm->second, node)) {
+        return notice::replica_out_of_reach(vm->second.name, node_name(state, node), *closed);
+      }
+    }
   }
   // A replica without a point is compared and written in full, and its storage then becomes the
   // reference. Otherwise a site could not be protected again after the loss of its storage.

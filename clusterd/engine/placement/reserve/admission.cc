@@ -9,6 +9,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/config/annotations.h"
 #include "clusterd/model/config/labels.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/reserve.h"
 
 namespace clusterd {
@@ -38,7 +39,12 @@ ClusterSettings relevant(ClusterSettings settings) {
 
 NodeDeclaration relevant(NodeDeclaration node) {
   node.fencing.clear();
+  node.mirroring.reset();
   return without_annotations(node);
+}
+
+std::vector<std::string> relevant(const MirrorDeclaration& mirror) {
+  return mirror.nodes;
 }
 
 VmPolicy relevant(VmPolicy policy) {
@@ -190,9 +196,13 @@ std::optional<std::string> find_reserve_change(const Configuration& before,
   std::vector<std::string> paths;
   differences("nodes", before.nodes, after.nodes, paths);
   differences("profiles", before.profiles, after.profiles, paths);
+  differences("mirrors", before.mirrors, after.mirrors, paths);
   const auto compare = [&](const std::string& name, const VmDeclaration* old,
                            const VmDeclaration* changed) {
-    if (old != nullptr && changed != nullptr && relevant(*old) == relevant(*changed)) return;
+    if (old != nullptr && changed != nullptr && relevant(*old) == relevant(*changed) &&
+        mirrors_of(before, old->domain.devices) == mirrors_of(after, changed->domain.devices)) {
+      return;
+    }
     paths.push_back("vms." + name);
   };
   for_each_difference(before.vms, after.vms, compare);

@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/labels.h"
 
@@ -217,6 +218,11 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
     if (any_strays || !vm.firmware.files.empty()) {
       for (const auto& [other, host] : state.nodes) {
         if (host_exclusion(id, vm, other, host, Detail::omit)) barred.insert(other);
+      }
+    }
+    if (!mirrors_of(state, vm).empty()) {
+      for (const auto& [other, host] : state.nodes) {
+        if (mirror_blocker(state, vm, other)) barred.insert(other);
       }
     }
     // No node may start a VM whose disks are unsafe (R31).

@@ -176,6 +176,7 @@ std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& 
                                        const PlacementNode& node, Detail detail) {
   if (auto no = rule_exclusion(rules, node.id, *node.state, node.declaration, detail)) return no;
   if (auto no = storage_exclusion(input.state, rules, node.id, detail)) return no;
+  if (auto no = mirror_exclusion(input.state, vm, node.id)) return no;
   auto unready = input.tolerated == Readiness::failed
                      ? readiness_exclusion(input.state, vm, node.id, input.tolerated, detail)
                      : last_resort_exclusion(input.state, vm, node.id, detail);

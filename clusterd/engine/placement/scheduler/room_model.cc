@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/resources/holders.h"
 
 namespace clusterd {
@@ -162,6 +163,7 @@ std::vector<RoomModel::Index> RoomModel::eligible_bins(const RoomRequest& reques
     // No VM migrates for a start that is expected to fail again.
     if (start_exclusion(state, vm, node.id, input_.now, Detail::omit)) continue;
     if (!request.from && !may_preempt_on(state, vm, node.id, input_.now)) continue;
+    if (request.live && mirror_migration_blocker(state, vm, node.id)) continue;
     if (request.live &&
         !is_cpu_compatible(*rules, state.nodes.at(*request.from).facts, node.state->facts)) {
       continue;

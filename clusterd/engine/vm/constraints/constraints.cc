@@ -14,6 +14,7 @@
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/conditions.h"
@@ -212,6 +213,13 @@ std::optional<Exclusion> storage_exclusion(const ClusterState& state, const Reso
                    [&] { return notice::excluded_storage_lost(need, *problem); });
   }
   return std::nullopt;
+}
+
+std::optional<Exclusion> mirror_exclusion(const ClusterState& state, const VmState& vm,
+                                          NodeId node) {
+  auto blocker = mirror_blocker(state, vm, node);
+  if (!blocker) return std::nullopt;
+  return Exclusion{node, ExclusionKind::not_ready, std::move(blocker)};
 }
 
 std::optional<Exclusion> declared_exclusion(const std::set<std::string>& needs,
@@ -438,7 +446,7 @@ std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId
   if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
     return no;
   }
-  if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::use, Detail::full)) {
+  if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::own, Detail::full)) {
     return no;
   }
   const Relations relations = relations_on(state, vm, node);

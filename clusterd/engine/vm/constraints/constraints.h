@@ -92,6 +92,10 @@ struct Exclusion {
                                                          const ResolvedVm& vm, NodeId node,
                                                          Detail detail);
 
+// Checks whether the node lacks a usable copy of one of the VM's mirrors (M1).
+[[nodiscard]] std::optional<Exclusion> mirror_exclusion(const ClusterState& state,
+                                                        const VmState& vm, NodeId node);
+
 // Checks whether the node's readiness for the VM is worse than `tolerated` (R33).
 [[nodiscard]] std::optional<Exclusion> readiness_exclusion(const ClusterState& state,
                                                            const VmState& vm, NodeId node,

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/readiness.h"
 
@@ -23,6 +24,11 @@ std::optional<Exclusion> disk_access_exclusion(const ClusterState& state, const 
                                                NodeId node, DiskAccess access, Detail detail) {
   if (!state.nodes.at(node).storages.empty()) {
     if (auto lost = storage_exclusion(state, *resolved(state, vm), node, detail)) return lost;
+  }
+  if (access == DiskAccess::own) {
+    if (auto unusable = mirror_exclusion(state, vm, node)) return unusable;
+  } else if (auto closed = mirror_access_blocker(state, vm, node)) {
+    return Exclusion{node, ExclusionKind::not_ready, std::move(closed)};
   }
   const bool needs_proof = access == DiskAccess::copy && !has_current_disks(state, vm, node);
   const Readiness tolerated = needs_proof ? Readiness::ready : Readiness::failed;

@@ -10,6 +10,9 @@
 namespace clusterd {
 
 enum class DiskAccess : std::uint8_t {
+  // Like `use`, for a node that is yet to be chosen. The primary role of the VM's mirrors follows
+  // that choice, so a usable copy is enough. Every other access needs the role (M5).
+  own,
   // The node runs the guest, or writes the disks. An outage would be worse than a doubt, so only
   // what is known about the node's storage excludes it.
   use,

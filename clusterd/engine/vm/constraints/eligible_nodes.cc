@@ -3,8 +3,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
+#include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -13,6 +16,16 @@ namespace {
 struct AffinityMember {
   std::string name;
   ResolvedVm rules;
+  std::optional<std::set<std::string>> with_copies;  // see nodes_with_copies()
+
+  [[nodiscard]] std::optional<Exclusion> exclusion(NodeId id, const NodeState& node,
+                                                   const NodeDeclaration* declaration,
+                                                   Detail detail) const {
+    if (with_copies && !with_copies->contains(node.name)) {
+      return Exclusion{id, ExclusionKind::not_ready, notice::excluded_no_mirror_copy()};
+    }
+    return rule_exclusion(rules, id, node, declaration, detail);
+  }
 };
 
 // Returns the VM itself, followed by the rest of its affinity group.
@@ -23,7 +36,9 @@ std::vector<AffinityMember> group_members(const ClusterState& state, const Relat
     const auto known = state.vms.find(id);
     if (known == state.vms.end()) return;
     if (auto rules = resolved(state, known->second)) {
-      members.push_back({known->second.name, std::move(*rules)});
+      const Devices& devices = effective_domain(state, known->second)->devices;
+      members.push_back(
+          {known->second.name, std::move(*rules), nodes_with_copies(state.config, devices)});
     }
   };
   add(vm);
@@ -37,7 +52,7 @@ std::vector<AffinityMember> group_members(const ClusterState& state, const Relat
 std::optional<Notice> why_ineligible(const std::vector<AffinityMember>& members, NodeId id,
                                      const NodeState& node, const NodeDeclaration& declaration) {
   for (const AffinityMember& member : members) {
-    const auto excluded = rule_exclusion(member.rules, id, node, &declaration, Detail::full);
+    const auto excluded = member.exclusion(id, node, &declaration, Detail::full);
     if (!excluded) continue;
     if (&member == &members.front()) return describe(*excluded);
     return notice::excluded_group_member(member.name, describe(*excluded));
@@ -53,7 +68,7 @@ bool has_two_eligible_nodes(const ClusterState& state, const std::vector<Affinit
     if (declaration == nullptr) continue;
     const bool eligible =
         std::ranges::none_of(members, [&, &key = id, &value = node](auto& member) {
-          return rule_exclusion(member.rules, key, value, declaration, Detail::omit).has_value();
+          return member.exclusion(key, value, declaration, Detail::omit).has_value();
         });
     if (eligible && ++found == 2) return true;
   }
@@ -117,11 +132,12 @@ std::optional<Notice> too_few_nodes(const ClusterState& state, const Relations& 
 std::vector<Finding> too_few_nodes_findings(const ClusterState& state) {
   const Relations relations = relations_of(state);
   std::vector<Finding> findings;
-  // Without an affinity group, VMs with equal keys have the same eligible nodes.
+  // Without an affinity group or a mirror, VMs with equal keys have the same eligible nodes.
   std::set<RuleKey> sufficient;
   for (const auto& [name, declaration] : state.config.vms) {
     const VmId& id = declaration.domain.uuid;
-    if (relations.of(id).group.empty()) {
+    if (relations.of(id).group.empty() &&
+        mirrors_of(state.config, declaration.domain.devices).empty()) {
       const RuleKey key(state.config, declaration);
       if (sufficient.contains(key)) continue;
       const auto members = group_members(state, relations, id);

@@ -3,6 +3,8 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/mirrors/mirror_changes.h"
+#include "clusterd/model/config/mirror_queries.h"
 
 namespace clusterd {
 namespace {
@@ -32,6 +34,19 @@ bool is_being_changed(const VmState& vm, const std::string& key) {
   return vm.live.task && vm.live.task->changes.contains(key);
 }
 
+// Calls `visit(target, mirror, bytes)` for each disk that has the declared size of its mirror.
+template <class Visit>
+void for_each_sized_mirror(const ClusterState& state, const VmState& vm, Visit visit) {
+  const DomainFacts* domain = state.config.mirrors.empty() ? nullptr : effective_domain(state, vm);
+  if (domain == nullptr) return;
+  for (const auto& [key, device] : domain->devices) {
+    const std::string* mirror = raw_mirror_of(state.config, device);
+    if (mirror == nullptr || !key.starts_with(kDiskKey)) continue;
+    const auto& size = state.config.mirrors.at(*mirror).size;
+    if (size) visit(key.substr(kDiskKey.size()), *mirror, *size);
+  }
+}
+
 }  // namespace
 
 DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm) {
@@ -40,7 +55,11 @@ DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm) {
   const VmDefinition& definition = vm.definition;
   if (declaration == nullptr || definition.started_with == Resources{}) return changes;
   const DomainFacts& domain = effective_domain(vm, *declaration);
-  for (const auto& [target, bytes] : declaration->disk_sizes) {
+  auto sizes = declaration->disk_sizes;
+  for_each_sized_mirror(state, vm, [&](const std::string& target, const std::string&, auto bytes) {
+    if (vm.live.disk_sizes.contains(std::string(kDiskSizeKey) + target)) sizes[target] = bytes;
+  });
+  for (const auto& [target, bytes] : sizes) {
     const std::string key = std::string(kDiskSizeKey) + target;
     if (vm.live.disk_sizes.contains(key) && vm.live.disk_sizes.at(key) >= bytes) continue;
     const auto disk = entry_of(domain.signatures, device_of_change(key));
@@ -68,6 +87,11 @@ DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm) {
 
 void update_pending_changes(const ClusterState& state, VmState& vm) {
   LiveChanges& live = vm.live;
+  // QEMU reads the size of a device when it opens it, so only a later growth needs a change.
+  for_each_sized_mirror(state, vm, [&](const auto& target, const auto& mirror, auto bytes) {
+    const std::uint64_t size = reported_mirror_size(state, mirror);
+    if (size != 0 && size < bytes) live.disk_sizes.try_emplace(std::string(kDiskSizeKey) + target);
+  });
   const DeclaredChanges changes = declared_changes(state, vm);
   live.pending = !changes.empty();
   bool may_grow = false;

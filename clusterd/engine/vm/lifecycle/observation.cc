@@ -85,7 +85,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
       mark_running(state, id, vm, host);
       // A new QEMU may come from the revert to a snapshot, which has the earlier disk sizes.
       if (!is_active(before.state) && !vm.live.disk_sizes.empty()) {
-        vm.live.disk_sizes.clear();
+        std::erase_if(vm.live.disk_sizes, [](const auto& ensured) { return ensured.second != 0; });
         update_pending_changes(state, vm);
       }
       if (recorded) {

@@ -11,7 +11,7 @@ using Results = std::map<Digest, ResourceResult>;
 
 // Returns whether a recorder has `found` the disk of its `recorded` identity. That has no place if
 // the recorder has taken it over without reading the disk. Its marker may have been renewed since.
-bool is_same_disk(const StorageIdentity& found, StorageIdentity recorded) {
+bool is_recorded_disk(const StorageIdentity& found, StorageIdentity recorded) {
   if (recorded.place == Digest{}) recorded.changed = found.changed;
   return found.place == recorded.place || compare_storage(found, recorded) == CheckCause::none;
 }
@@ -40,7 +40,8 @@ StorageReference next_reference(const VmState& vm, const NodeBoot& self, const N
       if (result.identity && (runs_here || adopts)) next.disks[disk] = *result.identity;
       continue;
     }
-    const bool follows = result.identity && (adopts || is_same_disk(*result.identity, old->second));
+    const bool follows =
+        result.identity && (adopts || is_recorded_disk(*result.identity, old->second));
     next.disks[disk] = follows ? *result.identity : old->second;
     if (adopts && !follows) next.disks[disk].place = {};
   }
@@ -88,6 +89,7 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
   }
   const bool held = vm.holders.contains(self);
   for (const auto& [key, need] : needs) {
+    if (is_mirror_need(need)) continue;
     const ResourceResult& result = results.at(key);
     CheckCause cause = result.cause;
     if (needs_same_storage(need)) {

@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/readiness.h"
 
@@ -11,11 +12,16 @@ namespace clusterd {
 namespace {
 
 constexpr const char* kMayBeActivated = "may_be_activated";
+constexpr const char* kMirrorDetail = "mirror";
 
 }  // namespace
 
 bool may_be_activated(const Need& need) {
   return need.details.contains(kMayBeActivated);
+}
+
+bool is_mirror_need(const Need& need) {
+  return need.details.contains(kMirrorDetail);
 }
 
 Needs needs_of(const ClusterState& state, const VmState& vm) {
@@ -24,7 +30,9 @@ Needs needs_of(const ClusterState& state, const VmState& vm) {
   if (declaration == nullptr) return needs;
   const Configuration& config = state.config;
   const auto add = [&](Need need) {
-    if (need.name.starts_with('/')) {
+    if (const std::string* mirror = mirror_at(config, need.name)) {
+      need = {NeedKind::readable_path, need.name, {{kMirrorDetail, *mirror}}};
+    } else if (need.name.starts_with('/')) {
       const PathActivation activation = path_activation(config, *declaration, need.name);
       if (activation == PathActivation::yes) return;
       if (activation == PathActivation::maybe) need.details[kMayBeActivated] = "yes";

@@ -20,6 +20,10 @@ using Needs = std::map<Digest, Need>;  // by key_of()
 // path is checked, but its absence proves nothing.
 [[nodiscard]] bool may_be_activated(const Need& need);
 
+// Returns whether this need from needs_of() is the device of a mirror. The mirror's state decides
+// where it is usable. The check never opens it, and only finds VMs that have it under another name.
+[[nodiscard]] bool is_mirror_need(const Need& need);
+
 // Returns the node's readiness, which is `unknown` if it has not reported. O(log nodes).
 [[nodiscard]] Readiness readiness_on(const VmState& vm, NodeId node);
 // Returns whether the VM has needs on which the node has not reported yet.
