@@ -56,6 +56,13 @@ constexpr Rule kRules[] = {
     {any_of({switchover}), kWriters | any_of({migration}), rejected},
     {any_of({plan_test}), kPlanOperations, ends},
     {any_of({migration}), any_of({switchover}), ends},
+    // Only two current copies can be compared, and a guest never moves to a stale one (M1).
+    {any_of({resync, verify}), any_of({verify}), rejected},
+    {any_of({verify}), any_of({resync}), ends},
+    {any_of({resync}), any_of({migration}), rejected},
+    // The target of a migration is not discarded, and DRBD grows only a mirror that is at rest.
+    {kMovers, any_of({resync}), rejected},
+    {any_of({resync, verify}), any_of({reconfigure}), waits},
 };
 
 }  // namespace conflict_rules

@@ -73,6 +73,7 @@ std::string Player::check(Words condition) const {
   if (first == "firmware" || first == "snapshots") return check_firmware(condition);
   if (first == "resource") return check_resource(condition);
   if (first == "backup") return check_backup(condition);
+  if (first == "mirror") return check_mirror(condition);
   if (first == "site") return check_site(condition);
   if (first == "source") return check_source(condition);
   if (first == "reply") return check_reply(condition);

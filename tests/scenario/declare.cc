@@ -352,6 +352,8 @@ void Player::declare(Declarations& all, const Words& words) const {
     if (words.size() > 3) resource.parameters.insert(key_and_value(words[3]));
   } else if (words[0] == "repository" || words[0] == "policy") {
     declare_backups(all, words);
+  } else if (words[0] == "mirror") {
+    declare_mirror(all, words);
   } else if (words[0] == "plan") {
     declare_plan(all, words);
   } else if (words[0] == "image") {

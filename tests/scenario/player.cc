@@ -26,6 +26,7 @@ Player::Player(Mode mode, std::uint64_t seed) : mode_(mode) {
   add_world();
   add_operator();
   add_backups();
+  add_mirrors();
   add_sites();
   add_time();
 }
@@ -147,6 +148,7 @@ void Player::when(const Words& words) {
       {"Leave", body_index<Leave>()},
       {"OperatePower", body_index<OperatePower>()},
       {"PowerOperationResult", body_index<PowerOperationResult>()},
+      {"ReportMirror", body_index<ReportMirror>()},
       {"ReportWatchdog", body_index<ReportWatchdog>()},
       {"Snapshot", body_index<Snapshot>()},
       {"SnapshotBarrier", body_index<SnapshotBarrier>()},

@@ -59,6 +59,9 @@ class Player {
   void declare_backups(Declarations& all, const Words& words) const;
   void backup(const Words& words);
   [[nodiscard]] std::string check_backup(const Words& condition) const;
+  void add_mirrors();
+  void declare_mirror(Declarations& all, const Words& words) const;
+  [[nodiscard]] std::string check_mirror(const Words& condition) const;
   void add_sites();
   static void declare_plan(Declarations& all, const Words& words);
   void site_command(const Words& words);

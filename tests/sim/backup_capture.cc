@@ -134,6 +134,7 @@ void SimBackups::read_block(Serial serial, SimJob& job) {
   if (world_.prng.chance(world_.faults.scratch_fills))
     return end(serial, BackupError::scratch_full);
   if (!reaches_repository(serial, job, &SimBackups::read_block)) return;
+  if (!reaches_disk(serial, job, &SimBackups::read_block)) return;
   if (env_.site != nullptr && !request.active && env_.site->disk(request.vm.id).replica) {
     job.point.version = kStaleVersion;
     job.point.was_current = false;

@@ -6,6 +6,7 @@ namespace clusterd::sim {
 
 void SimBackups::begin_restore(Serial serial, SimJob& job) {
   if (!reaches_repository(serial, job, &SimBackups::begin_restore)) return;
+  if (!reaches_disk(serial, job, &SimBackups::begin_restore)) return;
   const RestoreOrder& order = job.request.restore->order;
   const VmId vm = job.request.vm.id;
   const SimPoint* point = world_.repositories[order.repository].find(order.origin, order.point);
@@ -54,6 +55,7 @@ void SimBackups::resume_restore(Serial serial, SimJob& job) {
 
 void SimBackups::write_block(Serial serial, SimJob& job) {
   if (!reaches_repository(serial, job, &SimBackups::write_block)) return;
+  if (!reaches_disk(serial, job, &SimBackups::write_block)) return;
   let_guest_write(job.request.vm.id);
   observer_.on_restore_write(host_, job);
   if (env_.site != nullptr) env_.site->restore(host_.id, job.request.vm.id, job.disk);

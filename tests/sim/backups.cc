@@ -7,6 +7,7 @@
 
 #include "clusterd/model/data/point_scan.h"
 #include "tests/sim/devices.h"
+#include "tests/sim/mirrors.h"
 
 namespace clusterd::sim {
 
@@ -145,6 +146,13 @@ bool SimBackups::reaches_repository(Serial serial, SimJob& job, Step step) {
     end(serial, fault);
   }
   return false;
+}
+
+bool SimBackups::reaches_disk(Serial serial, SimJob& job, Step step) {
+  const MirrorIo io = env_.mirrors->job_io(host_.id, job.disk, job.request.restore.has_value());
+  if (io == MirrorIo::waits) next(serial, seconds(1), step);
+  if (io == MirrorIo::fails) end(serial, BackupError::disk_failed);
+  return io == MirrorIo::works;
 }
 
 void SimBackups::advance(SimJob& job) {

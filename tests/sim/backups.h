@@ -46,6 +46,8 @@ class SimBackups final : public Backups {
   [[nodiscard]] std::optional<Serial> find(OpId job) const;
   // Returns whether the job can use its repositories now. If not, it fails or repeats `step`.
   bool reaches_repository(Serial serial, SimJob& job, Step step);
+  // The same for its disk, which may be a mirror.
+  bool reaches_disk(Serial serial, SimJob& job, Step step);
   void advance(SimJob& job);
   void kill_mover(Serial serial, SimJob& job);
   void end(Serial serial, std::optional<BackupError> error);

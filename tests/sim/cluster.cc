@@ -12,6 +12,7 @@
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/tasks.h"
 
 namespace clusterd::sim {
@@ -72,9 +73,12 @@ SimCluster::SimCluster(SimOptions options)
     return one.powered && other.powered && !one.frozen && !other.frozen &&
            network_.side(a) == network_.side(b);
   };
+  mirrors_ = std::make_unique<SimMirrors>(*this);
+  env_.mirrors = mirrors_.get();
   SimNode::Hooks hooks;
   hooks.applied = [this](SimNode& node) {
     checkers_->on_applied(node.id(), node.process(), node.state());
+    mirrors_->on_applied(node.state());
     if (node.state().feature_level > node.feature_level()) {
       checkers_->fail("R29", name_of(node.id()) + " follows a state that is too new for it");
     }
@@ -473,6 +477,7 @@ std::string SimCluster::unsettled() const {
   if (state.feature_level < oldest->second->feature_level())
     return "the feature level has not been raised";
   if (!state.is_accepted()) return "an operator must accept the state";
+  if (std::string problem = mirrors_->unsettled(state); !problem.empty()) return problem;
   for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
     if (vm.disks.restore->waiting && !vm.tombstone && !vm.hold) return vm.name + " is not restored";
   }
@@ -553,7 +558,7 @@ std::string SimCluster::trace() const {
 }
 
 std::string SimCluster::describe() const {
-  std::string text;
+  std::string text = mirrors_->describe();
   for (const auto& [id, node] : nodes_) {
     text += name_of(id) + ": ";
     if (!node->host().powered) {

@@ -134,6 +134,7 @@ class SimCluster {
   SimNetwork network_;
   std::unique_ptr<Checkers> checkers_;
   SimDevices devices_;
+  std::unique_ptr<SimMirrors> mirrors_;
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;
   std::map<ClientId, ControlReply> replies_;                      // final replies only
   std::map<ClientId, std::pair<NodeId, std::uint32_t>> pending_;  // the node and its process

@@ -167,6 +167,12 @@ class Describer {
     return fmt::format("ReportResource: {} is {}{}", b.resource, yaml_value(b.state),
                        because(b.problem));
   }
+  std::string operator()(const ReportMirror& b) const {
+    return "ReportMirror: " + copy(b.mirror, b.observed.facts);
+  }
+  std::string operator()(const MirrorCommandEntry& b) const {
+    return "MirrorCommandEntry: " + request(MirrorCommand{b.mirror, b.kind, b.node});
+  }
   std::string operator()(const ReportDisks& b) const {
     std::string text = "ReportDisks: " + vm(b.vm);
     for (const auto& [name, disk] : b.disks) {
@@ -339,6 +345,9 @@ class Describer {
   std::string operator()(const WatchdogChanged& e) const {
     return fmt::format("the watchdog is {}{}", e.open ? "open" : "closed", because(e.problem));
   }
+  std::string operator()(const MirrorObserved& e) const {
+    return copy(e.mirror, e.facts) + because(e.error.value_or(""));
+  }
   std::string operator()(const ResourceAgentEnded& e) const {
     return "the agent of " + e.resource + " has ended" + because(e.detail);
   }
@@ -463,6 +472,12 @@ class Describer {
     return fmt::format("renews the watchdog lease until {}", e.until.time_since_epoch().count());
   }
   std::string operator()(const CloseWatchdog&) const { return "closes the watchdog"; }
+  std::string operator()(const WatchMirror& e) const {
+    return "watches " + e.mirror + (e.permit ? " with" : " without") + " the permit";
+  }
+  std::string operator()(const RunMirrorAction& e) const {
+    return fmt::format("runs {} on {}", yaml_value(e.action), e.mirror);
+  }
   std::string operator()(const RunResourceAgent& e) const {
     return fmt::format("runs the {} of {}", yaml_value(e.action), e.resource);
   }
@@ -527,6 +542,15 @@ class Describer {
     std::string text;
     for (const auto& [device, power] : all) text += fmt::format(", {} {}", device, name_of(power));
     return text;
+  }
+  static std::string copy(const std::string& mirror, const MirrorFacts& facts) {
+    return fmt::format("{} is {}, {}, {}/{}{}", mirror, facts.primary ? "primary" : "secondary",
+                       yaml_value(facts.link), yaml_value(facts.disk), yaml_value(facts.peer_disk),
+                       facts.suspended ? ", suspended" : "");
+  }
+  std::string request(const MirrorCommand& r) const {
+    return fmt::format("{} {}{}", yaml_value(r.kind), r.mirror,
+                       r.node.empty() ? "" : " on " + r.node);
   }
   std::string request(const VmCommand& r) const { return label(r.kind) + (" " + r.name); }
   std::string request(const NodeCommand& r) const { return label(r.kind) + (" " + r.name); }

@@ -5,12 +5,14 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/definition.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
 namespace {
 
 constexpr const char* kBootDisk = "disk/vda";
+constexpr const char* kSecondImage = "disk/vdd";
 constexpr std::string_view kImageMark = "<!--vda=";
 constexpr SimTime kSequelDelay{std::chrono::milliseconds(120)};
 constexpr SimTime kUnrecordedWindow{std::chrono::seconds(2)};
@@ -49,12 +51,14 @@ RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes) 
     const std::string rest = xml.substr(mark + kImageMark.size());
     devices[kBootDisk] = simulated_device(kBootDisk, rest.substr(0, rest.find("-->")));
   }
-  for (const char* key : kDeclaredDevices) {
+  const auto add = [&](const char* key) {
     const auto mark = xml.find(std::string("<!--") + key + "=");
-    if (mark == std::string::npos) continue;
+    if (mark == std::string::npos) return;
     const std::string rest = xml.substr(xml.find('=', mark) + 1);
     devices[key] = simulated_device(key, rest.substr(0, rest.find("-->")));
-  }
+  };
+  for (const char* key : kDeclaredDevices) add(key);
+  add(kSecondImage);
   for (const auto& [key, device] : changes) {
     devices.erase(key);
     if (device) devices[key] = *device;
@@ -76,6 +80,16 @@ void declare_image(Declarations& all, const std::string& name, const std::string
   domain.xml = digest_of(xml);
   domain.signatures[kBootDisk] = simulated_device(kBootDisk, source).signature;
   all.domain_xml[domain.xml] = xml;
+}
+
+void declare_second_image(Declarations& all, const std::string& name, const std::string& source) {
+  Configuration config;
+  config.vms = all.vms;
+  config.domain_xml = all.domain_xml;
+  const Declarations changed = declare_device(config, name, kSecondImage, source).upsert;
+  all.domain_xml.erase(all.vms.at(name).domain.xml);
+  all.vms[name] = changed.vms.at(name);
+  for (const auto& [digest, xml] : changed.domain_xml) all.domain_xml[digest] = xml;
 }
 
 ApplyConfiguration declare_device(const Configuration& config, const std::string& name,
@@ -130,6 +144,8 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   RunningDevices& devices = domain->second.devices;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
   if (devices.empty() || migrating || domain->second.state != DomainState::running) return false;
+  // An overlay on one host is not simulated.
+  if (key == kBootDisk && env_.mirrors->uses_mirror(devices)) return false;
   // Of these changes, QEMU accepts only an external snapshot during a capture.
   const auto& backups = env_.world.backups;
   const bool is_snapshot = key == kBootDisk && !source.empty() && !backups.disks.contains(source);
@@ -244,7 +260,9 @@ void Nemesis::declared_devices(Prng& prng) {
   all.base = config.version;
   for (const auto& [name, vm] : config.vms) {
     if (vm.domain.signatures.empty()) continue;
-    const bool grows = vm.domain.devices.contains(kBootDisk) && prng.chance(250);
+    const bool grows = vm.domain.devices.contains(kBootDisk) &&
+                       vm.domain.devices.at(kBootDisk).writes.starts_with("/san/") &&
+                       prng.chance(250);
     const std::string key =
         grows ? "size/vda" : kDeclaredDevices[prng.below(std::size(kDeclaredDevices))];
     // New XML with an outdated disk would make the whole request invalid.

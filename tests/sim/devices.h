@@ -16,6 +16,8 @@ namespace clusterd::sim {
 
 // Declares `source` as the disk vda of the VM `name`, which must be in `all`.
 void declare_image(Declarations& all, const std::string& name, const std::string& source);
+// Adds `source` as the disk vdd of a VM with an image.
+void declare_second_image(Declarations& all, const std::string& name, const std::string& source);
 // Returns the request that declares the device `key` of a VM with an image, or removes it if
 // `source` is empty. The keys are disk/vdb, disk/vdc, interface/1, and size/vda with a size in GiB.
 [[nodiscard]] ApplyConfiguration declare_device(const Configuration& config,

@@ -1,6 +1,7 @@
 // Simulates `virsh migrate` to a host outside the cluster (R30), in libvirt and as a fault.
 #include "clusterd/engine/kernel/hold.h"
 #include "tests/sim/hypervisor.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
@@ -17,6 +18,7 @@ bool SimHypervisor::begin_external_migration(VmId vm) {
   if (observe(vm).state != DomainState::running || host_.outgoing.contains(vm)) return false;
   if (!host_.active(vm) || host_.domains.at(vm).on_overlay) return false;
   if (env_.world.backups.captures.contains(vm)) return false;
+  if (env_.mirrors->uses_mirror(host_.domains.at(vm).devices)) return false;
   if (!host_.migrating_out.insert(vm).second) return false;
   env_.trace.log([&] { return name_of(host_.id) + "      virsh migrates " + name_of(vm); });
   env_.world.outside[vm] = {host_.id, false};

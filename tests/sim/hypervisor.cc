@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "tests/sim/devices.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/start_faults.h"
 
 namespace clusterd::sim {
@@ -103,7 +105,10 @@ void SimHypervisor::pass_hook(const DispatchStart& request, const Plan& plan,
   }
   const auto grant = host_.grants.find(request.vm);
   const bool granted = grant != host_.grants.end() && grant->second == request.op;
-  const std::optional<StartError> fault = start_fault(env_, request.vm, host_.id);
+  std::optional<StartError> fault = start_fault(env_, request.vm, host_.id);
+  if (!env_.mirrors->can_open(host_.id, devices_of(request.xml, request.changes))) {
+    fault = StartError::storage_unavailable;
+  }
   const bool fails = plan.fails || fault;
   const bool starts =
       granted && !fails && !host_.active(request.vm) && host_.incoming.count(request.vm) == 0;
@@ -195,7 +200,9 @@ void SimHypervisor::resume(const ResumeGuest& request) {
     const auto domain = host_.domains.find(vm);
     const bool waits =
         domain != host_.domains.end() && domain->second.state == DomainState::paused_io_error;
-    if (waits && !host_.storage_lost) set_domain_state(vm, DomainState::running);
+    const bool fails =
+        host_.storage_lost || env_.mirrors->guest_io(host_.id, vm) == MirrorIo::fails;
+    if (waits && !fails) set_domain_state(vm, DomainState::running);
   });
   post_later(env_.between(milliseconds(60), milliseconds(90)), GuestResumed{request.vm});
 }
@@ -204,6 +211,7 @@ bool SimHypervisor::manual_start(VmId vm, Hook hook) {
   if (!host_.powered || host_.active(vm) || host_.incoming.count(vm) != 0) return false;
   // A grant names an operation, so it never covers a manual start.
   if (hook == Hook::checked && host_.hook_files.count(vm) != 0) return false;
+  if (!env_.mirrors->can_open(host_.id, env_.world.latest_devices[vm].devices)) return false;
   appear(vm, OpId{});
   return true;
 }
@@ -280,6 +288,20 @@ void SimHypervisor::revoke(VmId vm, OpId op) {
 }
 
 void SimHypervisor::finish_stop(const DispatchStop& request, std::uint64_t session) {
+  // QEMU cannot end while DRBD holds its writes.
+  if (env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits) {
+    DispatchStop rest = request;
+    rest.destroy_timeout -= seconds(1);
+    if (rest.destroy_timeout > Duration(0)) {
+      env_.on_host(host_, seconds(1), [this, rest, session] {
+        if (session == session_) finish_stop(rest, session);
+      });
+    } else if (session == session_) {
+      post(VmOperationEnded{request.op, request.vm, Outcome::unknown, DomainState::shutting_down,
+                            "destroy did not return"});
+    }
+    return;
+  }
   revoke(request.vm, request.op);
   host_.incoming.erase(request.vm);
   VmOperationEnded ended{request.op, request.vm, Outcome::done, DomainState::absent, ""};

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "tests/sim/hypervisor.h"
+#include "tests/sim/mirrors.h"
 
 namespace clusterd::sim {
 
@@ -61,6 +62,9 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
   const bool taken =
       target.host_.active(request.vm) || target.host_.incoming.count(request.vm) != 0;
   if (!granted || taken) return end_copy(request, session, "the target's hook rejected it");
+  if (!env_.mirrors->can_open(request.target, host_.domains.at(request.vm).devices)) {
+    return end_copy(request, session, "the target cannot open a disk");
+  }
   target.host_.departed.erase(request.vm);
   target.host_.guest_shutdowns.erase(request.vm);
   target.host_.incoming[request.vm] = IncomingMigration{request.op, host_.domains.at(request.vm)};
@@ -89,6 +93,12 @@ void SimHypervisor::watch_incoming(VmId vm, OpId op, NodeId from) {
 }
 
 void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t session) {
+  // The source flushes its disks first.
+  if (host_.outgoing.contains(request.vm) &&
+      env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits) {
+    return env_.on_host(host_, milliseconds(100),
+                        [this, request, session] { hand_over(request, session); });
+  }
   if (copies_.erase(request.op) == 0) return;  // already ended by a cancellation
   SimHypervisor& target = *env_.hypervisors.at(request.target);
   const auto incoming = target.host_.incoming.find(request.vm);

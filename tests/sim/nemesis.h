@@ -21,8 +21,10 @@ class Nemesis {
   // `every_kind` enables all kinds of fault at a medium rate, instead of a random selection.
   Nemesis(SimCluster& cluster, std::uint64_t seed, bool every_kind);
 
-  // Keeps this share of the drawn kinds, in thousandths, for one of two sites. External migrations
-  // never stay, because the operator of a failover knows nothing of a copy outside both sites.
+  // Keeps this share of the drawn kinds, in thousandths.
+  void limit(Prng& prng, std::uint32_t share);
+  // The same for one of two sites. External migrations never stay, because the operator of a
+  // failover knows nothing of a copy outside both sites.
   void limit_to_site(Prng& prng, std::uint32_t share);
   // Schedules faults between `begin` and `end`.
   void plan(Schedule& schedule, SimTime begin, SimTime end);

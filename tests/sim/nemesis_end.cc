@@ -21,12 +21,18 @@ void Nemesis::unhang_guests(SimNode& node) {
   }
 }
 
-void Nemesis::limit_to_site(Prng& prng, std::uint32_t share) {
+void Nemesis::limit(Prng& prng, std::uint32_t share) {
   for (const Drawn& drawn : std::exchange(drawn_, {})) {
-    if (drawn.kind.inject == &Nemesis::external_migration) continue;
-    if (drawn.kind.inject == &Nemesis::need_faults) continue;  // see outdate_spare_node()
     if (prng.chance(share)) drawn_.push_back(drawn);
   }
+}
+
+void Nemesis::limit_to_site(Prng& prng, std::uint32_t share) {
+  std::erase_if(drawn_, [](const Drawn& drawn) {
+    return drawn.kind.inject == &Nemesis::external_migration ||
+           drawn.kind.inject == &Nemesis::need_faults;  // see outdate_spare_node()
+  });
+  limit(prng, share);
 }
 
 void Nemesis::quiet() {

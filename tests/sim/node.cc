@@ -181,6 +181,8 @@ void SimNode::start_daemon() {
   ports.load = process_.load.get();
   ports.backups = backups_.connect(sink);
   ports.checker = checker_.connect(sink);
+  process_.mirrors = make_mirror_port(env_, host_, sink);
+  ports.mirrors = process_.mirrors.get();
   if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
@@ -220,6 +222,7 @@ void SimNode::end_daemon() {
   checker_.disconnect();
   disks_.disconnect();
   process_.load.reset();
+  process_.mirrors.reset();
   process_.clock.reset();
   backups_.disconnect();
   if (env_.site != nullptr) env_.site->disconnect(id());

@@ -15,6 +15,7 @@
 #include "tests/sim/heartbeat.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/load.h"
+#include "tests/sim/mirror_port.h"
 #include "tests/sim/network.h"
 #include "tests/sim/prober.h"
 #include "tests/sim/readiness.h"
@@ -175,6 +176,7 @@ class SimNode {
     bool supervised = true;  // systemd restarts the daemon when it exits
     SimTime ready{0};        // the daemon handles no event before this time
     std::unique_ptr<SimLoadSampler> load;
+    std::shared_ptr<Mirrors> mirrors;
     std::optional<WallClockRead> clock;  // as last posted
   };
   DaemonProcess process_;

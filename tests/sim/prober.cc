@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/sim/mirrors.h"
+
 namespace clusterd::sim {
 
 using std::chrono::milliseconds;
@@ -87,7 +89,8 @@ void SimProber::run_check(VmId vm, const std::string& check) {
   const bool agent = alive && !domain->agent_dead;
   const auto broken = env_.broken_apps.find(vm);
   const bool recovered = broken == env_.broken_apps.end() || broken->second <= env_.queue.now();
-  const bool app = alive && !domain->app_dead && recovered;
+  const bool app = alive && !domain->app_dead && recovered &&
+                   env_.mirrors->guest_io(host_.id, vm) != MirrorIo::waits;
   const bool needs_agent = check == kAgentCheck || state.exec;
   const bool passes = (check == kAgentCheck || app) && (agent || !needs_agent);
   CheckOutcome outcome = passes ? CheckOutcome::passed : CheckOutcome::failed;

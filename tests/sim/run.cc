@@ -13,6 +13,7 @@
 #include "tests/sim/condition_workload.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/firmware.h"
+#include "tests/sim/mirror_workload.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/readiness.h"
 #include "tests/sim/recovery_bound.h"
@@ -156,8 +157,10 @@ SimOptions draw(const RunOptions& options) {
   Prng prng(options.seed * 0x9e3779b97f4a7c15ULL + 1);
   SimOptions sim;
   sim.seed = options.seed;
-  const auto nodes = static_cast<std::uint32_t>(prng.between(2, 9));
-  const auto vms = static_cast<std::uint32_t>(prng.between(1, 20));
+  // Mirrors are meant for small clusters.
+  const bool is_small = draws_mirrors(options.seed) && options.seed % 4 != 0;
+  const auto nodes = static_cast<std::uint32_t>(prng.between(2, is_small ? 3 : 9));
+  const auto vms = static_cast<std::uint32_t>(prng.between(1, is_small ? 5 : 20));
   sim.nodes = options.nodes != 0 ? options.nodes : nodes;
   sim.vms = options.vms != 0 ? options.vms : vms;
   sim.backups = prng.chance(700) ? 1 : 0;
@@ -226,6 +229,7 @@ SimOptions draw(const RunOptions& options) {
   draw_devices(sim, options.seed ^ 0x766461);
   draw_backups(sim, options.seed ^ 0x7661756c74);
   draw_racks(sim, options.seed ^ 0x7261636b);
+  if (draws_mirrors(options.seed)) draw_mirrors(sim);
   sim.trace_lines = options.trace_lines;
   sim.echo = options.echo;
   sim.node.record = options.record;
@@ -242,7 +246,7 @@ void run_with_faults(SimCluster& cluster, SimTime span) {
 }
 
 bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
-               RuleWorkload& rules, RunResult& result) {
+               RuleWorkload& rules, MirrorWorkload& mirrors, RunResult& result) {
   const SimTime begin = cluster.now();
   const Duration bound = recovery_bound(merge(Configuration{}, cluster.declarations()));
   result.bound = SimTime(bound) + kRecoveryAllowance;
@@ -256,6 +260,7 @@ bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
     cluster.read_reports();
     workload.unblock();
     backups.unblock();
+    mirrors.unblock();
     accept_shared_storage(cluster);
     if (disarmed) cluster.run_for(seconds(5));  // settle() would return before the command arrives
   }
@@ -305,6 +310,11 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
   BackupWorkload backups(cluster, options.seed ^ 0x726573746963);
   RuleWorkload rules(cluster, options.seed ^ 0x72756c6573);
   ConditionWorkload conditions(cluster);
+  MirrorWorkload mirrors(cluster);
+  // With all drawn faults, a mirror rarely has two current copies.
+  if (draws_mirrors(options.seed) && options.faults == Faults::drawn && seeds.chance(600)) {
+    nemesis.limit(seeds, 200);
+  }
   Schedule schedule;
   const SimTime begin = cluster.now();
   const SimTime end = begin + options.duration;
@@ -315,6 +325,7 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     backups.plan(schedule, begin, end);
     rules.plan(schedule, begin, end);
     conditions.plan(schedule, begin, end);
+    mirrors.plan(schedule, begin, end);
     schedule.start(cluster.env(), options.only);
   }
   run_with_faults(cluster, options.duration);
@@ -325,15 +336,17 @@ void run_phases(SimCluster& cluster, const RunOptions& options, RunResult& resul
     backups.quiet();
     rules.quiet();
     conditions.quiet();
+    mirrors.quiet();
     // Converge twice. The second round follows a single daemon crash, so that no later view change
     // can hide the effects of that crash.
     for (const bool again : {false, true}) {
       if (again) nemesis.crash_daemons(seeds);
-      if (!converges(cluster, workload, backups, rules, result)) {
+      if (!converges(cluster, workload, backups, rules, mirrors, result)) {
         if (!cluster.violated()) cluster.checkers().fail("L1", cluster.unsettled());
         return;
       }
     }
+    mirrors.check_verification();
     conditions.await_end();
     check_start_retries(cluster, seeds);
     check_readiness(cluster, seeds);
@@ -389,6 +402,7 @@ struct SiteRun {
   Nemesis nemesis;
   Workload workload;
   BackupWorkload backups;
+  MirrorWorkload mirrors{cluster};
   bool has_commands = false;
 };
 
@@ -410,6 +424,7 @@ bool sites_converge(SimSitePair& sites, std::span<SiteRun> runs, SiteWorkload& w
       run.cluster.read_reports();
       run.workload.unblock();
       run.backups.unblock();
+      run.mirrors.unblock();
       accept_shared_storage(run.cluster);
     }
     workload.unblock();
@@ -437,6 +452,7 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
       run.nemesis.plan(schedule, home.now(), end);
       if (run.has_commands) run.workload.plan(schedule, home.now(), end);
       run.backups.plan(schedule, home.now(), end);
+      run.mirrors.plan(schedule, home.now(), end);
     }
     workload.plan(schedule, home.now(), end);
     schedule.start(home.env(), options.only);
@@ -447,6 +463,7 @@ void run_site_phases(SimSitePair& sites, const RunOptions& options, RunResult& r
     run.nemesis.quiet();
     run.workload.quiet();
     run.backups.quiet();
+    run.mirrors.quiet();
   }
   workload.quiet();
   // Late messages still arrive, and commands that are in progress still take effect.
@@ -500,6 +517,8 @@ RunResult run_two_sites(const RunOptions& options) {
       for (auto& [name, vm] : all.vms.edit_all()) add_need(vm, NeedKind::writable_file);
     };
   }
+  // The node that receives a plan needs a copy of all its mirrors.
+  if (draws_mirrors(options.seed) && home_options.nodes == 2) draw_mirrors(home_options);
   make_home_site(home_options);
   SimCluster home(std::move(home_options));
   SimSitePair sites(home, std::move(recovery_options));

@@ -6,6 +6,7 @@
 #include "clusterd/engine/data/backup/backup_executor.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
+#include "tests/sim/mirrors.h"
 
 namespace clusterd::sim {
 namespace {
@@ -241,7 +242,8 @@ void SimReplication::take_instant(VmId vm, ClusterTime name) {
 
 // The delta goes to every address, and only the receiving node accepts it.
 void SimReplication::send_delta(VmId vm, Sender& sender, std::optional<ClusterTime> instant) {
-  if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails)) {
+  if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails) ||
+      env_.mirrors->job_io(host_.id, sender.source, false) != MirrorIo::works) {
     return end_cycle(vm, sender, "the capture has failed");
   }
   if (sender.active) site_.write(host_.id, vm);
@@ -402,6 +404,7 @@ void SimReplication::receive(const Delta& delta) {
       disk.journal[1].received + kept.site.min_point_age > point.received) {
     return;
   }
+  if (env_.mirrors->job_io(host_.id, source_of(kept.vm.vm), true) != MirrorIo::works) return;
   if (kept.vm.has_point && forbids_point_loss(kept.site, kept.plan)) disk.guarded_in = kept.plan;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
   if (disk.journal.empty()) {

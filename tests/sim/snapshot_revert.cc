@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "tests/sim/hypervisor.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
 
 namespace clusterd::sim {
@@ -72,7 +73,7 @@ void SimHypervisor::finish_revert(VmId vm, const SimDomain& next, bool fails) {
     env_.trace.log([&] { return name_of(host_.id) + "      revert refused " + name_of(vm); });
     return;
   }
-  if (fails) {
+  if (fails || !env_.mirrors->can_open(host_.id, next.devices)) {
     env_.trace.log([&] { return name_of(host_.id) + "      revert failed " + name_of(vm); });
     host_.kept_devices.erase(vm);  // the hook keeps its own file, which is newer
     return;

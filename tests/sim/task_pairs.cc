@@ -1,5 +1,6 @@
 // The generated test of all pairs of tasks. Two sites of three nodes each protect vm1 and vm2 with
 // backups and the plan "shop". Every operation concerns vm1, its repository, its plan or its node.
+// If one concerns a mirror, the disk of vm1 is mirrored on n1 and n2.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -15,6 +16,8 @@
 #include "clusterd/model/api/names.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/mirror_workload.h"
+#include "tests/sim/mirrors.h"
 #include "tests/sim/site_pair.h"
 #include "tests/sim/tasks.h"
 
@@ -32,7 +35,12 @@ constexpr SimTime kUrgentDelay = seconds(5);  // by which a task may delay an ur
 // A phase must last this long for the conflict with a second task to be observable.
 constexpr SimTime kObservable = seconds(2);
 
-SimOptions site_options(bool is_home, std::size_t trace_lines, bool slow_shutdown = false) {
+struct Setup {
+  bool loses_plan = false;
+  bool mirrored = false;
+};
+
+SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {}) {
   SimOptions sim;
   sim.seed = is_home ? 1 : 2;
   sim.nodes = 3;
@@ -40,7 +48,7 @@ SimOptions site_options(bool is_home, std::size_t trace_lines, bool slow_shutdow
   sim.backups = 0;
   sim.admission = Admission::warn;
   sim.trace_lines = trace_lines;
-  sim.adjust = [is_home, slow_shutdown](Declarations& all) {
+  sim.adjust = [is_home, setup](Declarations& all) {
     all.cluster->parallel_backups_per_node = 4;
     for (const char* name : {kRepository, "offsite"}) {
       Repository& repository = all.repositories[name] = simulated_repository(name);
@@ -54,20 +62,23 @@ SimOptions site_options(bool is_home, std::size_t trace_lines, bool slow_shutdow
     for (auto& [name, vm] : all.vms.edit_all()) {
       declare_restorable_image(all, name);
       plan.vms.insert(name);
-      if (slow_shutdown) vm.policy.shutdown_timeout = minutes(1);
+      if (setup.loses_plan) vm.policy.shutdown_timeout = minutes(1);
     }
     BackupPolicy& policy = all.vms["vm1"].policy.backup.emplace();
     policy.repository = kRepository;
     policy.copy_to = "offsite";
     policy.every = policy.test_every = Duration(0);
+    if (!setup.mirrored) return;
+    declare_mirror(all, "m1", {"n1", "n2"});
+    use_mirror(all, "vm1", "m1");
   };
   if (is_home) make_home_site(sim);
   return sim;
 }
 
 struct Bench {
-  Bench(std::size_t trace_lines, bool slow_shutdown)
-      : home(site_options(true, trace_lines, slow_shutdown)),
+  Bench(std::size_t trace_lines, Setup setup)
+      : home(site_options(true, trace_lines, setup)),
         sites(home, site_options(false, trace_lines)) {}
 
   void require(bool holds, const std::string& problem) {
@@ -120,6 +131,19 @@ struct Operation {
 
 bool is_on_plan(const Operation& operation) {
   return operation.kind >= TaskKind::plan_test && operation.kind < TaskKind::migration;
+}
+
+Setup setup_for(const Operation& first, const Operation& second) {
+  return {second.confirms_falsely, std::max(first.kind, second.kind) >= TaskKind::resync};
+}
+
+Start on_mirror(MirrorCommandKind kind) {
+  return [kind](SimSite& site, const SimNode& via) {
+    const auto& mirrors = via.state().mirrors;
+    if (mirrors.empty()) return site.cluster().send(via.id(), MirrorCommand{"m1"});
+    const bool first_is_idle = mirrors.at("m1").primary != NodeId(1);
+    return command_mirror(site.cluster(), via.id(), kind, "m1", NodeId(first_is_idle ? 1 : 2));
+  };
 }
 
 std::string oldest_point(SimSite& site) {
@@ -204,7 +228,11 @@ ClientId delete_vm(SimSite& site, const SimNode& via) {
 ClientId grow_disk(SimSite& site, const SimNode& via) {
   const Configuration& config = via.state().config;
   ApplyConfiguration change{.base = config.version};
-  (change.upsert.vms["vm1"] = config.vms.at("vm1")).disk_sizes["vda"] += 1ULL << 30;
+  if (config.mirrors.empty()) {
+    (change.upsert.vms["vm1"] = config.vms.at("vm1")).disk_sizes["vda"] += 1ULL << 30;
+  } else {
+    *(change.upsert.mirrors["m1"] = config.mirrors.at("m1")).size += 1ULL << 30;
+  }
   return site.cluster().send(via.id(), change);
 }
 
@@ -272,72 +300,72 @@ std::vector<Operation> all_operations() {
   const auto switch_over = [](Bench& bench) {
     run_plan_command(bench, bench.sites.home(), SiteOpKind::switchover);
   };
-  return {{"backup", backup, job(Job::backup)},
-          {"restore", TaskKind::restore, task_pairs::restore(false)},
-          {"instant_restore", TaskKind::restore, task_pairs::restore(true)},
-          {"merge", merge, {}, interrupt_merge},
-          {"restore_test", restore_test, job(Job::test)},
-          {"delete", delete_point, job(Job::delete_point)},
-          {"copy", copy, job(Job::copy)},
-          {"prune", prune, job(Job::prune)},
-          {"check", check, job(Job::check)},
-          {"scan", scan, job(Job::scan)},
-          {"plan_test",
-           plan_test,
+  return {
+      {"backup", backup, job(Job::backup)},
+      {"restore", TaskKind::restore, task_pairs::restore(false)},
+      {"instant_restore", TaskKind::restore, task_pairs::restore(true)},
+      {"merge", merge, {}, interrupt_merge},
+      {"restore_test", restore_test, job(Job::test)},
+      {"delete", delete_point, job(Job::delete_point)},
+      {"copy", copy, job(Job::copy)},
+      {"prune", prune, job(Job::prune)},
+      {"check", check, job(Job::check)},
+      {"scan", scan, job(Job::scan)},
+      {"plan_test",
+       plan_test,
+       [](SimSite& site, const SimNode& via) {
+         return site.cluster().send(via.id(), SiteTestRequest{kPlan});
+       },
+       {},
+       false},
+      {"switchover", switchover, plan_command(SiteOpKind::switchover)},
+      {"takeover",
+       takeover,
+       {},
+       [](Bench& bench) {
+         plan_command(SiteOpKind::switchover)(bench.sites.home(), *bench.home.authority());
+       },
+       false},
+      {"failover", failover, plan_command(SiteOpKind::failover), lose_home, false},
+      {"resume", resume, plan_command(SiteOpKind::resume), restart_home_alone},
+      {"reprotect", reprotect, plan_command(SiteOpKind::reprotect), fail_over_and_return},
+      {"failback", failback, plan_command(SiteOpKind::failback), switch_over},
+      {"migration", migration, to_vm(VmCommandKind::migrate)},
+      {"drain", drain,
+       [](SimSite& site, const SimNode& via) {
+         return site.cluster().send(
+             via.id(), NodeCommand{name_of(node_of_vm(via.state())), NodeCommandKind::drain, true});
+       }},
+      {"disk_growth", reconfigure, grow_disk},
+      {"resync", resync, on_mirror(MirrorCommandKind::resync)},
+      {"verify", verify, on_mirror(MirrorCommandKind::verify)},
+      {"vm_deletion", {}, delete_vm},
+      {"external_snapshot", {}, with_virsh(take_external_snapshot)},
+      {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
+      {"cancellation",
+       {},
+       [](SimSite& site, const SimNode& via) {
+         const auto& open = via.state().tasks.open;
+         return site.cluster().send(via.id(),
+                                    CancelTask{open.empty() ? TaskId{} : open.begin()->first});
+       }},
+      {.name = "forced_stop",
+       .start = to_vm(VmCommandKind::force_stop),
+       .is_done = [](SimSite& site, NodeId) { return site.cluster().active_on(1).empty(); }},
+      {.name = "plan_loss", .start = lose_plan, .is_done = has_lost_plan, .confirms_falsely = true},
+      {.name = "node_loss",
+       .start =
            [](SimSite& site, const SimNode& via) {
-             return site.cluster().send(via.id(), SiteTestRequest{kPlan});
+             site.cluster().power_cut(busy_node(via.state()).value);
+             return ClientId{};
            },
-           {},
-           false},
-          {"switchover", switchover, plan_command(SiteOpKind::switchover)},
-          {"takeover",
-           takeover,
-           {},
-           [](Bench& bench) {
-             plan_command(SiteOpKind::switchover)(bench.sites.home(), *bench.home.authority());
-           },
-           false},
-          {"failover", failover, plan_command(SiteOpKind::failover), lose_home, false},
-          {"resume", resume, plan_command(SiteOpKind::resume), restart_home_alone},
-          {"reprotect", reprotect, plan_command(SiteOpKind::reprotect), fail_over_and_return},
-          {"failback", failback, plan_command(SiteOpKind::failback), switch_over},
-          {"migration", migration, to_vm(VmCommandKind::migrate)},
-          {"drain", drain,
-           [](SimSite& site, const SimNode& via) {
-             return site.cluster().send(via.id(), NodeCommand{name_of(node_of_vm(via.state())),
-                                                              NodeCommandKind::drain, true});
-           }},
-          {"disk_growth", reconfigure, grow_disk},
-          {"vm_deletion", {}, delete_vm},
-          {"external_snapshot", {}, with_virsh(take_external_snapshot)},
-          {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
-          {"cancellation",
-           {},
-           [](SimSite& site, const SimNode& via) {
-             const auto& open = via.state().tasks.open;
-             return site.cluster().send(via.id(),
-                                        CancelTask{open.empty() ? TaskId{} : open.begin()->first});
-           }},
-          {.name = "forced_stop",
-           .start = to_vm(VmCommandKind::force_stop),
-           .is_done = [](SimSite& site, NodeId) { return site.cluster().active_on(1).empty(); }},
-          {.name = "plan_loss",
-           .start = lose_plan,
-           .is_done = has_lost_plan,
-           .confirms_falsely = true},
-          {.name = "node_loss",
-           .start =
-               [](SimSite& site, const SimNode& via) {
-                 site.cluster().power_cut(busy_node(via.state()).value);
-                 return ClientId{};
-               },
-           .is_done =
-               [](SimSite& site, NodeId node) {
-                 const SimNode* best = site.cluster().authority();
-                 if (best == nullptr || member_of(best->state(), node) != nullptr) return false;
-                 // A node that holds no VM need not be fenced.
-                 return !holds_vms(best->state(), {node, best->state().nodes.at(node).boot});
-               }}};
+       .is_done =
+           [](SimSite& site, NodeId node) {
+             const SimNode* best = site.cluster().authority();
+             if (best == nullptr || member_of(best->state(), node) != nullptr) return false;
+             // A node that holds no VM need not be fenced.
+             return !holds_vms(best->state(), {node, best->state().nodes.at(node).boot});
+           }}};
 }
 
 using Phase = std::pair<TaskActivity, std::string>;
@@ -375,8 +403,8 @@ bool has_worked(const Task* task) {
 // One simulation: the preparation of the first operation, and then one or both operations.
 class Run {
  public:
-  Run(const Operation& first, std::size_t trace_lines, bool loses_plan = false)
-      : bench_(trace_lines, loses_plan),
+  Run(const Operation& first, std::size_t trace_lines, Setup setup)
+      : bench_(trace_lines, setup),
         first_(first),
         site_(first.at_home ? bench_.sites.home() : bench_.sites.recovery()) {
     const std::string problem = bench_.sites.bootstrap();
@@ -388,7 +416,8 @@ class Run {
       job(BackupJobKind::backup)(bench_.sites.home(), *bench_.home.authority());
       bench_.settle();
     }
-    if (loses_plan) prepare_plan_loss(site_);
+    bench_.home.env().mirrors->env.resync_time = seconds(30);
+    if (setup.loses_plan) prepare_plan_loss(site_);
     if (first.prepare && !bench_.home.violated()) first.prepare(bench_);
   }
 
@@ -453,7 +482,10 @@ class Run {
         minutes(5));
     if (is_rejected()) return TaskConflict::rejected;
     const Task* one = first_task();
-    if (one != nullptr && one->result && one->result->outcome == TaskOutcome::cancelled) {
+    // A verification fails when it loses a copy.
+    const auto ended =
+        first_.kind == TaskKind::verify ? TaskOutcome::failed : TaskOutcome::cancelled;
+    if (one != nullptr && one->result && one->result->outcome == ended) {
       return TaskConflict::ends;
     }
     if (one == nullptr) overlapped = has_worked(task_after(site_, *second.kind, before));
@@ -484,6 +516,8 @@ class Run {
       const SimBackupWorld& world = cluster.env().world.backups;
       bench_.require(world.jobs.empty() && world.captures.empty(), "a job or a capture remains");
       bench_.require(state.backups.freezes.empty(), "a freeze intent remains");
+      const std::string problem = cluster.env().mirrors->unsettled(state);
+      bench_.require(problem.empty(), problem);
       for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
         bench_.require(!partial_disks_of(state, vm).empty(),
                        "a restore without partial disks remains");
@@ -530,7 +564,7 @@ class PairTest {
     }
     for (const Operation& first : operations) {
       if (!first.kind) continue;
-      Run alone(first, trace_lines());
+      Run alone(first, trace_lines(), setup_for(first, first));
       const auto phases = alone.list_phases();
       report(first.name + " alone", alone);
       for (const Operation& second : operations) {
@@ -563,7 +597,7 @@ class PairTest {
   bool is_comparable(const Operation& first, const Operation& second) {
     const bool joins = *first.kind >= TaskKind::plan_test && *first.kind != TaskKind::migration;
     if (!first.start || (joins && first.kind == second.kind)) return false;
-    return Run(first, 0).observe_conflict(second) == TaskConflict::beside;
+    return Run(first, 0, setup_for(first, second)).observe_conflict(second) == TaskConflict::beside;
   }
 
   void run_pair(const Operation& first, std::size_t number, const std::pair<Phase, SimTime>& phase,
@@ -582,14 +616,14 @@ class PairTest {
           same_site && (!is_on_plan(first) || (first.kind == TaskKind::switchover && number == 0));
       if (second.confirms_falsely && !can_lose_plan) continue;
       ++cases_;
-      Run run(first, trace_lines(), second.confirms_falsely);
+      Run run(first, trace_lines(), setup_for(first, second));
       run.reach_phase(number);
       const bool lasts = activity == TaskActivity::running && phase.second >= kObservable;
       if (run.bench().home.violated()) {
         // The report below describes it.
       } else if (same_site && second.is_done) {
         const SimTime delay =
-            run.time_urgent(second) - Run(first, 0, second.confirms_falsely).time_urgent(second);
+            run.time_urgent(second) - Run(first, 0, setup_for(first, second)).time_urgent(second);
         run.bench().require(delay <= kUrgentDelay,
                             fmt::format("it is delayed by {} s", delay / seconds(1)));
       } else if (same_site && second.kind && lasts && is_comparable(first, second)) {

@@ -171,6 +171,7 @@ class SimWorld {
 };
 
 class SimHypervisor;
+class SimMirrors;
 class SimSite;
 
 // Returns a uniformly distributed time.
@@ -228,7 +229,8 @@ struct SimEnv {
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
   std::uint64_t last_firmware_version = 0;
   SimWorld world;
-  SimSite* site = nullptr;  // only in a run with two sites
+  SimMirrors* mirrors = nullptr;  // set by SimCluster
+  SimSite* site = nullptr;        // only in a run with two sites
 };
 
 // Returns the node's name in the simulated Corosync, such as "n3".

@@ -1,0 +1,328 @@
+#include "tests/sim/mirror_workload.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "tests/sim/mirrors.h"
+
+namespace clusterd::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::minutes;
+using std::chrono::seconds;
+
+void allow_every_node(Declarations& all, const std::string& name) {
+  for (auto& [other, vm] : all.vms.edit_all()) vm.policy.placement->anti_affinity.erase(name);
+  for (auto& [host, node] : all.nodes) node.exclusive = false;
+  VmDeclaration& vm = all.vms[name];
+  PlacementRules& rules = *vm.policy.placement;
+  rules.anti_affinity.clear();
+  rules.allow.clear();
+  rules.avoid.clear();
+  vm.domain.machine.clear();
+  vm.domain.cpu = {};
+  if (vm.policy.requires_) vm.policy.requires_->erase("dmz");
+  if (vm.policy.resources) std::erase(*vm.policy.resources, "shared-volume");
+}
+
+// Returns whether an operator could accept the copy without losing a write.
+bool is_sound(const SimDrbd& drbd, const DrbdEnd& end) {
+  return end.volume && end.volume->metadata && end.metadata().disk > MirrorDisk::inconsistent &&
+         drbd.is_complete(*end.volume);
+}
+
+}  // namespace
+
+bool draws_mirrors(std::uint64_t seed) {
+  return Prng(seed ^ 0x6d6972726f7273).chance(250);
+}
+
+void draw_mirrors(SimOptions& sim) {
+  if (sim.nodes < 2) return;
+  Prng prng(sim.seed ^ 0x636f70696573);
+  sim.node.size.total.memory = sim.vm_size.memory * sim.vms;
+  if (sim.nodes == 2 && prng.chance(700)) {
+    sim.network.device_votes = 1;
+    sim.network.two_node = false;
+  }
+  sim.adjust = [before = std::move(sim.adjust), prng, nodes = sim.nodes,
+                vms = std::min(sim.vms, 3U)](Declarations& all) {
+    if (before) before(all);
+    Prng own = prng;
+    for (std::uint32_t number = 1; number <= vms; ++number) {
+      const std::string vm = name_of(vm_id(number));
+      allow_every_node(all, vm);
+      const auto first = static_cast<std::uint32_t>(own.below(nodes));
+      const auto second = static_cast<std::uint32_t>(first + 1 + own.below(nodes - 1)) % nodes;
+      for (int disks = own.chance(200) ? 2 : 1; disks > 0; --disks) {
+        const std::string name = "m" + std::to_string(all.mirrors.size() + 1);
+        MirrorDeclaration& mirror =
+            declare_mirror(all, name, {name_of(NodeId(first + 1)), name_of(NodeId(second + 1))});
+        if (own.chance(300)) mirror.verify_every = seconds(own.between(120, 600));
+        // Each verification restarts the stabilization window.
+        if (all.cluster->balance.mode == BalanceMode::automatic) mirror.verify_every = Duration(0);
+        use_mirror(all, vm, name);
+      }
+    }
+  };
+}
+
+ClientId command_mirror(SimCluster& cluster, NodeId via, MirrorCommandKind kind,
+                        const std::string& mirror, NodeId node) {
+  cluster.env().mirrors->at(mirror).checker.on_command(kind, node);
+  const bool has_node = kind != MirrorCommandKind::verify;
+  return cluster.send(via, MirrorCommand{mirror, kind, has_node ? name_of(node) : ""});
+}
+
+MirrorWorkload::MirrorWorkload(SimCluster& cluster)
+    : cluster_(cluster),
+      mirrors_(*cluster.env().mirrors),
+      prng_(cluster.options().seed ^ 0x726573796e63) {}
+
+void MirrorWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
+  struct Kind {
+    const char* name;
+    std::uint32_t share;  // of the runs, in thousandths
+    Act act;
+  };
+  static constexpr Kind kKinds[] = {
+      {"mirror_link", 600, &MirrorWorkload::cut_link},
+      {"mirror_power", 300, &MirrorWorkload::cut_power},
+      {"mirror_disk_fails", 400, &MirrorWorkload::fail_disk},
+      {"mirror_disk_replaced", 150, &MirrorWorkload::replace_disk},
+      {"mirror_host", 400, &MirrorWorkload::disturb_host},
+      {"mirror_transition", 500, &MirrorWorkload::interrupt_transition},
+      {"mirror_migration", 500, &MirrorWorkload::interrupt_migration},
+      {"mirror_drbdadm", 150, &MirrorWorkload::use_drbdadm},
+      {"mirror_command", 200, &MirrorWorkload::command},
+      {"mirror_declaration", 300, &MirrorWorkload::redeclare}};
+  if (mirrors_.all.empty()) return;
+  mirrors_.faults.separate_network = prng_.chance(500);
+  mirrors_.env.resync_time = seconds(prng_.between(1, 30));
+  for (const Kind& kind : kKinds) {
+    Prng prng(prng_.next());
+    if (!prng.chance(kind.share)) continue;
+    const SimTime mean = seconds(15 << prng.below(4));
+    for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * mean)) < end;) {
+      schedule.add(at, kind.name, prng.next(), [this, act = kind.act](Prng& own) {
+        if (!quiet_) act_on_any_copy(act, own);
+      });
+    }
+  }
+}
+
+void MirrorWorkload::act_on_any_copy(Act act, Prng& prng) {
+  const std::string name = "m" + std::to_string(prng.below(mirrors_.all.size()) + 1);
+  SimMirror& mirror = mirrors_.at(name);
+  const auto& copies = mirror.checker.record().copies;
+  if (copies.empty()) return;
+  NodeId node = copies.begin()->first;
+  NodeId peer = copies.rbegin()->first;
+  if (prng.chance(500)) std::swap(node, peer);
+  const NodeId via(static_cast<std::uint32_t>(prng.below(cluster_.options().nodes) + 1));
+  (this->*act)({name, mirror.drbd.ends.at(node), mirror.drbd.ends.at(peer), via}, prng);
+}
+
+void MirrorWorkload::later(SimTime delay, std::function<void()> action) {
+  cluster_.env().queue.after(delay, [this, run = std::move(action)] {
+    if (!quiet_) run();
+  });
+}
+
+// ---- faults ------------------------------------------------------------------------------------
+
+void MirrorWorkload::cut_link(const Target& target, Prng& prng) {
+  mirrors_.set_link(target.end.id, false);
+  later(between(prng, seconds(1), seconds(prng.chance(500) ? 8 : 60)),
+        [this, id = target.end.id] { mirrors_.set_link(id, true); });
+}
+
+void MirrorWorkload::cut_power(const Target& target, Prng& prng) {
+  for (const NodeId id : {target.end.id, target.peer.id}) {
+    cluster_.power_cut(id.value);
+    later(between(prng, seconds(0), seconds(60)), [this, id] { cluster_.power_back(id.value); });
+    if (prng.chance(700)) break;
+  }
+}
+
+// A second fault may follow before the failure is in the log.
+void MirrorWorkload::fail_disk(const Target& target, Prng& prng) {
+  mirrors_.set_failed(target.name, target.end.id, true);
+  later(between(prng, milliseconds(1), seconds(prng.chance(300) ? 1 : 60)),
+        [this, target] { mirrors_.set_failed(target.name, target.end.id, false); });
+  if (prng.chance(300)) interrupt(target, prng);
+}
+
+// No protocol survives the loss of both copies, and a command to discard one may be delayed.
+bool MirrorWorkload::may_lose(const Target& target) const {
+  const auto earlier = given_up_.find(target.name);
+  return (earlier == given_up_.end() || earlier->second == target.end.id) &&
+         is_sound(mirrors_.at(target.name).drbd, target.peer) && !target.peer.volume->failed &&
+         !target.end.write;
+}
+
+void MirrorWorkload::replace_disk(const Target& target, Prng&) {
+  if (!may_lose(target)) return;
+  given_up_[target.name] = target.end.id;
+  attended_.insert(target.name);
+  mirrors_.replace_disk(target.name, target.end.id);
+}
+
+void MirrorWorkload::disturb_host(const Target& target, Prng& prng) {
+  MirrorFaults& faults = mirrors_.faults;
+  faults.hosts[target.end.id] = static_cast<MirrorHostFault>(prng.below(3));
+  faults.actions = static_cast<std::uint32_t>(prng.below(500));
+  faults.idle_guests = prng.chance(300);
+  if (prng.chance(100)) mirrors_.rot(target.name, target.end.id);
+  later(between(prng, seconds(5), seconds(60)),
+        [&faults] { faults = {.separate_network = faults.separate_network, .cut = faults.cut}; });
+}
+
+void MirrorWorkload::interrupt(const Target& target, Prng& prng) {
+  SimNode& node = cluster_.node(prng.chance(500) ? target.end.id : target.peer.id);
+  const std::uint64_t kind = prng.below(8);
+  if (kind < 4) cut_link(target, prng);
+  if (kind == 3 || kind == 4) {
+    cluster_.partition({{node.id().value}});
+    later(between(prng, seconds(1), seconds(40)), [this] { cluster_.heal(); });
+  }
+  if ((kind == 2 || kind == 5) && node.running()) node.kill_daemon();
+  if (kind >= 6) cut_power(target, prng);
+}
+
+// Random faults rarely hit the short steps of a recovery, so this one waits for the next of them.
+void MirrorWorkload::interrupt_transition(const Target& target, Prng& prng) {
+  const auto step = [&end = target.end] {
+    return std::tuple(end.link, end.disk, end.primary, end.permit);
+  };
+  later(milliseconds(40), [this, target, prng, step, before = step()]() mutable {
+    if (step() != before && prng.chance(400)) return interrupt(target, prng);
+    if (!prng.chance(1)) interrupt_transition(target, prng);
+  });
+}
+
+void MirrorWorkload::interrupt_migration(const Target& target, Prng& prng) {
+  const auto vm = mirrors_.at(target.name).checker.record().vm;
+  if (!vm) return;
+  cluster_.send(target.via, VmCommand{name_of(*vm), VmCommandKind::migrate, false});
+  const SimTime delay = between(prng, seconds(0), seconds(prng.chance(300) ? 1 : 12));
+  if (prng.chance(600)) later(delay, [this, target, prng]() mutable { interrupt(target, prng); });
+}
+
+// ---- the operator ------------------------------------------------------------------------------
+
+// A forced promotion is recognizable only if the other copy has begun a generation of its own.
+void MirrorWorkload::use_drbdadm(const Target& target, Prng& prng) {
+  if (cluster_.node(target.end.id).host().frozen) return;
+  if (prng.chance(400)) return mirrors_.disconnect_by_hand(target.name, target.end.id);
+  const MirrorCopy& copy = mirrors_.at(target.name).checker.record().copies.at(target.end.id);
+  const bool force = copy.state == CopyState::stale && !copy.expendable &&
+                     !given_up_.contains(target.name) && target.peer.primary &&
+                     target.peer.peer_disk == MirrorDisk::outdated;
+  if (mirrors_.promote_by_hand(target.name, target.end.id, force)) attended_.insert(target.name);
+}
+
+void MirrorWorkload::command(const Target& target, Prng& prng) {
+  const auto kind = static_cast<MirrorCommandKind>(prng.below(3));
+  if (kind != MirrorCommandKind::verify) {
+    const NodeId loser = kind == MirrorCommandKind::resync ? target.end.id : target.peer.id;
+    if (kind == MirrorCommandKind::resync && !may_lose(target)) return;
+    if (given_up_.try_emplace(target.name, loser).first->second != loser) return;
+    attended_.insert(target.name);
+  }
+  command_mirror(cluster_, target.via, kind, target.name, target.end.id);
+}
+
+// Grows the mirror, or moves this copy of all mirrors of its VM.
+void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
+  if (!cluster_.node(target.via).running()) return;
+  const ClusterState& state = cluster_.node(target.via).state();
+  if (!state.mirrors.contains(target.name)) return;
+  ApplyConfiguration change{.base = state.config.version};
+  const auto& nodes = state.config.mirrors.at(target.name).nodes;
+  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700);
+  for (const auto& [name, declared] : state.config.mirrors) {
+    if (moves ? declared.nodes != nodes : name != target.name) continue;
+    MirrorDeclaration& mirror = change.upsert.mirrors[name] = declared;
+    if (moves) {
+      if (given_up_.try_emplace(name, target.end.id).first->second != target.end.id) return;
+      std::ranges::replace(mirror.nodes, name_of(target.end.id), name_of(target.via));
+      attended_.insert(name);
+    } else {
+      *mirror.size += kSimMirrorSize;
+    }
+  }
+  cluster_.send(target.via, std::move(change));
+}
+
+void MirrorWorkload::quiet() {
+  quiet_ = true;
+  mirrors_.faults = {};
+  for (auto& [name, mirror] : mirrors_.all) {
+    for (const auto& [id, end] : mirror.drbd.ends) mirrors_.set_failed(name, id, false);
+  }
+}
+
+void MirrorWorkload::unblock() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  const ClusterState& state = best->state();
+  for (const auto& [name, mirror] : state.mirrors) {
+    if (!attended_.contains(name) && state.untrusted_since == ClusterTime{}) continue;
+    const SimDrbd& drbd = mirrors_.at(name).drbd;
+    for (const auto& [id, copy] : mirror.copies) {
+      const NodeId peer = peer_of(mirror, id);
+      const DrbdEnd& other = drbd.ends.at(peer);
+      if (!is_sound(drbd, drbd.ends.at(id)) || cluster_.active_nodes().size() < drbd.ends.size()) {
+        continue;
+      }
+      if (!is_usable(state, mirror, id)) {
+        if (is_usable(state, mirror, peer)) continue;
+        if (other.primary && !other.has_disk() && is_in_use_on(state, mirror, peer)) {
+          cluster_.send(id, NodeCommand{name_of(peer), NodeCommandKind::fence, true});
+        }
+        command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
+      } else if (mirror.copies.at(peer).state == CopyState::diverged ||
+                 (!other.is_connected() && copy_problem(state, name, peer))) {
+        command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
+      }
+      break;
+    }
+  }
+}
+
+void MirrorWorkload::check_verification() {
+  for (const auto& entry : mirrors_.all) {
+    const std::string& name = entry.first;
+    const auto& ends = entry.second.drbd.ends;
+    const auto record = [&]() -> const Mirror& {
+      return cluster_.node(1).state().mirrors.at(name);
+    };
+    const auto differ = [&] {
+      const DrbdEnd& end = ends.at(record().primary);
+      return differing_blocks(*end.volume, *ends.at(end.peer).volume).any();
+    };
+    // Repeats the command, because another task may cause its rejection.
+    const auto run = [&](MirrorCommandKind kind, const std::function<bool()>& is_done) {
+      for (int attempt = 0; attempt < 10 && cluster_.settle(minutes(30)); ++attempt) {
+        command_mirror(cluster_, NodeId(1), kind, name, peer_of(record(), record().primary));
+        if (cluster_.run_until(is_done, minutes(2))) return cluster_.settle(minutes(30));
+      }
+      cluster_.checkers().fail("L1", std::string(yaml_value(kind)) + " of " + name + " fails");
+      return false;
+    };
+    if (cluster_.violated() || (!differ() && prng_.chance(700))) continue;
+    const auto before = record().verified_at;
+    if (!run(MirrorCommandKind::verify, [&] { return record().verified_at != before; })) return;
+    if (differ() != (record().mismatch != 0)) {
+      return cluster_.checkers().fail("L2", "the verification of " + name + " has a wrong result");
+    }
+    if (differ())
+      run(MirrorCommandKind::resync, [&] { return !differ() && record().mismatch == 0; });
+  }
+}
+
+}  // namespace clusterd::sim

@@ -1,0 +1,70 @@
+// Mirrored disks in random runs: their declarations, their faults, and an operator.
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <string>
+
+#include "tests/sim/cluster.h"
+#include "tests/sim/schedule.h"
+
+namespace clusterd::sim {
+
+struct DrbdEnd;
+
+// Returns whether a run with this seed has mirrors.
+[[nodiscard]] bool draws_mirrors(std::uint64_t seed);
+// Puts some VMs on mirrors, and removes the rules that would bar them from their nodes.
+void draw_mirrors(SimOptions& sim);
+// Sends a `clusterctl mirror` command for the copy on `node`, and informs the checker.
+ClientId command_mirror(SimCluster& cluster, NodeId via, MirrorCommandKind kind,
+                        const std::string& mirror, NodeId node = {});
+
+class MirrorWorkload {
+ public:
+  explicit MirrorWorkload(SimCluster& cluster);
+
+  // Schedules faults and commands between `begin` and `end`.
+  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  // Ends them, and repairs the links, hosts and disks.
+  void quiet();
+  // Follows the runbooks, but only for mirrors that have lost a disk or had an operator's decision.
+  // All others must recover by themselves.
+  void unblock();
+  // Requires that a verification finds exactly the mirrors whose copies differ, and repairs those.
+  void check_verification();
+
+ private:
+  // A declared copy, chosen at random.
+  struct Target {
+    std::string name;
+    DrbdEnd& end;
+    DrbdEnd& peer;
+    NodeId via;  // receives the commands
+  };
+  using Act = void (MirrorWorkload::*)(const Target&, Prng&);
+
+  void act_on_any_copy(Act act, Prng& prng);
+  void later(SimTime delay, std::function<void()> action);
+  [[nodiscard]] bool may_lose(const Target& target) const;
+  void cut_link(const Target& target, Prng& prng);
+  void cut_power(const Target& target, Prng& prng);
+  void fail_disk(const Target& target, Prng& prng);
+  void replace_disk(const Target& target, Prng& prng);
+  void disturb_host(const Target& target, Prng& prng);
+  void interrupt(const Target& target, Prng& prng);
+  void interrupt_transition(const Target& target, Prng& prng);
+  void interrupt_migration(const Target& target, Prng& prng);
+  void use_drbdadm(const Target& target, Prng& prng);
+  void command(const Target& target, Prng& prng);
+  void redeclare(const Target& target, Prng& prng);
+
+  SimCluster& cluster_;
+  SimMirrors& mirrors_;
+  Prng prng_;
+  bool quiet_ = false;
+  std::set<std::string> attended_;          // the mirrors that may need an operator
+  std::map<std::string, NodeId> given_up_;  // the only copy of a mirror that may be lost
+};
+
+}  // namespace clusterd::sim
