@@ -97,6 +97,7 @@ std::string Player::check_mirror(const Words& condition) const {
     if (what == "up") return end.up;
     if (what == "permit") return end.permit;
     if (what == "held") return end.is_suspended();
+    if (what == "connecting") return end.link == MirrorLink::connecting;
     if (what == "resyncing") return end.link == MirrorLink::sync_target;
     if (what == "complete") return end.volume && drbd.is_complete(*end.volume);
     if (what == "writes") return end.primary && !drbd.blocks(end) && drbd.readable(end) != nullptr;

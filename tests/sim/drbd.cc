@@ -312,7 +312,7 @@ void SimDrbd::begin_resync(DrbdEnd& source, DrbdEnd& target, bool full) {
   copied = 0;
 }
 
-// The target finishes first. The source learns that later, unless the link fails in between.
+// The target finishes first. The source usually learns that at once, but the link may fail first.
 void SimDrbd::copy_block(DrbdEnd& source, DrbdEnd& target) {
   for (std::size_t block = 0; block < kDrbdBlocks; ++block) {
     if (!source.metadata().out_of_sync.test(block)) continue;
@@ -327,6 +327,7 @@ void SimDrbd::copy_block(DrbdEnd& source, DrbdEnd& target) {
   target.disk = MirrorDisk::up_to_date;
   target.link = MirrorLink::connected;
   drbd::apply_state(target);
+  if (env_.prng.chance(800)) publish(target);
 }
 
 // ---- commands ----------------------------------------------------------------------------------
@@ -341,7 +342,7 @@ Status SimDrbd::attach(DrbdEnd& end) {
     return Error{"the disk has another generation than the device"};
   }
   if (metadata.was_primary) {
-    metadata.crashed_primary = true;
+    if (!end.primary || !end.awaits_data) metadata.crashed_primary = true;
     metadata.out_of_sync |= std::exchange(metadata.activity_log, {});
   }
   end.disk = metadata.disk;

@@ -100,6 +100,10 @@ void MirrorWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"mirror_command", 200, &MirrorWorkload::command},
       {"mirror_declaration", 300, &MirrorWorkload::redeclare}};
   if (mirrors_.all.empty()) return;
+  // A stale copy of a replica cannot be accepted, so a site keeps all its disks.
+  for (const auto& [name, mirror] : mirrors_.all) {
+    if (cluster_.env().site != nullptr) given_up_[name] = NodeId();
+  }
   mirrors_.faults.separate_network = prng_.chance(500);
   mirrors_.env.resync_time = seconds(prng_.between(1, 30));
   for (const Kind& kind : kKinds) {
@@ -271,8 +275,16 @@ void MirrorWorkload::unblock() {
   if (best == nullptr) return;
   const ClusterState& state = best->state();
   for (const auto& [name, mirror] : state.mirrors) {
-    if (!attended_.contains(name) && state.untrusted_since == ClusterTime{}) continue;
     const SimDrbd& drbd = mirrors_.at(name).drbd;
+    for (const auto& [id, copy] : mirror.copies) {
+      // Only a reset ends the held I/O of a primary that has lost both copies.
+      const DrbdEnd& end = drbd.ends.at(id);
+      if (!end.primary || !end.awaits_data || is_usable(state, mirror, peer_of(mirror, id)))
+        continue;
+      cluster_.power_cut(id.value);
+      return cluster_.power_back(id.value);
+    }
+    if (!attended_.contains(name) && state.untrusted_since == ClusterTime{}) continue;
     for (const auto& [id, copy] : mirror.copies) {
       const NodeId peer = peer_of(mirror, id);
       const DrbdEnd& other = drbd.ends.at(peer);
@@ -280,10 +292,9 @@ void MirrorWorkload::unblock() {
         continue;
       }
       if (!is_usable(state, mirror, id)) {
-        if (is_usable(state, mirror, peer)) continue;
-        if (other.primary && !other.has_disk() && is_in_use_on(state, mirror, peer)) {
-          cluster_.send(id, NodeCommand{name_of(peer), NodeCommandKind::fence, true});
-        }
+        if (is_usable(state, mirror, peer) || !drbd.ends.at(id).has_disk()) continue;
+        if (is_current(mirror, peer) && !is_current(mirror, id) && is_sound(drbd, other)) continue;
+
         command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
       } else if (mirror.copies.at(peer).state == CopyState::diverged ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
