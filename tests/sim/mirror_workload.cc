@@ -277,10 +277,13 @@ void MirrorWorkload::unblock() {
   for (const auto& [name, mirror] : state.mirrors) {
     const SimDrbd& drbd = mirrors_.at(name).drbd;
     for (const auto& [id, copy] : mirror.copies) {
-      // Only a reset ends the held I/O of a primary that has lost both copies.
+      // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
       const DrbdEnd& end = drbd.ends.at(id);
-      if (!end.primary || !end.awaits_data || is_usable(state, mirror, peer_of(mirror, id)))
-        continue;
+      if (!end.primary || !end.awaits_data) continue;
+      const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
+      const bool can_reconnect =
+          is_usable(state, mirror, peer.id) && (end.has_disk() || end.exposed == peer.exposed);
+      if (can_reconnect) continue;
       cluster_.power_cut(id.value);
       return cluster_.power_back(id.value);
     }
