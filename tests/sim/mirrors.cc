@@ -132,8 +132,8 @@ void SimMirrors::report(const SimMirror& mirror, const std::optional<Violation>&
 void SimMirrors::let_guests_write(SimMirror& mirror) {
   for (auto& [id, end] : mirror.drbd.ends) {
     if (!end.primary) continue;
-    const SimHost& host = env.sim.world.host(id);
-    for (const auto& [vm, guest] : host.domains) {
+    SimHost& host = env.sim.world.host(id);
+    for (auto& [vm, guest] : host.domains) {
       if (host.frozen || guest.state != DomainState::running) continue;
       if (!has_source(guest.devices, mirror.device)) continue;
       const MirrorIo io = io_on(mirror.drbd, id);
@@ -143,6 +143,9 @@ void SimMirrors::let_guests_write(SimMirror& mirror) {
       }
       if (io == MirrorIo::works) report(mirror, mirror.checker.check_read(id, name_of(vm)));
       if (end.is_suspended()) cluster_.node(id).prober().changed(vm);
+      // No daemon can distinguish a stall that DRBD has not detected from a fault of the guest
+      // (H1).
+      if (mirror.drbd.is_silent(end)) guest.last_fault = env.sim.queue.now();
       if (faults.idle_guests) continue;
       mirror.drbd.write(end, [&host, writer = vm, process = guest.process] {
         return host.active(writer) && host.domains.at(writer).process == process;
