@@ -221,6 +221,17 @@ class Validator {
     name(r.resource);
     text(r.problem, kResourceProblemLimit);
   }
+  void rules(const MirrorFacts& f) { text(f.problem, kMirrorProblemLimit); }
+  void rules(const MirrorFailure& f) { text(f.detail, kMirrorProblemLimit); }
+  void rules(const Mirror& m) {
+    not_empty(m.copies.size() != 2 || !m.copies.contains(m.primary), "copies");
+  }
+  void rules(const ReportMirror& r) { name(r.mirror); }
+  void rules(const MirrorCommand& c) {
+    name(c.mirror);
+    text(c.node, limits::kName);
+  }
+  void rules(const MirrorCommandEntry& c) { rules(MirrorCommand{c.mirror, c.kind, c.node}); }
   void rules(const BackupTask& t) {
     for (const auto* part : {&t.repository, &t.copy_to, &t.point, &t.point_name}) {
       text(*part, limits::kName);

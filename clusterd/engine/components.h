@@ -38,6 +38,7 @@
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/engine/vm/lifecycle/vm_reporter.h"
+#include "clusterd/engine/vm/mirrors/mirror_manager.h"
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 #include "clusterd/engine/vm/reconfigure/reconfigure_executor.h"
 #include "clusterd/engine/vm/resources/resource_manager.h"
@@ -82,6 +83,7 @@ struct Components {
   StuckStartExit stuck_start;
   RepositoryMonitor repositories;
   ReconfigureExecutor reconfigurations{domains};
+  MirrorManager mirrors;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -93,7 +95,8 @@ struct Components {
       s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
       s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
       s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load, s.calendar, s.conditions, s.stuck_start, s.repositories, s.reconfigurations);
+      s.load, s.calendar, s.conditions, s.stuck_start, s.repositories, s.reconfigurations,
+      s.mirrors);
   }
 };
 

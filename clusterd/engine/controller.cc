@@ -18,6 +18,7 @@ bool concerns_domains(const Event& event) {
   return !std::holds_alternative<StoreSynced>(event) &&
          !std::holds_alternative<BackupJobProgressed>(event) &&
          !std::holds_alternative<RepositoryChecked>(event) &&
+         !std::holds_alternative<MirrorObserved>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
          !std::holds_alternative<SiteContacted>(event) &&
          !std::holds_alternative<SiteUnreachable>(event) &&
@@ -112,6 +113,7 @@ class Controller::Impl final : public StepContext, public Components {
     vms.resolve_unknown(*this);
     migrations.cancel_without_quorum(*this);
     resources.reconcile(*this);
+    mirrors.reconcile(*this);
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
     replication.reconcile(*this, cleanup.is_active());
     // A test needs the replicas that were just configured.
@@ -161,6 +163,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const LoadSampled& event) { load.on(*this, event); }
   void on(const LocksReleased& event) { disks.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
+  void on(const MirrorObserved& event) { mirrors.on(*this, event); }
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
   void on(const DisksRead& event) { backups.on(*this, event); }
   void on(const GuestThawed& event) { backups.on(*this, event); }
@@ -194,7 +197,11 @@ class Controller::Impl final : public StepContext, public Components {
     conditions.on(event);
   }
   void on(const FaultsObserved& event) { conditions.on(event); }
-  void on(const GuestChecked& event) { health.on(*this, event); }
+  void on(const GuestChecked& event) {
+    // A guest whose I/O DRBD holds fails its checks through no fault of its own.
+    if (event.outcome == CheckOutcome::failed && mirrors.holds_io_of(state(), event.vm)) return;
+    health.on(*this, event);
+  }
   void on(const GuestAddressesChanged& event) { health.on(*this, event); }
   void on(const GuestRepaired& event) { health.on(*this, event); }
   void on(const GuestRebooted& event) { health.on(*this, event); }

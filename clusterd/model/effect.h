@@ -41,17 +41,19 @@ struct LogLine {
   }
 };
 
-using Effect = std::variant<
-    Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot, Protect,
-    DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains, DispatchPower,
-    CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest, UnwatchGuest, RepairGuest,
-    DispatchMigration, CancelMigration, AdmitMigration, FinishMigration, RenewWatchdog,
-    CloseWatchdog, ResumeGuest, ConfigureHeartbeat, ExcludeFromProbes, RunResourceAgent,
-    CaptureFirmware, ForgetFirmware, CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks,
-    KeepDevices, RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
-    ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest,
-    RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
-    CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration>;
+using Effect =
+    std::variant<Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot,
+                 Protect, DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains,
+                 DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
+                 UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
+                 FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
+                 ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
+                 CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
+                 CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
+                 PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
+                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
+                 CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
+                 DispatchReconfiguration, WatchMirror, RunMirrorAction>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

@@ -70,6 +70,6 @@ using Event = std::variant<
     ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
     GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
     CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated,
-    GuestAddressesChanged, ReconfigurationEnded>;
+    GuestAddressesChanged, ReconfigurationEnded, MirrorObserved>;
 
 }  // namespace clusterd

@@ -68,6 +68,7 @@ auto vms(const DedupKey& by_type) {
       [](const ReportResource& b) {
         return row(logged, {resource_report, digest_of(b.resource).value}, kAny);
       },
+      [](const ReportMirror& b) { return named(mirror_report, b.mirror); },
       [](const ReportDisks& b) { return row(logged, of_vm(disk_report, b.vm), b.vm); },
       [](const LocksReleased& b) { return row(logged, of_vm(lock_release, b.vm), b.vm); },
       [](const GuestRebooted& b) { return row(logged, of_vm(reboot_report, b.vm), b.vm); },
@@ -171,6 +172,7 @@ auto commands() {
       [](const NodeCommandEntry& b) { return by_operator(b.command); },
       [](const ClusterCommandEntry& b) { return by_operator(b.command); },
       [](const RestoreCommandEntry& b) { return by_operator(b.command); },
+      [](const MirrorCommandEntry& b) { return by_operator(b.command); },
       [](const AcceptState& b) { return by_operator(b.command); },
       [](const BackupCommandEntry& b) { return by_operator(b.command); },
   };

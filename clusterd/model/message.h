@@ -28,6 +28,7 @@
 #include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/mirror.h"
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/model/vm/reconfiguration.h"
 #include "clusterd/model/vm/resource.h"
@@ -36,21 +37,20 @@
 namespace clusterd {
 
 // The index of an alternative is its tag on the wire and on disk, so append new types at the end.
-using Body =
-    std::variant<Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick,
-                 ReportVm, InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult,
-                 PowerOperationResult, ChangeConfiguration, VmCommandEntry, NodeCommandEntry,
-                 AcceptState, CommitView, ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm,
-                 AdmitVm, Ping, ReportWatchdog, WatchdogExpired, ReportStorage, CopyProgress,
-                 ReportResource, ReportFirmware, ReportReadiness, ReportDisks, LocksReleased,
-                 ReportDevices, RestoreCommandEntry, BackupCommandEntry, StartBackupJob,
-                 ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication, ReportSiteContact,
-                 ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask, AdvancePlan,
-                 SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-                 SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent,
-                 ReportCalendar, GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello,
-                 ReportConditions, ReportRepositories, RenewSiteCertificates,
-                 CredentialCommandEntry, ShareGuests, ReconfigureVm, ReconfigurationEnded>;
+using Body = std::variant<
+    Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
+    InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
+    ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
+    ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
+    WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
+    ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
+    StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
+    ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
+    AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+    SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
+    GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
+    ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
+    ReconfigurationEnded, ReportMirror, MirrorCommandEntry>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)
@@ -109,9 +109,10 @@ enum class DedupScope : std::uint8_t {
   absence_report,
   command,
   task_end,
+  mirror_report,
 };
 constexpr DedupScope enum_last(DedupScope) {
-  return DedupScope::task_end;
+  return DedupScope::mirror_report;
 }
 
 // A daemon does not send a message while another one with an equal key is in flight.

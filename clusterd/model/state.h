@@ -36,6 +36,7 @@
 #include "clusterd/model/vm/health.h"
 #include "clusterd/model/vm/hold.h"
 #include "clusterd/model/vm/inventory.h"
+#include "clusterd/model/vm/mirror.h"
 #include "clusterd/model/vm/readiness.h"
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
@@ -118,6 +119,7 @@ struct ClusterState {
   SiteState sites;
   TaskTable tasks;
   CredentialTable credentials;
+  std::map<std::string, Mirror> mirrors;  // a copy stays stale whichever VM uses it
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -132,7 +134,7 @@ struct ClusterState {
     f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
       s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
       s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks,
-      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks, s.credentials);
+      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks, s.credentials, s.mirrors);
   }
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };

@@ -57,12 +57,14 @@ enum class TaskKind : std::uint8_t {
   start,
   stop,
   restart,
+  resync,
+  verify,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::restart>(
+  return schema::values_up_to<TaskKind::verify>(
       "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
       "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
-      "migration", "drain", "reconfigure", "start", "stop", "restart");
+      "migration", "drain", "reconfigure", "start", "stop", "restart", "resync", "verify");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.
@@ -130,8 +132,8 @@ struct TaskResult {
 struct Task {
   TaskId id;
   TaskKind kind = TaskKind::backup;
-  std::string subject;     // the name of its VM, repository, plan or node
-  std::optional<VmId> vm;  // if the subject is a VM
+  std::string subject;     // the name of its VM, repository, plan, mirror or node
+  std::optional<VmId> vm;  // if the subject is a VM, or one of its mirrors
   ClusterTime since;
   std::optional<TaskStatus> status{};     // nullopt only within the entry that opens the task
   std::optional<ClusterTime> deadline{};  // for the next progress; nullopt: there is none

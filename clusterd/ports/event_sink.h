@@ -12,6 +12,7 @@
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/load_sampler.h"
+#include "clusterd/ports/mirrors.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
@@ -29,6 +30,7 @@ class EventSink : public Sink<FencerEvent>,
                   public Sink<HeartbeatEvent>,
                   public Sink<HypervisorEvent>,
                   public Sink<LoadEvent>,
+                  public Sink<MirrorEvent>,
                   public Sink<ProberEvent>,
                   public Sink<ResourceAgentEvent>,
                   public Sink<ResourceCheckerEvent>,
@@ -47,6 +49,7 @@ class EventSink : public Sink<FencerEvent>,
   void on_posted(HeartbeatEvent event) final { post_alternative(event); }
   void on_posted(HypervisorEvent event) final { post_alternative(event); }
   void on_posted(LoadEvent event) final { post_alternative(event); }
+  void on_posted(MirrorEvent event) final { post_alternative(event); }
   void on_posted(ProberEvent event) final { post_alternative(event); }
   void on_posted(ResourceAgentEvent event) final { post_alternative(event); }
   void on_posted(ResourceCheckerEvent event) final { post_alternative(event); }

@@ -408,6 +408,12 @@ void Driver::execute(const ConfigureHeartbeat& effect) {
 void Driver::execute(const RunResourceAgent& effect) {
   if (ports_.resources != nullptr) ports_.resources->run(effect);
 }
+void Driver::execute(const WatchMirror& effect) {
+  if (ports_.mirrors != nullptr) ports_.mirrors->watch(effect);
+}
+void Driver::execute(const RunMirrorAction& effect) {
+  if (ports_.mirrors != nullptr) ports_.mirrors->run(effect);
+}
 void Driver::execute(const ConfigureSiteLink& effect) {
   if (ports_.site_link != nullptr) ports_.site_link->configure(effect);
 }

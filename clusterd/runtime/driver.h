@@ -26,6 +26,7 @@
 #include "clusterd/ports/heartbeat.h"
 #include "clusterd/ports/hypervisor.h"
 #include "clusterd/ports/load_sampler.h"
+#include "clusterd/ports/mirrors.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/replication.h"
 #include "clusterd/ports/resource_agents.h"
@@ -58,6 +59,7 @@ struct DriverPorts {
   SiteLink* site_link = nullptr;        // nullptr: no other site is reachable
   Replication* replication = nullptr;   // nullptr: no disk is replicated
   LoadSampler* load = nullptr;          // nullptr: the load is not measured
+  Mirrors* mirrors = nullptr;           // nullptr: no mirror can be used
 };
 
 // Work for another thread. It returns what remains to be done on the main loop's thread.
@@ -209,6 +211,8 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const ReleaseLocks& effect);
   void execute(const CheckResources& effect);
   void execute(const RunResourceAgent& effect);
+  void execute(const WatchMirror& effect);
+  void execute(const RunMirrorAction& effect);
   void execute(const RunBackupJob& effect);
   void execute(const CancelBackupJob& effect);
   void execute(const SealPoint& effect);

@@ -226,6 +226,10 @@ void sanitize(Event& event) {
           [](ReportDisks& e) { sanitize(e.disks); },
           [](LocksReleased& e) { sanitize(e.problem); },
           [](ResourceAgentEnded& e) { e.detail = sanitize_line(e.detail, kResourceProblemLimit); },
+          [](MirrorObserved& e) {
+            e.facts.problem = sanitize_line(e.facts.problem, kMirrorProblemLimit);
+            if (e.error) e.error = sanitize_line(*e.error, kMirrorProblemLimit);
+          },
           [](BackupJobEnded& e) { sanitize(e.result); },
           [](RepositoryChecked& e) {
             e.check.detail = sanitize_line(e.check.detail, kRepositoryDetailLimit);

@@ -42,7 +42,7 @@ RETIRED = {
     r"travellers?|whereabouts|ghosts?": "placement request, assignments, or VM on a lost node",
     r"leftovers?": "stale target, or stale file",
     r"flees?|fled": "relocate",
-    r"diskless|stands? still": "paused on an I/O error",
+    r"stands? still": "paused on an I/O error",
     r"planted": "mutant, or injected",
     r"keepers?|beaters?|tellers?|archivist|doorbell": "server, writer, gate, archiver or wakeup",
     r"(?<!clang.)tidy|tidie[sd]": "sanitize, or lint",

@@ -35,6 +35,7 @@
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
@@ -140,10 +141,12 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   std::optional<Configuration> config;
   if (may_change_configuration(entry.message.body)) config = state.config;
   std::optional<Notice> rejection = dispatch_entry(context);
-  if (config && config->version != state.config.version) follow_configuration(state, *config);
+  const bool reconfigured = config && config->version != state.config.version;
+  if (reconfigured) follow_configuration(state, *config);
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
   settle_failovers(state);
+  settle_mirrors(state, entry.message.body, reconfigured);
   // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs
   // too.
   const auto* view = std::get_if<InstallView>(&entry.message.body);

@@ -189,6 +189,10 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
           [&](const CredentialCommand& request) {
             enqueue(context, event, CredentialCommandEntry{request});
           },
+          [&](const MirrorCommand& request) {
+            enqueue(context, event, MirrorCommandEntry{request.mirror, request.kind, request.node},
+                    follow_task(request.wait));
+          },
           [&](const CancelBackup& request) {
             request_job(context, event, entry_for(state, request), {});
           },

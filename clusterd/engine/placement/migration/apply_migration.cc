@@ -13,6 +13,7 @@
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/conditions.h"
@@ -54,6 +55,7 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
     if (!member->inventory_done) return notice::inventory_incomplete(node_name(state, host.node));
   }
   if (auto blocker = resource_blocker(state, vm.definition.resources, body.to.node)) return blocker;
+  if (auto blocker = mirror_migration_blocker(state, vm, body.to.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
   const auto violated = check_destination(state, body.vm, body.to.node, state.time, body.cause);
   return violated ? std::optional(describe(state, *violated)) : std::nullopt;

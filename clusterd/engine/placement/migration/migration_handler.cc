@@ -3,6 +3,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/resources.h"
@@ -33,7 +34,7 @@ std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm
     return notice::resource_not_started(activation.resource, node_name(state, target),
                                         activation.problem);
   }
-  return std::nullopt;
+  return mirror_migration_blocker(state, vm, target);
 }
 
 // Repeats the request every second, because libvirt may not have begun the migration yet.
@@ -65,12 +66,14 @@ void supervise_copy(StepContext& context, const VmState& vm, LocalVmOperation& l
   }
 }
 
-// A copy that libvirt cannot resume before the deadline is destroyed, and the VM is restarted.
+// A copy that libvirt cannot resume before the deadline is destroyed, and the VM is restarted. So
+// is one whose mirror became stale here during the transfer (M5).
 void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperation& operation,
                             VmOpKind kind) {
-  if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline) {
-    const ClusterState& state = context.state();
-    const VmState& arrived = state.vms.at(vm);
+  const ClusterState& state = context.state();
+  const VmState& arrived = state.vms.at(vm);
+  if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline &&
+      is_primary_of_all(state, arrived, context.self().node)) {
     context.emit(FinishMigration{operation.id, vm, start_timeout(state, arrived),
                                  arrived.disks.changed_blocks});
   } else {
@@ -181,6 +184,7 @@ void MigrationHandler::admit(StepContext& context, const VmId& id, const VmOpera
   const Activation activation =
       activation_of(context.state(), context.state().vms.at(id), context.self().node);
   if (activation.phase != Activation::Phase::done) return;
+  if (promotion_blocker(context.state(), context.state().vms.at(id), context.self().node)) return;
   if (!executor_.has_begun(operation.id)) {
     executor_.begin(context, id, operation);
     const FirmwareFiles& firmware = context.state().vms.at(id).firmware.files;

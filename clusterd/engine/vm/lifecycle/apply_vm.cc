@@ -8,6 +8,7 @@
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/model/config/resources.h"
@@ -36,6 +37,7 @@ std::optional<Notice> check_start(const ApplyContext& entry, const StartVm& body
   }
   if (active_on(vm)) return notice::vm_already_active(vm.name);
   if (auto blocker = disk_blocker(state, body.vm, vm)) return blocker;
+  if (auto blocker = mirror_blocker(state, vm, body.on.node)) return blocker;
   const auto& resources = resources_of(state.config, *vm_declaration(state, vm));
   if (auto blocker = resource_blocker(state, resources, body.on.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).

@@ -9,6 +9,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/vm.h"
 
@@ -20,15 +21,23 @@ void double_query_delay(LocalVmOperation& local) {
   local.query_delay = std::min(local.query_delay * 2, kMaxQueryDelay);
 }
 
+bool is_own_start(const StepContext& context, const VmOperation& operation) {
+  return operation.kind == VmOpKind::start &&
+         operation.executor_incarnation == context.self().incarnation;
+}
+
 // Returns the progress of the resources for which a start waits (R35). Other operations, and starts
 // that will not call libvirt, wait for nothing.
 Activation awaited_activation(const StepContext& context, const VmState& vm) {
   const VmOperation& operation = *vm.operation;
-  if (operation.kind != VmOpKind::start ||
-      operation.executor_incarnation != context.self().incarnation) {
-    return {};
-  }
+  if (!is_own_start(context, operation)) return {};
   return activation_of(context.state(), vm, operation.executor.node);
+}
+
+// Returns why the mirrors of a start that will call libvirt cannot be opened yet (M1).
+std::optional<Notice> awaited_promotion(const StepContext& context, const VmState& vm) {
+  if (!is_own_start(context, *vm.operation)) return std::nullopt;
+  return promotion_blocker(context.state(), vm, context.self().node);
 }
 
 // Ends the wait for the guest if `vm stop --force` or the loss of its plan (P3) has followed the
@@ -198,6 +207,32 @@ void VmExecutor::dispatch(StepContext& context, const ReplicaIndex::Vm& vm,
   }
 }
 
+bool VmExecutor::await_storage(StepContext& context, const VmId& id, const VmState& vm) {
+  const ClusterState& state = context.state();
+  const VmOperation& operation = *vm.operation;
+  const NodeId self = context.self().node;
+  const Activation activation = awaited_activation(context, vm);
+  const std::optional<Notice> unpromoted = awaited_promotion(context, vm);
+  std::optional<Notice> conflict = resource_blocker(state, vm.definition.resources, self);
+  if (!conflict) conflict = mirror_blocker(state, vm, self);
+  if (activation.phase == Activation::Phase::done && !unpromoted && !conflict) return true;
+
+  const bool failed = activation.phase == Activation::Phase::failed;
+  const ClusterTime limit = operation.since + kPromotionTimeout;
+  const bool overdue = unpromoted && context.cluster_now() >= limit;
+  if (!failed && !overdue && !conflict && !context.stopping() && should_run(vm)) {
+    if (unpromoted) context.wake_at(limit);
+    return false;
+  }
+  LocalVmOperation& local = begin(context, id, operation);
+  local.result.reason = conflict ? conflict : unpromoted;
+  if (failed || overdue) local.result.start_error = StartError::storage_unavailable;
+  if (failed) local.result.detail = "resource " + activation.resource + ": " + activation.problem;
+  std::ignore = context.begin_once(operation.id);
+  revoke_and_query(context, operation.id, local);
+  return false;
+}
+
 void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmState& vm) {
   const ClusterState& state = context.state();
   const VmOperation& operation = *vm.operation;
@@ -208,22 +243,7 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   // Start only in a committed view: otherwise a majority that has never seen this start could form
   // (R8). Disarming does not block a start that was logged before it (R28).
   if (operation.kind == VmOpKind::start && view_blocker(state)) return;
-  const Activation activation = awaited_activation(context, vm);
-  const auto conflict = operation.kind == VmOpKind::start
-                            ? resource_blocker(state, vm.definition.resources, self.node)
-                            : std::nullopt;
-  if (activation.phase != Activation::Phase::done || conflict) {
-    const bool failed = activation.phase == Activation::Phase::failed;
-    if (!failed && !conflict && !context.stopping() && should_run(vm)) return;
-    LocalVmOperation& local = begin(context, id, operation);
-    local.result.reason = conflict;
-    if (failed) {
-      local.result.start_error = StartError::storage_unavailable;
-      local.result.detail = "resource " + activation.resource + ": " + activation.problem;
-    }
-    std::ignore = context.begin_once(operation.id);
-    return revoke_and_query(context, operation.id, local);
-  }
+  if (operation.kind == VmOpKind::start && !await_storage(context, id, vm)) return;
   const bool conditional =
       operation.cause == Cause::unhealthy || operation.cause == Cause::io_error;
   if (conditional && domains_.find(id) == nullptr) return;  // a new daemon has not queried it yet

@@ -114,6 +114,8 @@ class VmExecutor {
   // Returns nullptr for starts and stops.
   [[nodiscard]] VmOperationHandler* handler_of(VmOpKind kind) const;
   void dispatch(StepContext& context, const ReplicaIndex::Vm& vm, const VmOperation& operation);
+  // Returns whether the resources and mirrors of a start are ready. Ends it if they will not be.
+  [[nodiscard]] bool await_storage(StepContext& context, const VmId& id, const VmState& vm);
   void start_or_stop(StepContext& context, const VmId& id, const VmState& vm);
   void return_unstarted(StepContext& context);
   void resolve(StepContext& context, const OpId& op, LocalVmOperation& local,

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/resources.h"
 
 namespace clusterd {
@@ -87,7 +88,7 @@ Activation activation_of(const ClusterState& state, const VmState& vm, NodeId no
 }
 
 Duration activation_timeout(const ClusterState& state, const VmState& vm) {
-  Duration total{0};
+  Duration total = promotion_timeout(state, vm);
   for (const std::string& name : vm.definition.resources) {
     const auto found = state.config.resources.find(name);
     if (found != state.config.resources.end()) total += found->second.start_timeout;

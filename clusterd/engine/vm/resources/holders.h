@@ -30,7 +30,7 @@ struct Activation {
 };
 [[nodiscard]] Activation activation_of(const ClusterState& state, const VmState& vm, NodeId node);
 
-// Returns how long the VM's resources may take to start.
+// Returns how long the VM's resources may take to start, and its mirrors to be promoted.
 [[nodiscard]] Duration activation_timeout(const ClusterState& state, const VmState& vm);
 
 // What the VMs require of the resources that one node holds.

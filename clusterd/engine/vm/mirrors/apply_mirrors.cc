@@ -1,0 +1,292 @@
+#include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+
+#include <algorithm>
+#include <concepts>
+#include <map>
+#include <tuple>
+#include <vector>
+
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/mirrors/task_records.h"
+#include "clusterd/engine/vm/mirrors/transitions.h"
+#include "clusterd/notices/mirrors.h"
+
+namespace clusterd {
+namespace {
+
+// ---- Declarations ----
+
+void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId first,
+                           NodeId second) {
+  Mirror& mirror = state.mirrors[name];
+  if (mirror.copies.contains(first) && mirror.copies.contains(second)) return;
+  MirrorTransitions change(state, name);
+  const NodeId kept = mirror.copies.contains(first) ? first : second;
+  if (!is_current(mirror, kept)) {
+    mirror = Mirror{};
+    mirror.copies = {{first, MirrorCopy{}}, {second, MirrorCopy{}}};
+    mirror.primary = first;
+    mirror.declared_at = mirror.verify_from = state.time;
+    return change.enter(MirrorPhase::undecided);
+  }
+  mirror.copies.erase(peer_of(mirror, kept));
+  mirror.copies.try_emplace(kept == first ? second : first);
+  change.assign_roles(kept);
+  change.keep_only(kept);
+}
+
+void link_mirrors_of(ClusterState& state, const VmId& id, const VmState& vm) {
+  for (const std::string& name : mirrors_of(state, vm)) {
+    const auto mirror = state.mirrors.find(name);
+    if (mirror == state.mirrors.end()) continue;
+    const VmState* other = vm_of(state, mirror->second);
+    if (other == nullptr || other->holders.empty()) mirror->second.vm = id;
+  }
+}
+
+// An entry about one VM may have changed its disks.
+void relink_mirrors(ClusterState& state, const Body& body) {
+  const VmId* id = std::visit(
+      []<class T>(const T& entry) -> const VmId* {
+        if constexpr (requires { requires std::same_as<decltype(T::vm), VmId>; }) return &entry.vm;
+        return nullptr;
+      },
+      body);
+  if (id == nullptr) return;
+  for (auto& [name, mirror] : state.mirrors) {
+    if (mirror.vm == *id) mirror.vm.reset();
+  }
+  const VmTable& vms = state.vms;
+  if (vms.contains(*id)) link_mirrors_of(state, *id, vms.at(*id));
+}
+
+// ---- The primary role (M5) ----
+
+// Returns the node on which the guest runs or is about to run, or on which it is being restored.
+std::optional<NodeId> writing_node(const ClusterState& state, const Mirror& mirror) {
+  const VmState* vm = vm_of(state, mirror);
+  if (vm == nullptr || vm->holders.empty()) return std::nullopt;
+  if (vm->operation && vm->operation->kind == VmOpKind::migrate)
+    return vm->operation->executor.node;
+  if (is_in_use_on(state, mirror, mirror.primary)) return mirror.primary;
+  return vm->holders.begin()->first.node;
+}
+
+bool awaits_guest_on(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const VmState* vm = vm_of(state, mirror);
+  return vm != nullptr && vm->operation && vm->operation->kind == VmOpKind::migrate &&
+         vm->operation->migration->target.node == node && is_in_use_on(state, mirror, node);
+}
+
+// Returns the plan by which another site's data is written to the mirror, or nullptr.
+const PlanState* receiving_plan(const ClusterState& state, const Mirror& mirror) {
+  if (!mirror.vm) return nullptr;
+  for (const auto& [name, plan] : state.sites.plans) {
+    const auto member = plan.vms.find(*mirror.vm);
+    if (member != plan.vms.end() && member->second.disks != DiskRole::live) return &plan;
+  }
+  return nullptr;
+}
+
+// Returns how well the node suits as the primary of a mirror that no guest uses; higher is better.
+// `siblings` are the mirrors of its VM, which a backup must be able to open on one node.
+auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
+               const std::vector<const Mirror*>& siblings) {
+  const auto serves = [&](const Mirror* one) {
+    if (!is_usable(state, *one, node)) return false;
+    if (synced_member(state, node) != nullptr) return true;
+    // A restart of the primary's daemon does not move the role.
+    const CopyObservation* peer = last_observation(state, *one, peer_of(*one, node));
+    return node == one->primary && peer != nullptr && peer->facts.is_connected() &&
+           !(one->vm && state.nodes.at(node).loss);
+  };
+  const bool runs_job = std::ranges::any_of(state.backups.jobs, [&](const auto& job) {
+    const auto& run = job.second.run;
+    return mirror.vm && job.second.task.vm == mirror.vm && run && run->executor.node == node;
+  });
+  const PlanState* plan = receiving_plan(state, mirror);
+  const bool receives =
+      plan != nullptr && plan->receiving_node && plan->receiving_node->node == node;
+  const bool able = serves(&mirror);
+  // A mirror without a VM may have a user that the cluster does not know, and cannot move.
+  const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance);
+  return std::tuple(able, able && receives, able && runs_job && node == mirror.primary,
+                    std::ranges::all_of(siblings, serves), stays,
+                    able && siblings.front()->primary == node);
+}
+
+void follow_holders(ClusterState& state, const std::string& name,
+                    const std::vector<const Mirror*>& siblings) {
+  const Mirror& mirror = state.mirrors.at(name);
+  if (mirror.phase == MirrorPhase::undecided) return;
+  NodeId primary = mirror.primary;
+  const NodeId peer = peer_of(mirror, primary);
+  // The role never moves to a stale copy. A node with a permit therefore keeps it.
+  if (is_current(mirror, peer)) {
+    const std::optional<NodeId> writer = writing_node(state, mirror);
+    const bool moves =
+        writer ? writer == peer
+               : !is_current(mirror, primary) || idle_rank(state, mirror, peer, siblings) >
+                                                     idle_rank(state, mirror, primary, siblings);
+    if (moves) primary = peer;
+  }
+  const NodeId second = peer_of(mirror, primary);
+  MirrorTransitions(state, name)
+      .assign_roles(primary, is_current(mirror, second) && awaits_guest_on(state, mirror, second));
+}
+
+// ---- Commands ----
+
+std::optional<Notice> use_blocker(const ClusterState& state, const std::string& name, NodeId node) {
+  const Mirror& mirror = state.mirrors.at(name);
+  if (!is_in_use_on(state, mirror, node)) return std::nullopt;
+  return notice::mirror_copy_in_use(name, node_name(state, node), vm_of(state, mirror)->name);
+}
+
+// Returns whether the node has a current copy that is usable, or that it is about to attach.
+bool offers_current_copy(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const CopyObservation* seen = last_observation(state, mirror, node);
+  if (seen == nullptr || !is_current(mirror, node)) return false;
+  const MirrorFacts& facts = seen->facts;
+  const bool detached = facts.disk == MirrorDisk::diskless || facts.disk == MirrorDisk::unknown;
+  return is_usable(state, mirror, node) || (detached && facts.volume == MirrorVolume::present &&
+                                            facts.problem.empty() && !seen->failure);
+}
+
+std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, NodeId id) {
+  ClusterState& state = entry.state;
+  const Mirror& mirror = state.mirrors.at(name);
+  const NodeId peer = peer_of(mirror, id);
+  const std::string node = node_name(state, id);
+  const MirrorCopy& copy = mirror.copies.at(id);
+  if (is_usable(state, mirror, id)) return notice::mirror_accept_needless(name, node);
+  const MirrorFacts* facts = fresh_facts(state, mirror, id);
+  if (facts == nullptr) return notice::mirror_copy_unreported(name, node);
+  if (facts->disk == MirrorDisk::unknown || lacks_data(facts->disk)) {
+    return notice::mirror_accept_unreadable(name, node, yaml_value(facts->disk));
+  }
+  const auto other = state.nodes.find(peer);
+  const bool gone = other == state.nodes.end() || counts_as_dead(state, other->second);
+  if (!gone && fresh_facts(state, mirror, peer) == nullptr) {
+    return notice::mirror_peer_unconfirmed(name, node_name(state, peer));
+  }
+  if (offers_current_copy(state, mirror, peer) && copy.state != CopyState::diverged) {
+    return notice::mirror_accept_needless(name, node_name(state, peer));
+  }
+  if (auto used = use_blocker(state, name, peer)) return used;
+  // Deltas and incremental backups must not continue from data that this copy may lack.
+  const PlanState* plan = receiving_plan(state, mirror);
+  if (plan != nullptr && plan->vms.at(*mirror.vm).disks != DiskRole::diverged && copy.stale_since)
+    return notice::mirror_accept_replica(name, plan->site);
+  if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
+  entry.note = notice::mirror_copy_accepted(name, node, copy.stale_since);
+  // A copy that was stale already has nothing that the accepted one lacks.
+  const bool may_be_newer = is_current(mirror, peer) || mirror.phase == MirrorPhase::undecided;
+  MirrorTransitions change(state, name);
+  change.assign_roles(id);
+  change.keep_only(id);
+  change.enter(MirrorPhase::accepting);
+  if (may_be_newer) change.mark(peer, CopyState::diverged);
+  return std::nullopt;
+}
+
+std::optional<Notice> discard_copy(ApplyContext& entry, const std::string& name, NodeId id) {
+  ClusterState& state = entry.state;
+  const Mirror& mirror = state.mirrors.at(name);
+  const NodeId peer = peer_of(mirror, id);
+  std::optional<Notice> reason = unusable_copy(state, name, peer);
+  if (!reason && synced_member(state, peer) == nullptr) {
+    reason = notice::mirror_copy_unreported(name, node_name(state, peer));
+  }
+  if (reason) return notice::mirror_no_source(name, *reason);
+  MirrorTransitions change(state, name);
+  const MirrorFacts* facts = fresh_facts(state, mirror, id);
+  if (facts != nullptr && facts->volume == MirrorVolume::no_metadata && !is_current(mirror, id)) {
+    change.mark(id, CopyState::stale, true);  // a replaced disk, even below a running guest
+  } else {
+    if (auto used = use_blocker(state, name, id)) return used;
+    change.assign_roles(peer);
+    change.keep_only(peer);
+    change.mark(id, CopyState::discarded);
+  }
+  entry.note = notice::mirror_copy_discarded(name, node_name(state, id));
+  return std::nullopt;
+}
+
+}  // namespace
+
+std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body) {
+  ClusterState& state = entry.state;
+  const std::optional<NodeBoot> host = sending_member(entry);
+  if (!host) return notice::sender_not_member();
+  const auto mirror = state.mirrors.find(body.mirror);
+  if (mirror == state.mirrors.end() || !mirror->second.copies.contains(host->node)) {
+    return notice::mirror_copy_missing(body.mirror, node_name(state, host->node));
+  }
+  MirrorCopy& copy = mirror->second.copies.at(host->node);
+  // After a reboot, the copy may have been promoted by hand, or its device may be another disk.
+  if (copy.boot != host->boot) copy.expendable = false;
+  copy.boot = host->boot;
+  copy.reporter = entry.message.incarnation;
+  copy.observed = body.observed;
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const MirrorCommandEntry& body) {
+  ClusterState& state = entry.state;
+  if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
+  if (auto blocker = view_blocker(state)) return blocker;
+  const Mirror* mirror = find_mirror(state, body.mirror);
+  if (mirror == nullptr) return notice::mirror_unknown(body.mirror);
+  if (body.kind == MirrorCommandKind::verify) {
+    if (auto blocker = verification_blocker(state, body.mirror)) return blocker;
+    entry.task = begin_verification(state, body.mirror);
+    return std::nullopt;
+  }
+  const std::optional<NodeId> node = node_by_name(state, body.node);
+  if (!node) return unknown_node_notice(state, body.node);
+  if (!mirror->copies.contains(*node)) return notice::mirror_copy_missing(body.mirror, body.node);
+  const auto execute = body.kind == MirrorCommandKind::accept ? accept_copy : discard_copy;
+  if (auto rejection = execute(entry, body.mirror, *node)) return rejection;
+  record(state, EventKind::command, node, mirror->vm, *entry.note);
+  return std::nullopt;
+}
+
+void follow_mirror_declarations(ClusterState& state) {
+  const MirrorDeclarations& declared = state.config.mirrors;
+  std::erase_if(state.mirrors, [&](const auto& one) { return !declared.contains(one.first); });
+  for (const auto& [name, mirror] : declared) {
+    if (mirror.nodes.size() != 2) continue;
+    const std::optional<NodeId> first = node_by_name(state, mirror.nodes.front());
+    const std::optional<NodeId> second = node_by_name(state, mirror.nodes.back());
+    if (first && second && first != second) follow_declared_nodes(state, name, *first, *second);
+  }
+  if (state.mirrors.empty()) return;
+  for (auto& [name, mirror] : state.mirrors) mirror.vm.reset();
+  for (const auto& [id, vm] : state.vms) link_mirrors_of(state, id, vm);
+}
+
+void settle_mirrors(ClusterState& state, const Body& body, bool reconfigured) {
+  if (reconfigured || std::holds_alternative<InstallView>(body)) follow_mirror_declarations(state);
+  if (state.mirrors.empty()) return;
+  relink_mirrors(state, body);
+  if (!state.is_accepted()) {
+    for (const auto& [name, mirror] : state.mirrors) MirrorTransitions(state, name).distrust();
+  } else if (!view_blocker(state)) {
+    std::map<VmId, std::vector<const Mirror*>> by_vm;
+    for (const auto& [name, mirror] : state.mirrors) {
+      if (mirror.vm) by_vm[*mirror.vm].push_back(&mirror);
+    }
+    for (const auto& [name, mirror] : state.mirrors) {
+      const auto siblings = mirror.vm ? by_vm.at(*mirror.vm) : std::vector{&mirror};
+      // The role decides which node may continue alone, and a stale copy loses the role.
+      follow_holders(state, name, siblings);
+      const OpId before = mirror.revision;
+      MirrorTransitions(state, name).follow_reports();
+      if (mirror.revision != before) follow_holders(state, name, siblings);
+    }
+  }
+  settle_mirror_tasks(state);
+}
+
+}  // namespace clusterd

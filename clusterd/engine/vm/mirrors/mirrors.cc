@@ -1,0 +1,257 @@
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+
+#include <algorithm>
+#include <set>
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/notices/mirrors.h"
+
+namespace clusterd {
+namespace {
+
+MirrorEnd mirror_end(const ClusterState& state, const MirrorDeclaration& declared, NodeId id) {
+  MirrorEnd end{id, node_name(state, id)};
+  end.address = mirror_address(state.config, declared, end.node);
+  const NodeDeclaration* node = node_declaration(state, id);
+  if (const auto copy = declared.existing.find(end.node); copy != declared.existing.end()) {
+    end.device = copy->second.device;
+    end.metadata = copy->second.metadata;
+  } else if (node != nullptr && node->mirroring) {
+    end.volume_group = node->mirroring->volume_group;
+  }
+  return end;
+}
+
+// Returns the problems of a copy's volume that the node does not repair by itself.
+std::optional<Notice> volume_problem(const ClusterState& state, const std::string& name, NodeId id,
+                                     const MirrorFacts& facts) {
+  const Mirror& mirror = state.mirrors.at(name);
+  const MirrorCopy& copy = mirror.copies.at(id);
+  const MirrorSetup setup = mirror_setup(state, name, id);
+  const std::string& node = setup.local.node;
+  const bool adopted = !setup.local.device.empty();
+  const bool replaceable = copy.state == CopyState::stale || mirror.phase == MirrorPhase::creating;
+  switch (facts.volume) {
+    case MirrorVolume::unknown:
+      break;
+    case MirrorVolume::absent: {
+      const bool may_be_new = mirror.phase == MirrorPhase::undecided &&
+                              fresh_facts(state, mirror, setup.peer.id) == nullptr;
+      if (!adopted && (replaceable || may_be_new)) break;
+      return notice::mirror_volume_missing(name, node);
+    }
+    case MirrorVolume::no_metadata:
+      if (replaceable && (!adopted || copy.expendable)) break;
+      return notice::mirror_metadata_missing(name, node);
+    case MirrorVolume::present:
+      if (facts.disk == MirrorDisk::diskless && facts.primary) {
+        return notice::mirror_disk_failed(name, node);
+      }
+      if (!adopted || facts.capacity >= setup.size) break;
+      return notice::mirror_volume_too_small(name, node, Bytes{facts.capacity}, Bytes{setup.size});
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+const Mirror* find_mirror(const ClusterState& state, const std::string& name) {
+  const auto found = state.mirrors.find(name);
+  return found == state.mirrors.end() || !state.config.mirrors.contains(name) ? nullptr
+                                                                              : &found->second;
+}
+
+NodeId peer_of(const Mirror& mirror, NodeId node) {
+  const NodeId first = mirror.copies.begin()->first;
+  return first == node ? mirror.copies.rbegin()->first : first;
+}
+
+bool is_current(const Mirror& mirror, NodeId node) {
+  const auto copy = mirror.copies.find(node);
+  return copy != mirror.copies.end() && copy->second.state == CopyState::current;
+}
+
+const CopyObservation* last_observation(const ClusterState& state, const Mirror& mirror,
+                                        NodeId node) {
+  const auto found = mirror.copies.find(node);
+  const auto host = state.nodes.find(node);
+  if (found == mirror.copies.end() || host == state.nodes.end()) return nullptr;
+  const MirrorCopy& copy = found->second;
+  const bool alive = copy.boot == host->second.boot && !host->second.dead.contains(copy.boot);
+  return alive && copy.observed ? &*copy.observed : nullptr;
+}
+
+const MirrorFacts* fresh_facts(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const CopyObservation* seen = last_observation(state, mirror, node);
+  const Member* member = synced_member(state, node);
+  if (seen == nullptr || member == nullptr || seen->revision != mirror.revision) return nullptr;
+  return member->incarnation == mirror.copies.at(node).reporter ? &seen->facts : nullptr;
+}
+
+const VmState* vm_of(const ClusterState& state, const Mirror& mirror) {
+  const auto found = mirror.vm ? state.vms.find(*mirror.vm) : state.vms.end();
+  return found == state.vms.end() ? nullptr : &found->second;
+}
+
+bool is_in_use_on(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const VmState* vm = vm_of(state, mirror);
+  return vm != nullptr &&
+         std::ranges::any_of(vm->holders, [&](const auto& one) { return one.first.node == node; });
+}
+
+MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, NodeId node) {
+  const MirrorDeclaration& declared = state.config.mirrors.at(name);
+  const Mirror& mirror = state.mirrors.at(name);
+  const NodeId peer = peer_of(mirror, node);
+  MirrorSetup setup{declared.minor, declared.port, declared.size.value_or(0),
+                    mirror_end(state, declared, node), mirror_end(state, declared, peer)};
+  // DRBD refuses a copy that is smaller than the device, which may exceed the declared size. A
+  // larger
+  // one would have a part that no resynchronization overwrites, so it grows only when it is
+  // current.
+  const auto& seen = mirror.copies.at(peer).observed;
+  if (seen && seen->facts.size != 0 && !is_current(mirror, node)) {
+    setup.size = std::max(is_current(mirror, peer) ? 0 : setup.size, seen->facts.size);
+  }
+  return setup;
+}
+
+bool is_usable(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const CopyObservation* seen = last_observation(state, mirror, node);
+  return is_current(mirror, node) && seen != nullptr && seen->facts.disk == MirrorDisk::up_to_date;
+}
+
+bool is_redundant(const ClusterState& state, const Mirror& mirror) {
+  return std::ranges::all_of(mirror.copies, [&](const auto& copy) {
+    return is_usable(state, mirror, copy.first) && copy.second.observed->facts.is_connected();
+  });
+}
+
+bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const CopyObservation* seen = last_observation(state, mirror, node);
+  if (seen == nullptr) return false;
+  const std::optional<OpId>& claim = mirror.copies.at(node).claim;
+  return claim && seen->revision >= *claim && seen->facts.primary;
+}
+
+std::optional<Notice> unusable_copy(const ClusterState& state, const std::string& name, NodeId id) {
+  const Mirror* mirror = find_mirror(state, name);
+  if (mirror == nullptr) return notice::mirror_undecided(name);
+  if (is_usable(state, *mirror, id)) return std::nullopt;
+  const std::string node = node_name(state, id);
+  if (!mirror->copies.contains(id)) return notice::mirror_copy_missing(name, node);
+  if (mirror->phase == MirrorPhase::undecided) return notice::mirror_undecided(name);
+  if (mirror->phase == MirrorPhase::creating) return notice::mirror_copy_creating(name, node);
+  if (!is_current(*mirror, id)) {
+    return notice::mirror_copy_stale(name, node, mirror->copies.at(id).stale_since);
+  }
+  const CopyObservation* seen = last_observation(state, *mirror, id);
+  if (seen == nullptr) return notice::mirror_copy_unreported(name, node);
+  if (seen->facts.disk == MirrorDisk::consistent && mirror->phase != MirrorPhase::accepting) {
+    return notice::mirror_copy_unconfirmed(name, node, node_name(state, peer_of(*mirror, id)));
+  }
+  return notice::mirror_copy_not_up_to_date(name, node, yaml_value(seen->facts.disk));
+}
+
+std::optional<Notice> copy_problem(const ClusterState& state, const std::string& name, NodeId id) {
+  const Mirror* mirror = find_mirror(state, name);
+  if (mirror == nullptr || !mirror->copies.contains(id)) return std::nullopt;
+  const std::string node = node_name(state, id);
+  const CopyObservation* seen = last_observation(state, *mirror, id);
+  const CopyState logged = mirror->copies.at(id).state;
+  if (logged == CopyState::diverged) {
+    const bool primary = seen != nullptr && seen->facts.primary;
+    return (primary ? notice::mirror_promoted_by_hand : notice::mirror_copy_diverged)(name, node);
+  }
+  if (seen == nullptr) return std::nullopt;
+  const MirrorFacts& facts = seen->facts;
+  if (!facts.problem.empty()) return notice::mirror_node_problem(name, node, facts.problem);
+  if (const auto& failure = seen->failure) {
+    if (failure->action == MirrorAction::demote) return notice::mirror_promoted_by_hand(name, node);
+    if (*failure == MirrorFailure{MirrorAction::connect}) {
+      return volume_problem(state, name, id, facts)
+          .value_or(notice::mirror_connection_refused(name, node));
+    }
+    return notice::mirror_action_failed(name, node, yaml_value(failure->action), failure->detail);
+  }
+  const bool has_winner =
+      is_usable(state, *mirror, id) || is_usable(state, *mirror, peer_of(*mirror, id));
+  if (facts.split_brain && !has_winner) return notice::mirror_split_brain(name);
+  return logged == CopyState::discarded ? std::nullopt : volume_problem(state, name, id, facts);
+}
+
+std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm) {
+  if (state.config.mirrors.empty()) return {};
+  std::set<std::string> names;
+  if (const DomainFacts* domain = effective_domain(state, vm)) {
+    names = mirrors_of(state.config, domain->devices);
+  }
+  if (!vm.holders.empty()) {
+    for (const std::string& disk : vm.definition.disks) {
+      if (const std::string* name = mirror_at(state.config, disk)) names.insert(*name);
+    }
+  }
+  return {names.begin(), names.end()};
+}
+
+std::optional<Notice> mirror_blocker(const ClusterState& state, const VmState& vm, NodeId node) {
+  for (const std::string& name : mirrors_of(state, vm)) {
+    if (auto reason = unusable_copy(state, name, node)) return reason;
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> mirror_migration_blocker(const ClusterState& state, const VmState& vm,
+                                               NodeId target) {
+  for (const std::string& name : mirrors_of(state, vm)) {
+    if (auto reason = unusable_copy(state, name, target)) return reason;
+    if (!state.mirrors.at(name).copies.at(target).observed->facts.is_connected()) {
+      return notice::mirror_not_connected(name);
+    }
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> mirror_access_blocker(const ClusterState& state, const VmState& vm,
+                                            NodeId node) {
+  for (const std::string& name : mirrors_of(state, vm)) {
+    const Mirror* mirror = find_mirror(state, name);
+    std::optional<Notice> reason = unusable_copy(state, name, node);
+    if (mirror == nullptr || !is_promoted(state, *mirror, node)) {
+      return reason ? *reason : notice::mirror_not_promoted(name, node_name(state, node));
+    }
+    const MirrorDisk peer_disk = mirror->copies.at(node).observed->facts.peer_disk;
+    if (reason && peer_disk != MirrorDisk::up_to_date) return reason;
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> promotion_blocker(const ClusterState& state, const VmState& vm, NodeId node) {
+  if (auto reason = mirror_access_blocker(state, vm, node)) return reason;
+  if (has_held_writes(state, vm, node)) return notice::mirror_writes_held(node_name(state, node));
+  return std::nullopt;
+}
+
+Duration promotion_timeout(const ClusterState& state, const VmState& vm) {
+  return mirrors_of(state, vm).empty() ? Duration(0) : kPromotionTimeout;
+}
+
+bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node) {
+  return std::ranges::all_of(vm.definition.disks, [&](const std::string& disk) {
+    const std::string* name = mirror_at(state.config, disk);
+    const Mirror* mirror = name == nullptr ? nullptr : find_mirror(state, *name);
+    return mirror == nullptr || (mirror->primary == node && mirror->copies.at(node).claim);
+  });
+}
+
+bool has_held_writes(const ClusterState& state, const VmState& vm, NodeId node) {
+  return std::ranges::any_of(mirrors_of(state, vm), [&](const std::string& name) {
+    const Mirror* mirror = find_mirror(state, name);
+    const auto* seen = mirror == nullptr ? nullptr : last_observation(state, *mirror, node);
+    return seen != nullptr && seen->facts.suspended;
+  });
+}
+
+}  // namespace clusterd

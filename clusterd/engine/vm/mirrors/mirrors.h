@@ -1,0 +1,97 @@
+// Pure queries on mirrored disks (model/vm/mirror.h). This module includes no other module of its
+// area, so all of them may use it. A query about a VM takes constant time if there is no mirror.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// How long a start or a migration waits for the primary role.
+inline constexpr Duration kPromotionTimeout{60000};
+
+// ---- One mirror ----
+
+// Returns nullptr if the mirror is not declared, or if one of its nodes is unknown.
+[[nodiscard]] const Mirror* find_mirror(const ClusterState& state, const std::string& name);
+
+// Returns the node of the other copy. `node` must have a copy.
+[[nodiscard]] NodeId peer_of(const Mirror& mirror, NodeId node);
+
+// Returns whether the node has a copy that the log records as current.
+[[nodiscard]] bool is_current(const Mirror& mirror, NodeId node);
+
+// Returns the last report of the node's present boot, or nullptr if there is none or it is dead.
+[[nodiscard]] const CopyObservation* last_observation(const ClusterState& state,
+                                                      const Mirror& mirror, NodeId node);
+
+// Returns the facts that the node's running daemon has observed since the last revision, or
+// nullptr. Only these justify a change of the mirror's state.
+[[nodiscard]] const MirrorFacts* fresh_facts(const ClusterState& state, const Mirror& mirror,
+                                             NodeId node);
+
+// Returns the mirror's VM, or nullptr.
+[[nodiscard]] const VmState* vm_of(const ClusterState& state, const Mirror& mirror);
+
+// Returns whether the mirror's VM may be active on the node.
+[[nodiscard]] bool is_in_use_on(const ClusterState& state, const Mirror& mirror, NodeId node);
+
+// Returns the settings of the node's copy, which must exist.
+[[nodiscard]] MirrorSetup mirror_setup(const ClusterState& state, const std::string& name,
+                                       NodeId node);
+
+// Returns whether the log and DRBD agree that the node's copy has every acknowledged write (M1).
+[[nodiscard]] bool is_usable(const ClusterState& state, const Mirror& mirror, NodeId node);
+
+// Returns whether both copies are usable and connected.
+[[nodiscard]] bool is_redundant(const ClusterState& state, const Mirror& mirror);
+
+// Returns whether the node is to be primary, and has reported since that it is.
+[[nodiscard]] bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node);
+
+// Returns why is_usable() does not hold, or nullopt.
+[[nodiscard]] std::optional<Notice> unusable_copy(const ClusterState& state,
+                                                  const std::string& name, NodeId node);
+
+// Returns what an operator must repair about the node's copy, or nullopt: a missing module, a
+// failed disk or action, a volume that is too small, a manual promotion or a split brain.
+[[nodiscard]] std::optional<Notice> copy_problem(const ClusterState& state, const std::string& name,
+                                                 NodeId node);
+
+// ---- The mirrors of a VM ----
+
+// Returns the sorted names of the declared mirrors that the VM may be writing or starts with.
+[[nodiscard]] std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm);
+
+// The start guard (M1). Blocks a start on `node`, and a migration to it, unless it has a usable
+// copy of each mirror. It does not depend on which node is primary.
+[[nodiscard]] std::optional<Notice> mirror_blocker(const ClusterState& state, const VmState& vm,
+                                                   NodeId node);
+
+// Like mirror_blocker(), and also blocks unless `target` is connected to its peer (M5).
+[[nodiscard]] std::optional<Notice> mirror_migration_blocker(const ClusterState& state,
+                                                             const VmState& vm, NodeId target);
+
+// Blocks opening the VM's mirrors on `node` unless it is promoted and reaches current data. After a
+// failure of its own disk, that is the data of its peer.
+[[nodiscard]] std::optional<Notice> mirror_access_blocker(const ClusterState& state,
+                                                          const VmState& vm, NodeId node);
+
+// Like mirror_access_blocker(), and also blocks while DRBD holds the I/O. An open start or
+// migration waits for this before it creates the domain.
+[[nodiscard]] std::optional<Notice> promotion_blocker(const ClusterState& state, const VmState& vm,
+                                                      NodeId node);
+
+// Returns kPromotionTimeout, or zero if the VM has no mirror.
+[[nodiscard]] Duration promotion_timeout(const ClusterState& state, const VmState& vm);
+
+// Returns whether `node` is Mirror::primary of all mirrors that the VM may be writing (M5).
+[[nodiscard]] bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node);
+
+// Returns whether `node` has reported that DRBD holds the I/O of one of the VM's mirrors.
+[[nodiscard]] bool has_held_writes(const ClusterState& state, const VmState& vm, NodeId node);
+
+}  // namespace clusterd

@@ -1,0 +1,216 @@
+#include "clusterd/engine/vm/mirrors/transitions.h"
+
+#include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/notices/mirrors.h"
+
+namespace clusterd {
+
+// After one change, no facts are fresh, so the later steps do nothing.
+void MirrorTransitions::follow_reports() {
+  switch (mirror_.phase) {
+    case MirrorPhase::undecided:
+      return decide();
+    case MirrorPhase::creating:
+    case MirrorPhase::accepting: {
+      const MirrorFacts* own = facts(mirror_.primary);
+      const bool done = own != nullptr && own->primary && own->disk == MirrorDisk::up_to_date;
+      if (done) enter(MirrorPhase::alone);
+      return;
+    }
+    case MirrorPhase::mirrored:
+      follow_lost_peer();
+      for (const auto& [node, copy] : mirror_.copies) follow_failed_disk(node);
+      return;
+    case MirrorPhase::alone:
+    case MirrorPhase::rejoining:
+      follow_lost_peer();
+      follow_rejoin();
+      for (const auto& [node, copy] : mirror_.copies) follow_divergence(node);
+      return;
+  }
+}
+
+void MirrorTransitions::assign_roles(NodeId primary, bool both) {
+  if (mirror_.primary != primary) revise();
+  mirror_.primary = primary;
+  for (auto& [node, copy] : mirror_.copies) {
+    const bool assigned = both || node == primary;
+    if (assigned == copy.claim.has_value()) continue;
+    revise();
+    copy.claim = assigned ? std::optional(mirror_.revision) : std::nullopt;
+  }
+}
+
+void MirrorTransitions::keep_only(NodeId node) {
+  MirrorCopy& kept = mirror_.copies.at(node);
+  kept.state = CopyState::current;
+  kept.stale_since.reset();
+  kept.expendable = false;
+  const NodeId peer = peer_of(mirror_, node);
+  MirrorCopy& other = mirror_.copies.at(peer);
+  if (other.state == CopyState::current) {
+    other.stale_since = state_.time;
+    record(state_, EventKind::storage, peer, mirror_.vm,
+           notice::mirror_became_stale(name_, node_name(state_, peer)));
+    // M6: the idle side of a migration was primary, but has had no permit.
+    const bool idle = other.observed && other.observed->facts.two_primaries;
+    mark(peer, CopyState::stale, idle && peer != mirror_.primary);
+  } else if (other.state == CopyState::undecided) {
+    mark(peer, CopyState::stale);
+  }
+  enter(mirror_.awaits_forced_promotion() ? mirror_.phase : MirrorPhase::alone);
+}
+
+void MirrorTransitions::distrust() {
+  if (mirror_.phase == MirrorPhase::undecided) return;
+  for (auto& [node, copy] : mirror_.copies) {
+    copy.claim.reset();
+    mark(node, copy.is_isolated() ? CopyState::diverged : CopyState::undecided);
+  }
+  enter(MirrorPhase::undecided);
+}
+
+void MirrorTransitions::mark(NodeId node, CopyState next, bool expendable) {
+  mirror_.copies.at(node).state = next;
+  mirror_.copies.at(node).expendable = expendable;
+  revise();
+}
+
+void MirrorTransitions::enter(MirrorPhase phase) {
+  mirror_.phase = phase;
+  revise();
+}
+
+const MirrorFacts* MirrorTransitions::facts(NodeId node) const {
+  return fresh_facts(state_, mirror_, node);
+}
+
+void MirrorTransitions::revise() {
+  mirror_.revision = {state_.position.epoch, state_.position.index};
+  demand_durable(state_);
+}
+
+void MirrorTransitions::keep_both() {
+  for (auto& [node, copy] : mirror_.copies) {
+    copy.state = CopyState::current;
+    copy.stale_since.reset();
+    copy.expendable = false;
+  }
+  record(state_, EventKind::storage, std::nullopt, mirror_.vm,
+         notice::mirror_became_redundant(name_));
+  enter(MirrorPhase::mirrored);
+}
+
+// M7: a mirror is new only if neither node has a volume. Otherwise DRBD compares the copies.
+void MirrorTransitions::decide() {
+  NodeId first = mirror_.primary;
+  if (is_in_use_on(state_, mirror_, peer_of(mirror_, first))) first = peer_of(mirror_, first);
+  for (const NodeId node : {first, peer_of(mirror_, first)}) {
+    const NodeId peer = peer_of(mirror_, node);
+    const MirrorFacts* own = facts(node);
+    const MirrorFacts* other = facts(peer);
+    if (own == nullptr || mirror_.copies.at(node).is_isolated()) continue;
+    const bool is_new = own->volume == MirrorVolume::absent && other != nullptr &&
+                        other->volume == MirrorVolume::absent;
+    if (is_new && state_.config.mirrors.at(name_).existing.empty()) {
+      assign_roles(node);
+      mark(peer, CopyState::stale);
+      keep_only(node);
+      return enter(MirrorPhase::creating);
+    }
+    if (!own->configured || own->permit || own->disk != MirrorDisk::up_to_date) continue;
+    if (!own->is_connected()) {
+      const VmState* vm = vm_of(state_, mirror_);
+      const bool has_guest = vm != nullptr && active_on(*vm).value_or(NodeBoot{}).node == node;
+      // Without a declared guest, the peer must show that it has never run alone.
+      const bool peer_is_behind = other != nullptr && !other->primary &&
+                                  other->peer_disk == MirrorDisk::unknown &&
+                                  (own->suspended || other->volume == MirrorVolume::absent);
+      if (!own->primary || !(has_guest || peer_is_behind)) continue;
+      assign_roles(node);
+      return keep_only(node);
+    }
+    if (other == nullptr || !other->configured || other->permit || !other->is_connected()) continue;
+    record(state_, EventKind::storage, std::nullopt, mirror_.vm,
+           notice::mirror_volumes_reused(name_));
+    assign_roles(own->peer_primary && !own->primary ? peer : node);
+    return own->peer_disk == MirrorDisk::up_to_date ? keep_both() : keep_only(node);
+  }
+}
+
+// M2. A primary whose failed disk has been resynchronized may still be recorded as stale. All
+// writes have passed through it, so its copy is complete too.
+void MirrorTransitions::follow_lost_peer() {
+  const NodeId node = mirror_.primary;
+  const MirrorFacts* own = facts(node);
+  if (own == nullptr || own->is_connected() || own->disk != MirrorDisk::up_to_date) return;
+  const bool changes = is_current(mirror_, node) ? mirror_.phase != MirrorPhase::alone
+                                                 : own->primary && own->suspended;
+  if (changes) keep_only(node);
+}
+
+// M4. One observation must show both the failed disk and the good one.
+void MirrorTransitions::follow_failed_disk(NodeId reporter) {
+  const MirrorFacts* seen = facts(reporter);
+  if (seen == nullptr || !seen->is_connected()) return;
+  if (seen->disk == MirrorDisk::up_to_date && lacks_data(seen->peer_disk)) {
+    keep_only(reporter);
+  } else if (seen->peer_disk == MirrorDisk::up_to_date && lacks_data(seen->disk)) {
+    keep_only(peer_of(mirror_, reporter));
+  }
+}
+
+// Returns whether the primary finds that the stale copy has every write. That includes a guest
+// which runs on that copy, because the current one has failed just after the resynchronization.
+bool MirrorTransitions::are_equal() const {
+  const MirrorFacts& own = *facts(mirror_.primary);
+  if (!own.is_connected() || own.peer_disk != MirrorDisk::up_to_date) return false;
+  if (lacks_data(own.disk)) return own.primary && is_current(mirror_, mirror_.primary);
+  if (own.out_of_sync != 0 && is_current(mirror_, mirror_.primary)) return false;
+  return own.disk == MirrorDisk::up_to_date && !own.is_syncing();
+}
+
+// M3: the copies must be equal both before and after the withdrawal of the permit.
+void MirrorTransitions::follow_rejoin() {
+  const MirrorFacts* own = facts(mirror_.primary);
+  if (own == nullptr) return;
+  if (mirror_.phase == MirrorPhase::rejoining) {
+    if (!are_equal()) return enter(MirrorPhase::alone);
+    if (own->permit) return;
+    if (own->out_of_sync == 0) mirror_.mismatch = 0;
+    return keep_both();
+  }
+  // After a move, the primary may still be connected to the former node.
+  const NodeId peer = peer_of(mirror_, mirror_.primary);
+  const MirrorFacts* other = facts(peer);
+  const bool confirmed = other != nullptr && other->is_connected() && other->configured &&
+                         own->configured && !other->permit &&
+                         other->disk == MirrorDisk::up_to_date && !other->is_syncing();
+  const CopyState logged = mirror_.copies.at(peer).state;
+  if (confirmed && logged != CopyState::discarded && are_equal()) enter(MirrorPhase::rejoining);
+}
+
+// M6: a stale copy with writes of its own is isolated until its data is gone.
+void MirrorTransitions::follow_divergence(NodeId node) {
+  const MirrorFacts* own = facts(node);
+  const MirrorCopy& copy = mirror_.copies.at(node);
+  if (own == nullptr || copy.state == CopyState::current) return;
+  if (copy.state == CopyState::stale) {
+    const bool diverged = own->writes_alone() || (own->split_brain && !copy.expendable);
+    if (!diverged || copy.claim) return;
+    // DRBD may begin a generation on a former primary whose writes it has never released.
+    if (own->suspended && !own->primary && own->disk == MirrorDisk::up_to_date) {
+      return mark(node, CopyState::stale, true);
+    }
+    record(state_, EventKind::alarm, node, mirror_.vm,
+           notice::mirror_became_diverged(name_, node_name(state_, node)));
+    mark(node, CopyState::diverged);
+  } else if (own->volume == MirrorVolume::absent) {
+    mark(node, CopyState::stale);
+  } else if (copy.state == CopyState::discarded && own->volume == MirrorVolume::no_metadata) {
+    mark(node, CopyState::stale, true);
+  }
+}
+
+}  // namespace clusterd

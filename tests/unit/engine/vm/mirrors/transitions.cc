@@ -1,0 +1,214 @@
+// The rules by which the log decides which copies of a mirror are current (M1 to M7). The tests
+// deliver reports in orders that the scenarios can produce only by chance.
+
+#include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/mirrors/next_actions.h"
+#include "clusterd/notices/mirrors.h"
+#include "tests/support/catch.h"
+#include "tests/support/logged_cluster.h"
+
+namespace mirror_transitions_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using enum MirrorDisk;
+
+namespace {
+
+MirrorFacts secondary(MirrorDisk disk = up_to_date, MirrorDisk peer = up_to_date) {
+  const bool connected = peer != unknown && peer != outdated;
+  return {.volume = MirrorVolume::present,
+          .disk = disk,
+          .peer_disk = peer,
+          .link = connected ? MirrorLink::connected : MirrorLink::standalone,
+          .configured = true};
+}
+
+MirrorFacts primary(MirrorDisk disk = up_to_date, MirrorDisk peer = up_to_date) {
+  MirrorFacts facts = secondary(disk, peer);
+  facts.primary = true;
+  facts.suspended = peer == unknown;
+  return facts;
+}
+
+// The VM web runs on n1 with the undecided mirror m, whose other copy is on n2.
+struct Declared : LoggedCluster {
+  Declared() {
+    state().config.mirrors["m"] = {.nodes = {"n1", "n2"}, .minor = 1, .port = 7789};
+    vm_state("web").definition.disks = {"/dev/drbd1"};
+    follow_mirror_declarations(state());
+  }
+  const Mirror& mirror() { return state().mirrors.at("m"); }
+  CopyState copy(NodeId id) { return mirror().copies.at(id).state; }
+  ReportMirror entry(const MirrorFacts& facts) { return {"m", {mirror().revision, facts}}; }
+  void report(NodeId id, const MirrorFacts& facts) { must(entry(facts), id); }
+  void report_equal() {
+    report(n1, primary());
+    report(n2, secondary());
+  }
+  bool would(NodeId id, MirrorAction action, const MirrorFacts& facts) {
+    const auto actions =
+        next_actions(state(), mirror(), mirror_setup(state(), "m", id), entry(facts).observed);
+    return std::ranges::count(actions, action) != 0;
+  }
+  std::optional<Notice> order(MirrorCommandKind kind, const std::string& name) {
+    return deliver(MirrorCommandEntry{"m", kind, name}).rejection;
+  }
+};
+
+struct Mirrored : Declared {
+  Mirrored() {
+    report_equal();
+    REQUIRE(mirror().phase == MirrorPhase::mirrored);
+  }
+};
+
+struct Alone : Mirrored {
+  Alone() {
+    report(n1, primary(up_to_date, unknown));
+    REQUIRE(copy(n2) == CopyState::stale);
+  }
+};
+
+}  // namespace
+
+TEST_CASE("A mirror is created only if neither node has a volume") {
+  Declared bench;
+  bench.report(n1, {.volume = MirrorVolume::absent});
+  for (const auto volume :
+       {MirrorVolume::unknown, MirrorVolume::no_metadata, MirrorVolume::present}) {
+    bench.report(n2, {.volume = volume});
+    CHECK(bench.mirror().phase == MirrorPhase::undecided);
+  }
+  bench.report(n2, {.volume = MirrorVolume::absent});
+  CHECK(bench.mirror().phase == MirrorPhase::creating);
+}
+
+TEST_CASE("Only the primary of a mirror continues alone, and only in a committed view") {
+  Mirrored bench;
+  bench.report(n2, secondary(up_to_date, unknown));
+  bench.state().view.authority = Authority::restricted;
+  bench.report(n1, primary(up_to_date, unknown));
+  CHECK(bench.mirror().phase == MirrorPhase::mirrored);
+  bench.state().view.authority = Authority::committed;
+  bench.must(Tick{});
+  CHECK(deserves_permit(bench.mirror(), n1));
+  CHECK_FALSE(deserves_permit(bench.mirror(), n2));
+  CHECK(bench.state().durable_floor == bench.state().position.index);
+}
+
+TEST_CASE("The survivor of a mirror must observe its disk again after the death of the primary") {
+  Mirrored bench;
+  bench.report(n2, secondary(up_to_date, unknown));
+  bench.dies("n1");
+  CHECK(bench.mirror().primary == n2);
+  CHECK(bench.copy(n1) == CopyState::current);
+  const MirrorDisk found = GENERATE(up_to_date, consistent, inconsistent, diskless);
+  bench.report(n2, secondary(found, unknown));
+  CHECK(deserves_permit(bench.mirror(), n2) == (found == up_to_date));
+}
+
+TEST_CASE("A stale copy of a mirror becomes current only by a fresh report without the permit") {
+  Alone bench;
+  const ReportMirror delayed = bench.entry(primary());
+  bench.report_equal();
+  CHECK_FALSE(deserves_permit(bench.mirror(), n1));
+  bench.must(delayed, n1);
+  MirrorFacts permitted = primary();
+  permitted.permit = true;
+  bench.report(n1, permitted);
+  CHECK(bench.copy(n2) == CopyState::stale);
+  const bool link_fails = GENERATE(false, true);
+  bench.report(n1, primary(up_to_date, link_fails ? unknown : up_to_date));
+  CHECK(bench.mirror().phase == (link_fails ? MirrorPhase::alone : MirrorPhase::mirrored));
+}
+
+TEST_CASE("A mirror follows its guest to the resynchronized copy when the current disk fails") {
+  Alone bench;
+  bench.report(n2, secondary(up_to_date, diskless));
+  for (int revision = 0; revision < 3; ++revision) bench.report(n1, primary(diskless));
+  CHECK(bench.copy(n1) == CopyState::stale);
+  CHECK(bench.copy(n2) == CopyState::current);
+  CHECK(bench.mirror().primary == n1);
+}
+
+TEST_CASE("A connection to the former node does not make the moved copy of a mirror current") {
+  Mirrored bench;
+  bench.state().config.mirrors["m"].nodes = {"n1", "n3"};
+  follow_mirror_declarations(bench.state());
+  bench.report(n3, secondary(up_to_date, unknown));
+  bench.report(n1, primary());
+  CHECK(bench.mirror().phase == MirrorPhase::alone);
+}
+
+TEST_CASE("A rebooted copy of a mirror does not connect to a primary that holds writes") {
+  Mirrored bench;
+  bench.report(n1, primary());
+  CHECK_FALSE(bench.would(n2, MirrorAction::connect, secondary(consistent, unknown)));
+  bench.report(n1, primary(up_to_date, unknown));
+  bench.report(n1, primary(up_to_date, outdated));
+  CHECK(bench.would(n2, MirrorAction::connect, secondary(consistent, unknown)));
+  CHECK_FALSE(bench.would(n2, MirrorAction::connect, secondary(diskless, unknown)));
+}
+
+TEST_CASE("A mirror is not promoted during a resynchronization that the log does not record") {
+  Mirrored bench;
+  CHECK(bench.would(n1, MirrorAction::promote, secondary()));
+  CHECK_FALSE(bench.would(n1, MirrorAction::promote, secondary(up_to_date, inconsistent)));
+}
+
+TEST_CASE("A stale copy of a mirror is accepted only if the current one cannot be written") {
+  Alone bench;
+  bench.report(n1, primary(up_to_date, outdated));
+  bench.report(n2, secondary(up_to_date, unknown));
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_needless);
+  CHECK(bench.order(MirrorCommandKind::resync, "n1") == notice::mirror_no_source);
+  bench.leaves_ring(n1);
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_peer_unconfirmed);
+  bench.must(bench.forced(NodeCommandKind::confirm_dead, "n1"));
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == std::nullopt);
+  CHECK(bench.copy(n1) == CopyState::diverged);
+}
+
+TEST_CASE("A stale copy of a mirror is not accepted while the current one is being attached") {
+  Alone bench;
+  bench.report(n1, secondary(diskless, unknown));
+  bench.report(n2, secondary(up_to_date, unknown));
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_needless);
+}
+
+TEST_CASE("A stale copy of a mirror is not accepted below the recovery points of a replica") {
+  Alone bench;
+  bench.report(n2, secondary(up_to_date, unknown));
+  bench.dies("n1");
+  bench.state().mirrors.at("m").vm = bench.web;
+  PlanMember& member = bench.state().sites.plans["all"].vms[bench.web];
+  member.disks = DiskRole::replica;
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
+}
+
+TEST_CASE("A new copy of a mirror waits for its source, and gets exactly the size of the device") {
+  Declared bench;
+  const MirrorFacts absent{.volume = MirrorVolume::absent};
+  for (const NodeId id : {n1, n2}) bench.report(id, absent);
+  CHECK_FALSE(bench.would(n2, MirrorAction::create, absent));
+  MirrorFacts created = primary(up_to_date, outdated);
+  created.size = gib(1);
+  bench.report(n1, created);
+  bench.state().config.mirrors["m"].size = gib(2);
+  CHECK(bench.would(n2, MirrorAction::create, absent));
+  CHECK(mirror_setup(bench.state(), "m", n2).size == gib(1));
+}
+
+TEST_CASE("A mirror without a VM keeps its primary for as long as that is connected") {
+  Mirrored bench;
+  bench.vm_state("web").definition.disks.clear();
+  bench.node_state("n1").maintenance = true;
+  bench.in_ring_without_daemon(n1);
+  CHECK(bench.mirror().primary == n1);
+  bench.report(n2, secondary(up_to_date, unknown));
+  CHECK(bench.mirror().primary == n2);
+}
+
+}  // namespace mirror_transitions_test
