@@ -39,6 +39,7 @@ pkg_check_modules(gnutls REQUIRED IMPORTED_TARGET gnutls)
 pkg_check_modules(crypt REQUIRED IMPORTED_TARGET libcrypt)
 pkg_check_modules(systemd REQUIRED IMPORTED_TARGET libsystemd)
 pkg_check_modules(seccomp REQUIRED IMPORTED_TARGET libseccomp)
+pkg_check_modules(mnl REQUIRED IMPORTED_TARGET libmnl)
 pkg_check_modules(nbd REQUIRED IMPORTED_TARGET libnbd)
 pkg_check_modules(nbdkit REQUIRED nbdkit)
 pkg_check_modules(fuse3 REQUIRED IMPORTED_TARGET fuse3)
@@ -130,6 +131,9 @@ clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os
 clusterd_layer(agent_ocf resource-agents/ocf
   DEPENDS ${edge} os fencing_agent LIBS Threads::Threads)
 
+clusterd_layer(agent_drbd resource-agents/drbd
+  DEPENDS ${edge} os LIBS PkgConfig::mnl PkgConfig::gnutls Threads::Threads)
+
 # Backups and sites both use the block layer, and neither links anything of the other.
 clusterd_layer(block resource-agents/block RECURSIVE
   EXCLUDE nbd/nbd_source.cc copy/dhcp_preload/capget.cc
@@ -201,7 +205,7 @@ clusterd_layer(daemon clusterd/daemon
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           adapters_console adapters_credentials agent_backup agent_site site_link
-          agent_probes agent_disks agent_load agent_readiness
+          agent_probes agent_disks agent_load agent_readiness agent_drbd
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
 target_compile_definitions(clusterd_daemon PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
@@ -210,7 +214,7 @@ clusterd_program(clusterd clusterd/daemon/main.cc ALONE DEPENDS daemon)
 clusterd_layer(ctl clusterd/ctl RECURSIVE
   DEPENDS ${edge} codec config engine fencing_agent backup_files backup_protocol site_pairing
           adapters_control adapters_corosync adapters_credentials adapters_host os
-          site_journal_files
+          site_journal_files agent_drbd
   LIBS nlohmann_json::nlohmann_json yaml-cpp CLI11::CLI11 PkgConfig::xml2 PkgConfig::pugixml
   EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE

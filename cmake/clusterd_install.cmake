@@ -53,6 +53,8 @@ install(FILES etc/systemd/libvirtd-tls.socket.d/clusterd.conf
   DESTINATION lib/systemd/system/virtproxyd-tls.socket.d)
 install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
+install(FILES etc/udev/57-clusterd.rules DESTINATION lib/udev/rules.d)
+install(FILES etc/drbd.d/clusterd.res DESTINATION /etc/drbd.d)
 # Installing again must not overwrite the settings of the node.
 install(CODE "
   if(NOT EXISTS \"\$ENV{DESTDIR}/etc/clusterd/clusterd.yaml\")

@@ -473,6 +473,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   ports.backups = &node.backups();
   ports.site_link = &node.site_link();
   ports.replication = &node.replication();
+  ports.mirrors = &node.mirrors();
   if (Status started = node.backups().start(); !started) return started;
   driver_ = std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(),
                                      watchdog::boottime());

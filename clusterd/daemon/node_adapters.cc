@@ -144,6 +144,16 @@ site::LinkOptions NodeAdapters::link_options() {
   return options;
 }
 
+drbd::DrbdOptions NodeAdapters::drbd_options() {
+  drbd::DrbdOptions options;
+  options.directory = settings_.run_dir + "/mirrors";
+  options.key_file = firmware_options().key_file;
+  options.warn = [this](const std::string& line) {
+    loop_.post([this, line] { hooks_.log(qb::LogLevel::warning, line); });
+  };
+  return options;
+}
+
 Status NodeAdapters::open_watchdog(const BootId& boot) {
   const auto corosync = corosync::read_corosync_settings();
   if (!corosync) return corosync.error();

@@ -19,6 +19,7 @@
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/disks/disk_watcher.h"
+#include "resource-agents/drbd/drbd_mirrors.h"
 #include "resource-agents/libvirt/libvirt_hypervisor.h"
 #include "resource-agents/load/libvirt_load_sampler.h"
 #include "resource-agents/ocf/ocf_agents.h"
@@ -61,6 +62,7 @@ class NodeAdapters {
   [[nodiscard]] Disks& disks() { return disks_; }
   [[nodiscard]] LoadSampler& load_sampler() { return load_sampler_; }
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
+  [[nodiscard]] Mirrors& mirrors() { return mirrors_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
   [[nodiscard]] Replication& replication() { return replication_; }
   [[nodiscard]] site::LinkAdapter& site_link() { return site_link_; }
@@ -70,6 +72,7 @@ class NodeAdapters {
   [[nodiscard]] libvirt::LibvirtOptions libvirt_options(bool may_sleep);
   [[nodiscard]] block::JobOptions job_options();
   [[nodiscard]] site::LinkOptions link_options();
+  [[nodiscard]] drbd::DrbdOptions drbd_options();
 
   Loop& loop_;
   metrics::MetricsExporter& metrics_;
@@ -86,6 +89,7 @@ class NodeAdapters {
   std::unique_ptr<watchdog::WatchdogClient> watchdog_;
   storage::HeartbeatClient heartbeat_;
   ocf::OcfAgents resources_{ocf::default_ocf_options(settings_.run_dir), events_};
+  drbd::DrbdMirrors mirrors_{drbd_options(), events_};
   readiness::CheckerProcess checker_{
       loop_, events_, settings_.libvirt_uri,
       [this](const std::string& line) { hooks_.log(qb::LogLevel::warning, line); }};

@@ -11,6 +11,7 @@
 #include "clusterd/base/digest.h"
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/start_thread.h"
+#include "clusterd/os/transient_unit.h"
 #include "resource-agents/ocf/action_files.h"
 
 namespace clusterd::ocf {
@@ -22,18 +23,10 @@ std::vector<std::string> runner_command(const OcfAgentsOptions& options, const A
                                         const OcfRequest& request) {
   std::vector<std::string> command;
   if (options.as_unit) {
-    // systemd-run returns when a oneshot unit has finished. Without default dependencies, the unit
-    // can start while the host shuts down. KillMode spares the daemons that the agent has started.
-    command = {"/usr/bin/systemd-run",
-               "--quiet",
-               "--collect",
-               "--unit=clusterd-ocf-" + request.id,
-               fmt::format("--description={} of the clusterd resource {}",
-                           yaml_value(request.action.action), request.action.resource),
-               "--service-type=oneshot",
-               "--property=DefaultDependencies=no",
-               "--property=KillMode=process",
-               "--property=OOMScoreAdjust=-900"};
+    command =
+        transient_unit("clusterd-ocf-" + request.id,
+                       fmt::format("{} of the clusterd resource {}",
+                                   yaml_value(request.action.action), request.action.resource));
   }
   command.insert(command.end(), {options.runner, files.stem(), request.id});
   return command;
@@ -81,7 +74,7 @@ OcfAgentsOptions default_ocf_options(const std::string& run_directory) {
   std::error_code ignored;  // the first action then reports that the runner is missing
   return {.directory = run_directory + "/resources",
           .runner = fs::read_symlink("/proc/self/exe", ignored).parent_path() / "clusterd-ocf",
-          .as_unit = fs::is_directory("/run/systemd/system", ignored)};
+          .as_unit = has_systemd()};
 }
 
 OcfAgents::OcfAgents(OcfAgentsOptions options, Sink<ResourceAgentEvent>& sink)

@@ -34,6 +34,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/keys.h"
+#include "clusterd/notices/mirror_doctor.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/status.h"
@@ -42,6 +43,7 @@
 #include "clusterd/os/tool.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
+#include "resource-agents/drbd/host_check.h"
 #include "resource-agents/libvirt/hook_probe.h"
 
 namespace clusterd::ctl {
@@ -437,6 +439,24 @@ void examine_backups(const std::vector<VmBackupReport>& vms, const Configuration
   }
 }
 
+void examine_mirroring(const Configuration& config, const std::string& self, Checks& checks) {
+  const auto node = config.nodes.find(self);
+  if (node == config.nodes.end()) return;
+  const auto& mirroring = node->second.mirroring;
+  const auto is_adopted = [&](const auto& mirror) { return mirror.second.existing.contains(self); };
+  if (!mirroring && std::ranges::none_of(config.mirrors, is_adopted)) return;
+  if (::geteuid() != 0) {
+    return checks.add("disks", CheckResult::warning, notice::doctor_mirroring_unchecked());
+  }
+  auto [problems, warnings] = drbd::check_host(mirroring ? mirroring->volume_group : "");
+  if (host::unit_starts_at_boot("drbd.service")) {
+    problems.push_back(notice::doctor_drbd_service_enabled());
+  }
+  for (const Notice& problem : problems) checks.add("disks", CheckResult::problem, problem);
+  for (const Notice& warning : warnings) checks.add("disks", CheckResult::warning, warning);
+  if (problems.empty()) checks.add("disks", CheckResult::ok, notice::doctor_mirroring_ok());
+}
+
 void examine_configuration(const Options& options, const StatusReport& status,
                            const corosync::CorosyncSettings& corosync, Checks& checks) {
   const auto stored = fetch_configuration(options);
@@ -452,6 +472,9 @@ void examine_configuration(const Options& options, const StatusReport& status,
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
   examine_programs(config, checks);
+  for (const NodeReport& node : status.nodes) {
+    if (node.id == corosync.self) examine_mirroring(config, node.name, checks);
+  }
   if (!config.sites.empty() && ::getpwnam(helper::kReceiverUser.name) == nullptr) {
     checks.add("host", CheckResult::warning,
                notice::doctor_receiver_user_missing(helper::kReceiverUser.name));

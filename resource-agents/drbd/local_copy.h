@@ -1,0 +1,84 @@
+// LocalCopy inspects and operates this node's side of one DRBD resource. Every call can block.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/vm/mirror.h"
+#include "resource-agents/drbd/mirror_files.h"
+#include "resource-agents/drbd/netlink.h"
+#include "resource-agents/drbd/volume.h"
+
+namespace clusterd::drbd {
+
+// The MirrorFacts that /proc/drbd lacks.
+struct Inspection {
+  MirrorSetup setup{};     // to which the rest refers
+  bool is_usable = false;  // the module is loaded, and the minor is free or is this mirror's
+  bool configured = false;
+  bool two_primaries = false;
+  MirrorVolume volume = MirrorVolume::unknown;
+  std::uint64_t capacity = 0;
+  std::string problem{};
+
+  friend bool operator==(const Inspection&, const Inspection&) = default;
+};
+
+class LocalCopy {
+ public:
+  LocalCopy(MirrorFiles files, std::string key_file)
+      : files_(std::move(files)), key_file_(std::move(key_file)) {}
+
+  // Must precede every other call, except the action `remove`.
+  void use(const MirrorSetup& setup);
+
+  // Loads the module if needed. A failure is reported in Inspection::problem.
+  [[nodiscard]] Inspection inspect();
+
+  // Succeeds if the result of the action holds already. Never changes another resource.
+  [[nodiscard]] Status perform(MirrorAction action);
+
+  // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
+  // been held despite the permit. Call this periodically, between actions.
+  [[nodiscard]] Status supervise_handler();
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Device {
+    Attributes settings{};  // empty while the resource is down
+    MirrorFacts state{};
+  };
+
+  [[nodiscard]] Status revive_handler();
+  [[nodiscard]] Status load_module();
+  [[nodiscard]] Result<Device> read_device() const;
+  [[nodiscard]] Status check_backing(const Attributes& settings) const;
+  [[nodiscard]] bool is_configured(const Attributes& settings) const;
+  [[nodiscard]] Status configure(const Attributes& settings) const;
+  [[nodiscard]] Status attach() const;
+  [[nodiscard]] Status connect(Attributes overrides) const;
+  [[nodiscard]] Status promote(const MirrorFacts& state, bool force) const;
+  [[nodiscard]] Status resize() const;
+  [[nodiscard]] Status stop_verification(const MirrorFacts& state);
+  [[nodiscard]] Status take_down() const;
+  [[nodiscard]] Status remove();
+
+  const MirrorFiles files_;
+  const std::string key_file_;
+  MirrorSetup setup_;
+  std::optional<CopyVolume> volume_;
+  // These results need a program or a read of the disk, so they are kept for a while.
+  Result<MirrorVolume> examined_ = MirrorVolume::unknown;
+  Clock::time_point examine_at_;
+  Status loaded_ = ok_status();
+  Clock::time_point load_at_;
+  Status handlers_ = ok_status();
+  Clock::time_point check_handlers_at_;
+  std::optional<Clock::time_point> held_since_;
+  bool is_stopping_ = false;  // the running verification will end early
+};
+
+}  // namespace clusterd::drbd

@@ -1,0 +1,298 @@
+#include "resource-agents/drbd/volume.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <mutex>
+#include <sstream>
+
+#include "clusterd/base/units.h"
+#include "clusterd/os/file.h"
+#include "resource-agents/drbd/programs.h"
+
+namespace clusterd::drbd {
+namespace {
+
+constexpr std::uint64_t kSuperblock = 4096;
+constexpr std::uint64_t kFixedMetadata = kSuperblock + 32768;  // with the activity log
+constexpr std::uint64_t kDataPerBitmapByte = 8 * 4096;
+constexpr std::uint64_t kVolumeHead = 1 << 20;  // also the smallest metadata device
+constexpr std::uint64_t kZeroingStep = 16 << 20;
+
+// Held while extents are allocated, so that no other mirror takes those of append_draft().
+std::mutex allocation_mutex;
+
+std::uint64_t metadata_size(std::uint64_t data) {
+  const std::uint64_t per_block = kDataPerBitmapByte * kSuperblock;
+  return kFixedMetadata + (data + per_block - 1) / per_block * kSuperblock;
+}
+
+std::string size_option(std::uint64_t bytes) {
+  return fmt::format("--size={}k", (bytes + 1023) / 1024);
+}
+
+struct OpenDevice {
+  Descriptor fd;
+  std::uint64_t size = 0;
+
+  [[nodiscard]] off_t superblock(bool internal) const {
+    return static_cast<off_t>(internal ? (size / kSuperblock - 1) * kSuperblock : 0);
+  }
+};
+
+// O_EXCL fails while DRBD, a file system or LVM uses the device.
+Result<OpenDevice> open_device(const std::string& path, int flags) {
+  OpenDevice device{Descriptor(::open(path.c_str(), flags | O_DIRECT | O_CLOEXEC))};
+  if (!device.fd || ::ioctl(device.fd.get(), BLKGETSIZE64, &device.size) != 0) {
+    return system_error("cannot open the block device " + path, errno);
+  }
+  return device;
+}
+
+Result<std::uint64_t> size_of_device(const std::string& path) {
+  const auto device = open_device(path, O_RDONLY);
+  if (!device) return device.error();
+  return device.value().size;
+}
+
+// Zeroes durably from `offset`, which it advances, to `end` or the end of the device. Returns
+// whether it has got there within `limit`.
+Result<bool> zero_device(const std::string& path, std::uint64_t& offset, std::uint64_t end,
+                         std::optional<Duration> limit) {
+  const auto device = open_device(path, O_WRONLY | O_EXCL);
+  if (!device) return device.error();
+  const int fd = device.value().fd.get();
+  const auto began = std::chrono::steady_clock::now();
+  end = std::min(end, device.value().size);
+  while (offset < end && (!limit || std::chrono::steady_clock::now() - began < *limit)) {
+    const std::array<std::uint64_t, 2> range{offset, std::min(kZeroingStep, end - offset)};
+    if (::ioctl(fd, BLKZEROOUT, range.data()) != 0)
+      return system_error("cannot zero " + path, errno);
+    offset += range[1];
+  }
+  if (::fdatasync(fd) != 0) return system_error("cannot flush " + path, errno);
+  return offset >= end;
+}
+
+Status zero_range(const std::string& path, std::uint64_t offset, std::uint64_t end) {
+  const auto zeroed = zero_device(path, offset, end, std::nullopt);
+  return zeroed ? ok_status() : zeroed.error();
+}
+
+Status erase_superblock(const BackingDevices& devices) {
+  const auto device = open_device(devices.metadata, O_RDONLY);
+  if (!device) return device.error();
+  const auto offset = static_cast<std::uint64_t>(device.value().superblock(devices.is_internal()));
+  return zero_range(devices.metadata, offset, offset + kSuperblock);
+}
+
+Result<MirrorVolume> read_superblock(const BackingDevices& devices) {
+  const auto device = open_device(devices.metadata, O_RDONLY);
+  if (!device) return device.error();
+  alignas(kSuperblock) std::array<char, kSuperblock> block{};
+  const ssize_t got = ::pread(device.value().fd.get(), block.data(), block.size(),
+                              device.value().superblock(devices.is_internal()));
+  if (got != std::ssize(block)) {
+    return system_error("cannot read " + devices.metadata, got < 0 ? errno : EIO);
+  }
+  const std::string_view magic(&block[60], 4);
+  // DRBD_MD_MAGIC_08 and DRBD_MD_MAGIC_84_UNCLEAN, in struct meta_data_on_disk of drbd_main.c.
+  if (magic == "\x83\x74\x02\x6b" || magic == "\x83\x74\x02\x6c") return MirrorVolume::present;
+  if (magic == "\x83\x74\x02\x6d") {
+    return Error{devices.metadata + " has the metadata of DRBD 9. Convert it with drbdmeta"};
+  }
+  return MirrorVolume::no_metadata;
+}
+
+// Returns the values of a column of lvs that has one path in each row, without LVM's warnings.
+Result<std::set<std::string>> query_paths(const std::string& column, const std::string& subject) {
+  const auto output = run_program({"lvm", "lvs", kLvmSettings, "--reportformat=basic",
+                                   "--noheadings", "--options=" + column, subject});
+  if (!output) return output.error();
+  std::set<std::string> paths;
+  std::istringstream lines(output.value());
+  for (std::string first, rest; lines >> first; std::getline(lines, rest)) {
+    if (first.starts_with('/') && !first.ends_with(':')) paths.insert(first);
+  }
+  return paths;
+}
+
+}  // namespace
+
+BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end) {
+  if (!end.device.empty()) return {end.device, end.metadata.empty() ? end.device : end.metadata};
+  const std::string data = fmt::format("/dev/{}/clusterd_{}", end.volume_group, mirror);
+  return {data, data + "+meta"};  // no mirror has a plus sign in its name
+}
+
+CopyVolume::CopyVolume(MirrorFiles files, const MirrorSetup& setup)
+    : files_(std::move(files)),
+      minor_(setup.minor),
+      group_(setup.local.device.empty() ? setup.local.volume_group : ""),
+      devices_(backing_devices(files_.mirror, setup.local)),
+      draft_(devices_.data + "+new") {}
+
+Result<MirrorVolume> CopyVolume::examine() const {
+  if (!group_.empty() && !(path_exists(devices_.data) && path_exists(devices_.metadata))) {
+    const auto volumes = list_volumes();
+    if (!volumes) return volumes.error();
+    for (const std::string& path : {devices_.data, devices_.metadata}) {
+      if (!volumes.value().contains(path)) {
+        return path == devices_.data ? MirrorVolume::absent : MirrorVolume::no_metadata;
+      }
+      if (path_exists(path)) continue;
+      if (const Status on = change_volumes({"lvchange", "--activate=y", path}); !on)
+        return on.error();
+    }
+  }
+  const auto found = read_superblock(devices_);
+  if (!found || found.value() == MirrorVolume::present) return found;
+  // drbdmeta fails if the metadata is not at its previous place either.
+  return track_metadata() ? read_superblock(devices_) : found;
+}
+
+Result<std::uint64_t> CopyVolume::capacity() const {
+  const auto size = size_of_device(devices_.data);
+  if (!size || !devices_.is_internal()) return size;
+  const std::uint64_t aligned = size.value() / kSuperblock * kSuperblock;
+  return aligned - std::min(aligned, metadata_size(size.value()));
+}
+
+Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
+  const auto found = examine();
+  if (!found) return found.error();
+  if (found.value() == MirrorVolume::present) return ok_status();
+  if (found.value() == MirrorVolume::absent) {
+    if (Status added = add_volume(draft_, size); !added) return added;
+    const Status created = create_data(size, zeroed);
+    if (created || change_volumes({"lvremove", draft_})) return created;
+    return created.error().in(draft_ + " is left over");
+  }
+  if (zeroed) {
+    return Error{devices_.data + " has no DRBD metadata, but may hold data. Rename or remove it"};
+  }
+  if (!group_.empty()) {
+    const auto existing = capacity();
+    return existing ? create_metadata(existing.value()) : existing.error();
+  }
+  // Unlike drbdmeta, this fails if the device is in use.
+  if (Status erased = erase_superblock(devices_); !erased) return erased;
+  return run_drbdmeta("create-md");
+}
+
+// The volume gets its name last, so it never exists with the metadata or data of a predecessor.
+Status CopyVolume::create_data(std::uint64_t size, bool zeroed) const {
+  if (Status created = create_metadata(size); !created) return created;
+  // A resynchronization does not overwrite the space by which LVM has rounded the size up.
+  const std::uint64_t first = zeroed ? 0 : size / kSuperblock * kSuperblock;
+  if (Status cleared = zero_range(draft_, first, UINT64_MAX); !cleared) return cleared;
+  return change_volumes({"lvrename", draft_, devices_.data});
+}
+
+Status CopyVolume::create_metadata(std::uint64_t size) const {
+  if (Status added = add_volume(devices_.metadata, metadata_size(size) + kVolumeHead); !added)
+    return added;
+  if (Status cleared = zero_range(devices_.metadata, 0, kVolumeHead); !cleared) return cleared;
+  return run_drbdmeta("create-md");
+}
+
+// DRBD grows by itself when it connects two larger volumes. Zeroing after lvextend could therefore
+// destroy a guest's data, so the extents are zeroed first, as a volume of their own.
+Status CopyVolume::extend(std::uint64_t size) {
+  const auto present = capacity();
+  if (!present) return present.error();
+  if (present.value() >= size) return abandon_draft();
+  if (group_.empty()) {
+    return Error{fmt::format("the adopted device {} holds {}, but the mirror needs {}. Enlarge it",
+                             devices_.data, format_size(present.value()), format_size(size))};
+  }
+  // Any failure begins again with a new draft.
+  Extension progress = std::exchange(extension_, std::nullopt).value_or(Extension{});
+  if (progress.size != size) {
+    const auto metadata = size_of_device(devices_.metadata);
+    if (!metadata) return metadata.error();
+    if (Status added = add_volume(draft_, size - present.value()); !added) return added;
+    if (const std::uint64_t needed = metadata_size(size) + kVolumeHead; metadata.value() < needed) {
+      const std::lock_guard lock(allocation_mutex);
+      if (Status grown = change_volumes({"lvextend", size_option(needed), devices_.metadata});
+          !grown)
+        return grown;
+    }
+    progress = {size, 0};
+  }
+  const auto finished = zero_device(draft_, progress.zeroed, UINT64_MAX, Duration(1000));
+  if (!finished) return finished.error();
+  if (finished.value()) return append_draft(size);
+  extension_ = progress;
+  return ok_status();
+}
+
+Status CopyVolume::append_draft(std::uint64_t size) const {
+  const auto extents = query_paths("seg_pe_ranges", draft_);
+  if (!extents) return extents.error();
+  if (extents.value().empty()) return Error{"LVM reports no extents for " + draft_};
+  std::vector<std::string> command{"lvextend", size_option(size), devices_.data};
+  command.insert(command.end(), extents.value().begin(), extents.value().end());
+  const std::lock_guard lock(allocation_mutex);
+  if (Status removed = change_volumes({"lvremove", draft_}); !removed) return removed;
+  return change_volumes(command);
+}
+
+Status CopyVolume::abandon_draft() {
+  extension_.reset();
+  if (group_.empty() || !path_exists(draft_)) return ok_status();
+  return change_volumes({"lvremove", draft_});
+}
+
+Status CopyVolume::wipe() const {
+  const auto found = examine();
+  if (!found) return found.error();
+  return found.value() == MirrorVolume::present ? erase_superblock(devices_) : ok_status();
+}
+
+Status CopyVolume::prepare_attach() const {
+  return run_drbdmeta("apply-al");
+}
+
+Status CopyVolume::track_metadata() const {
+  return devices_.is_internal() ? run_drbdmeta("check-resize") : ok_status();
+}
+
+Result<std::set<std::string>> CopyVolume::list_volumes() const {
+  return query_paths("lv_path", group_);
+}
+
+Status CopyVolume::change_volumes(std::vector<std::string> command) const {
+  command.insert(command.begin() + 1, {kLvmSettings, "--yes"});
+  command.insert(command.begin(), "lvm");
+  return run_on_host(files_, command);
+}
+
+// Replaces a volume with that path, which the caller knows to hold nothing of value.
+Status CopyVolume::add_volume(const std::string& path, std::uint64_t size) const {
+  const auto volumes = list_volumes();
+  if (!volumes) return volumes.error();
+  if (volumes.value().contains(path)) {
+    if (Status removed = change_volumes({"lvremove", path}); !removed) return removed;
+  }
+  const std::lock_guard lock(allocation_mutex);
+  return change_volumes({"lvcreate", size_option(size), "--wipesignatures=n",
+                         "--name=" + path.substr(path.rfind('/') + 1), group_});
+}
+
+Status CopyVolume::run_drbdmeta(const std::string& command) const {
+  // With a minor, drbdmeta needs a lock in /var/lock, which any user can take.
+  std::vector<std::string> whole{
+      "drbdmeta",        command == "check-resize" ? std::to_string(minor_) : "-", "v08",
+      devices_.metadata, devices_.is_internal() ? "internal" : "flex-external",    command};
+  if (command == "create-md") whole.emplace_back("--force");
+  const auto ran = run_program(whole);
+  return ran ? ok_status() : ran.error();
+}
+
+}  // namespace clusterd::drbd

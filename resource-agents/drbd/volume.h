@@ -1,0 +1,77 @@
+// The storage of the local copy of a mirror: two logical volumes, or the devices of an adopted
+// resource. The metadata has its own volume, so that it does not move when the data grows.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/vm/mirror.h"
+#include "resource-agents/drbd/mirror_files.h"
+
+namespace clusterd::drbd {
+
+struct BackingDevices {
+  std::string data;
+  std::string metadata;
+
+  [[nodiscard]] bool is_internal() const { return data == metadata; }
+};
+
+// Returns the paths of a copy's devices on its node, whether or not they exist.
+[[nodiscard]] BackingDevices backing_devices(const std::string& mirror, const MirrorEnd& end);
+
+// Every operation blocks, and can be repeated after a crash at any point.
+class CopyVolume {
+ public:
+  CopyVolume(MirrorFiles files, const MirrorSetup& setup);
+
+  [[nodiscard]] const BackingDevices& devices() const { return devices_; }
+
+  // Activates the logical volumes if needed, and checks for metadata. Fails instead of returning
+  // `unknown`. The copy must not be attached.
+  [[nodiscard]] Result<MirrorVolume> examine() const;
+  // Returns the bytes of data that the devices can hold. It does not read them.
+  [[nodiscard]] Result<std::uint64_t> capacity() const;
+
+  // Creates whatever is missing. `zeroed` fails on an existing device without metadata, which may
+  // hold data.
+  [[nodiscard]] Status create(std::uint64_t size, bool zeroed) const;
+  // Works for about a second on adding zeroed space. Call it until capacity() reaches `size`.
+  [[nodiscard]] Status extend(std::uint64_t size);
+  // Frees the space of an unfinished creation or extension.
+  [[nodiscard]] Status abandon_draft();
+  // Erases the metadata. Fails if the device is in use.
+  [[nodiscard]] Status wipe() const;
+  // Applies the activity log to the bitmap, which DRBD requires before each attachment.
+  [[nodiscard]] Status prepare_attach() const;
+  // Records where internal metadata is. Moves it to the end of the device if that has grown since
+  // the last call. The copy must not be attached.
+  [[nodiscard]] Status track_metadata() const;
+
+ private:
+  struct Extension {
+    std::uint64_t size = 0;    // of the whole volume
+    std::uint64_t zeroed = 0;  // bytes of the draft
+  };
+
+  [[nodiscard]] Result<std::set<std::string>> list_volumes() const;
+  [[nodiscard]] Status change_volumes(std::vector<std::string> command) const;
+  [[nodiscard]] Status add_volume(const std::string& path, std::uint64_t size) const;
+  [[nodiscard]] Status create_data(std::uint64_t size, bool zeroed) const;
+  [[nodiscard]] Status create_metadata(std::uint64_t size) const;
+  [[nodiscard]] Status append_draft(std::uint64_t size) const;
+  [[nodiscard]] Status run_drbdmeta(const std::string& command) const;
+
+  MirrorFiles files_;
+  std::uint32_t minor_;
+  std::string group_;  // empty for an adopted copy
+  BackingDevices devices_;
+  std::string draft_;  // a logical volume that is being zeroed, and never holds data
+  std::optional<Extension> extension_;
+};
+
+}  // namespace clusterd::drbd

@@ -1,0 +1,126 @@
+// The parts of the DRBD adapter that need no kernel module. The lab tests cover the rest.
+#include <filesystem>
+#include <fstream>
+
+#include "clusterd/os/child_process.h"
+#include "resource-agents/drbd/drbd_mirrors.h"
+#include "resource-agents/drbd/local_copy.h"
+#include "resource-agents/drbd/proc_status.h"
+#include "resource-agents/drbd/settings.h"
+#include "tests/support/catch.h"
+#include "tests/support/temporary_folder.h"
+
+namespace drbd_test {
+
+using namespace clusterd;
+using namespace clusterd::drbd;
+
+namespace {
+
+constexpr const char* kStatus = R"(version: 8.4.11 (api:1/proto:86-101)
+srcversion: 38031647EEF756E2E7AF5CF
+
+ 1: cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   s-----
+    ns:0 nr:0 dw:4 dr:0 al:1 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:12
+ 2: cs:Unconfigured
+ 3: cs:WFBitMapT ro:Secondary/Primary ds:Outdated/UpToDate C r----s
+    ns:0 nr:0 dw:0 dr:0 al:0 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:8589934592
+ 4: cs:WFConnection ro:Secondary/Unknown ds:Consistent/DUnknown C r-----
+
+100: cs:VerifyS ro:Primary/Secondary ds:UpToDate/UpToDate C r-----
+    ns:0 nr:0 dw:0 dr:9 al:0 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0
+    [>....................] verified:  0.5% (8152/8192)M
+    finish: 0:03:20 speed: 40,960 (40,960) want: 40,960 K/sec
+)";
+
+std::string replaced(std::string text, const std::string& from, const std::string& to) {
+  return text.replace(text.find(from), from.size(), to);
+}
+
+// Starts the handler of the resource file as drbdadm does, with kStatus in place of /proc/drbd.
+ChildProcess start_handler(const MirrorFiles& files, std::uint32_t minor) {
+  const std::string status = files.path("status");
+  if (!path_exists(status)) std::ofstream(status) << kStatus;
+  const std::string text = resource_text(files, {.minor = minor});
+  const std::size_t begin = text.find('"', text.find("fence-peer")) + 1;
+  const std::string script = text.substr(begin, text.find('"', begin) - begin);
+  return std::get<ChildProcess>(ChildProcess::spawn(
+      {.command = {"/bin/sh", "-c", replaced(script, kProcStatus, status)},
+       .environment = {"PATH=/usr/bin:/bin", "DRBD_RESOURCE=" + files.mirror}}));
+}
+
+int exit_status(ChildProcess&& handler) {
+  return handler.wait(Duration(60000), [](std::string_view) {}).value().code;
+}
+
+}  // namespace
+
+TEST_CASE("The states and counters of each DRBD device are read") {
+  const DeviceStates states = parse_proc_status(kStatus).value();
+  using enum MirrorDisk;
+  CHECK(states.at(1) ==
+        MirrorFacts{.disk = up_to_date, .primary = true, .suspended = true, .out_of_sync = 12288});
+  CHECK(states.at(2) == MirrorFacts{});
+  CHECK(states.at(3) == MirrorFacts{.disk = outdated,
+                                    .peer_disk = up_to_date,
+                                    .link = MirrorLink::sync_target,
+                                    .peer_primary = true,
+                                    .out_of_sync = 1ULL << 43});
+  CHECK(states.at(4) == MirrorFacts{.disk = consistent, .link = MirrorLink::connecting});
+  CHECK(states.at(100).link == MirrorLink::verifying);
+  CHECK(states.at(100).unverified == 8152ULL << 20);
+}
+
+TEST_CASE("Another DRBD version or an unknown state is an error") {
+  CHECK_FALSE(parse_proc_status("version: 9.2.8 (api:2/proto:86-122)\n").ok());
+  for (const char* word : {"StandAlone", "Primary", "UpToDate", "DUnknown", "s-----", "oos:12"}) {
+    CHECK_FALSE(parse_proc_status(replaced(kStatus, word, "other")).ok());
+  }
+}
+
+TEST_CASE("DRBD's fence-peer handler succeeds only with the permit of its mirror") {
+  const test::TemporaryFolder folder;
+  const MirrorFiles files{folder.path, "m1"};
+  REQUIRE(set_permit({folder.path, "m2"}, true).ok());
+  ChildProcess waiting = start_handler(files, 1);
+  CHECK(exit_status(start_handler(files, 4)) == 1);    // a promotion
+  CHECK(exit_status(start_handler(files, 100)) == 1);  // connected again
+  REQUIRE_FALSE(waiting.wait(Duration(300), [](std::string_view) {}).has_value());
+  REQUIRE(set_permit(files, true).ok());
+  CHECK(exit_status(std::move(waiting)) == 7);
+  CHECK(exit_status(start_handler(files, 4)) == 7);
+  REQUIRE(set_permit(files, false).ok());
+  CHECK(exit_status(start_handler(files, 4)) == 1);
+}
+
+TEST_CASE("A DRBD secret needs a key, and differs for each key and mirror") {
+  const test::TemporaryFolder folder;
+  const std::string key = folder.path + "/authkey";
+  CHECK_FALSE(derive_secret(key, "m1").ok());
+  std::ofstream(key) << "short";
+  CHECK_FALSE(derive_secret(key, "m1").ok());
+  std::ofstream(key) << std::string(256, 'a');
+  const std::string secret = derive_secret(key, "m1").value();
+  // Nodes with different versions must derive the same secret.
+  CHECK(secret == "f16144d6d1a96f04cb8bb690956b50153fb8a26a8782d2160afe4c80cd91ba4");
+  CHECK(secret != derive_secret(key, "m2").value());
+  std::ofstream(key) << std::string(256, 'b');
+  CHECK(secret != derive_secret(key, "m1").value());
+}
+
+TEST_CASE("A DRBD permit survives a restart, and is reported until its mirror is removed") {
+  struct Names final : Sink<MirrorEvent> {
+    std::vector<std::string> seen;
+    void on_posted(MirrorEvent event) override { seen.push_back(std::get<0>(event).mirror); }
+  } names;
+  const test::TemporaryFolder folder;
+  const MirrorFiles files{folder.path + "/mirrors", "web.1"};
+  REQUIRE(set_permit(files, true).ok());
+  { const DrbdMirrors adapter({files.directory, "", {}}, names); }
+  CHECK(names.seen == std::vector<std::string>{"web.1"});
+  CHECK(path_exists(files.permit()));
+  CHECK(LocalCopy(files, "").perform(MirrorAction::remove).ok());
+  CHECK(std::filesystem::is_empty(files.directory));
+}
+
+}  // namespace drbd_test
