@@ -87,7 +87,7 @@ class Cluster:
         qdevice: add a quorum device. With `last_host`, it keeps a single surviving node quorate.
         hold_clusterd: do not start clusterd until Node.release_service("clusterd").
         own_folders, services: additional per-node directories and services, such as Pacemaker's.
-        tier: "containers" or "emulated" selects nodes from hosts.py, and returns when they have
+        tier: any other than "namespaces" selects nodes from hosts.py, and returns when they have
             booted. With `full_root`, they have the optional software of tests/packaging/chroot.
         platform: the Debian release whose software the nodes run; see platforms.py. Several, joined
             by "+", go to the nodes in turn.
@@ -110,7 +110,7 @@ class Cluster:
         with_systemd = tier != "namespaces"
         if with_systemd:
             root = hosts.prepare(topology.directory, topology.bin_directory,
-                                 full_root or tier == "emulated")
+                                 full_root or tier != "containers")
             topology = dataclasses.replace(topology, root=root)
         elif os.path.isdir(topology.bin_directory):
             # The daemon runs its helper programs only from a path that root alone can change.
@@ -134,10 +134,10 @@ class Cluster:
                 image.preload_capabilities(node)
             if hold_clusterd:
                 node.hold_service("clusterd")
-        cluster._each(lambda name: cluster.bmcs[name].start())
-        cluster._each(lambda name: cluster.nodes[name].boot())
+        cluster.each_node(lambda name: cluster.bmcs[name].start())
+        cluster.each_node(lambda name: cluster.nodes[name].boot())
         if with_systemd:
-            cluster._each(lambda name: cluster.nodes[name].wait_booted())
+            cluster.each_node(lambda name: cluster.nodes[name].wait_booted())
             return cluster
         cluster.wait_ready()
         if guests:
@@ -267,7 +267,7 @@ class Cluster:
             return reply.returncode == 0 and '"return"' in reply.stdout
         return False
 
-    def _each(self, action):
+    def each_node(self, action):
         """Runs action(node name) for all nodes in parallel, and raises the first error."""
         with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
             list(pool.map(action, self.nodes))
@@ -281,7 +281,7 @@ def down(prefix):
         witness.end_all(cluster.topology)
         for node in cluster.nodes.values():
             Watchdog(node).stop()
-        cluster._each(lambda name: cluster.nodes[name].power_cut())
+        cluster.each_node(lambda name: cluster.nodes[name].power_cut())
         for bmc in cluster.bmcs.values():
             bmc.stop()
     for path in _mounts(directory, "fuse.glusterfs"):

@@ -50,7 +50,7 @@ def _quorum_options(topology):
     `wait_for_all`."""
     if topology.last_host:
         return "    wait_for_all: 1\n"
-    return "    two_node: 1\n" if topology.node_count == 2 else ""
+    return "    two_node: 1\n" if topology.node_count == 2 and not topology.qdevice else ""
 
 
 def _nodelist_entry(node):

@@ -21,7 +21,7 @@ class Block:
     @property
     def commands(self):
         """The lines of a `sh` block, or the lines after the prompts of a `console` block."""
-        lines = self.text.splitlines()
+        lines = re.split(r"(?<!\\)\n", self.text.rstrip("\n"))
         return lines if self.language == "sh" else [x[2:] for x in lines if x.startswith("# ")]
 
     @property

@@ -13,6 +13,7 @@ import subprocess
 import uuid
 
 from . import configs, image, network
+from .data_disk import DataDisk
 from .freezer import Freezer
 from .node import Node
 from .system import (
@@ -24,6 +25,7 @@ from .wait import wait_until
 # /var/tmp, which is private to clusterd.service.
 SHARED = "/srv/shared"
 PACKAGES = f"{SHARED}/packages"
+SERIAL_FILES = ("serial.acks", "serial.pulses")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 SSH_CLIENT = """StrictHostKeyChecking no
@@ -65,9 +67,19 @@ unshare --pid --fork --net --root="$root" --mount-proc sh -ec '
 echo Optimize=no-expr-simplify >>"$root/etc/apparmor/parser.conf" # compiles twice as fast
 systemctl --root="$root" enable lab-network
 systemctl --root="$root" disable nfs-server corosync
+[ -z "$unused" ] || (cd "$root" && rm -rf $unused)
 systemctl --root="$root" mask serial-getty@ttyS0 systemd-udev-trigger systemd-binfmt logd \\
-  ldconfig e2scrub_reap systemd-journal-catalog-update systemd-hwdb-update
+  ldconfig e2scrub_reap systemd-journal-catalog-update systemd-hwdb-update lvm2-monitor
 mkfs.ext4 -q -d "$root" "$lab/root.raw" 4G
+"""
+# What a LeanHost does without. Every process at boot takes a good part of a second.
+UNUSED_FILES = """
+etc/systemd/system/*.wants/nfs-* etc/systemd/system/*.wants/rpcbind.* etc/systemd/system/timers.*
+etc/systemd/system/*.wants/blk-availability.* lib/modules-load.d/drbd.conf
+lib/systemd/system-generators/[nr]* lib/systemd/system-generators/systemd-[!f]*
+lib/systemd/system/*.wants/*.mount lib/systemd/system/*.wants/*-utmp*
+lib/systemd/system/*.wants/*-logind.* lib/systemd/system/*.wants/*-sysusers.*
+usr/lib/*/libvirt/connection-driver/*_interface.so usr/lib/*/libvirt/connection-driver/*_nwfilter.so
 """
 NETWORK_UNIT = """[Unit]
 After=systemd-modules-load.service
@@ -81,7 +93,8 @@ WantedBy=multi-user.target
 """
 KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off nokaslr cryptomgr.notests"
-    " no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600"
+    " panic=-1 no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600"
+    " tsc=reliable"  # a busy machine would make the kernel change to a much slower clock
     " sysctl.kernel.printk_ratelimit=0")  # the limit would drop denials of AppArmor
 
 
@@ -184,15 +197,25 @@ class Container(Host):
 
 class EmulatedHost(Host):
     """A host in QEMU with an i6300esb watchdog, whose driver is not loaded. The packages are
-    installed and Corosync is configured, but neither is started. The witness cannot see its VMs."""
+    installed and Corosync is configured, but neither is started. The witness cannot see its VMs.
+
+    /dev/vdb is its `data_disk`. All hosts append the output of /dev/ttyS1 and /dev/ttyS2 to the
+    SERIAL_FILES in the shared directory."""
 
     boot_timeout = 900.0
+    _kernel_arguments = KERNEL_ARGUMENTS
+    _unused_files = ""
+
+    def __init__(self, topology, name):
+        super().__init__(topology, name)
+        self.data_disk = DataDisk(self.directory)
 
     def install(self):
         lab = self.topology.directory
         if not os.path.exists(f"{lab}/root.raw"):
-            _make_disk(self.topology)
+            _make_disk(self.topology, self._unused_files)
         os.makedirs(self.directory)
+        self.data_disk.replace()
         run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", f"{lab}/root.raw",
              f"{self.directory}/disk.qcow2"])
         network.attach_taps(self.topology, self.plan)
@@ -208,6 +231,12 @@ class EmulatedHost(Host):
              shlex.join(map(str, argv))],
             check=check, timeout=5 * timeout, stdin_text=stdin_text)
 
+    def power_cut(self):
+        powered = super().power_cut()
+        # The shared connection of SSH would not notice before its timeout.
+        run(["ssh", "-S", f"{self.directory}/ssh", "-O", "exit", self.name], check=False)
+        return powered
+
     def configure_network(self, lines):
         self.run(["ip", "-batch", "-"], stdin_text="\n".join(lines) + "\n")
 
@@ -216,22 +245,37 @@ class EmulatedHost(Host):
         cables = [word for number, link in enumerate(LINKS) for word in (
             "-netdev", f"tap,id={link},ifname=tap{link},script=no,downscript=no", "-device",
             f"virtio-net-pci,netdev={link},mac=52:54:00:98:{number:02x}:{index:02x},romfile=")]
+        ports = [word for name in SERIAL_FILES for word in (
+            "-chardev", f"file,id={name},path={self.topology.shared_directory}/{name},append=on",
+            "-serial", f"chardev:{name}")]
         return [
             "qemu-system-x86_64", "-accel", "tcg,tb-size=512", "-cpu", "qemu64", "-m", "1536",
             "-nodefaults", "-display", "none", "-serial", "stdio", "-kernel", f"{lab}/vmlinux",
-            "-initrd", _newest(f"{self.topology.root}/boot/initrd.img-*"), "-append",
-            f"{KERNEL_ARGUMENTS} systemd.hostname={self.name} systemd.machine_id={index:032x}",
+            "-initrd", f"{lab}/initramfs.cpio", "-append",
+            f"{self._kernel_arguments} systemd.hostname={self.name}"
+            f" systemd.machine_id={index:032x}",
             "-drive", f"file={self.directory}/disk.qcow2,if=virtio,cache=unsafe", "-virtfs",
             f"local,path={self.topology.shared_directory},mount_tag=shared,security_model=none",
-            "-device", "virtio-rng-pci", "-device", "i6300esb", *cables,
+            "-device", "virtio-rng-pci", "-device", "i6300esb", *cables, *ports,
+            *self.data_disk.qemu_arguments(),
             # The host stays off after a reset, which is how a test observes one.
             "-action", "watchdog=reset,reboot=shutdown"]
 
 
+class LeanHost(EmulatedHost):
+    """An emulated host without AppArmor and NFS, for tests with many boots. Its journal and the
+    kernel's messages are in `init_log`, where they survive a power cut."""
+
+    _kernel_arguments = (f"{KERNEL_ARGUMENTS} apparmor=0 audit=0 init_on_alloc=0 norandmaps"
+                         " randomize_kstack_offset=0"
+                         " systemd.journald.forward_to_console=1 sysctl.kernel.printk=7")
+    _unused_files = UNUSED_FILES
+
+
 def node_of(topology, name):
     """Returns the node `name`, as an object of the class that the lab's tier uses."""
-    return {"namespaces": Node, "containers": Container, "emulated": EmulatedHost}[topology.tier](
-        topology, name)
+    return {"namespaces": Node, "containers": Container, "emulated": EmulatedHost,
+            "lean": LeanHost}[topology.tier](topology, name)
 
 
 def prepare(directory, bin_directory, full):
@@ -268,7 +312,7 @@ def _write_common_files(topology, root):
     os.makedirs(root + SHARED)
 
 
-def _make_disk(topology):
+def _make_disk(topology, unused_files):
     lab = topology.directory
     upper = f"{lab}/upper"
     for folder in ("work", "root"):
@@ -290,8 +334,12 @@ def _make_disk(topology):
         "/etc/clusterd/clusterd.yaml": "virt_type: qemu\n",
     }.items():
         write_file(upper + path, text, mode=0o400 if path.endswith("authkey") else 0o644)
-    run(_script(MAKE_DISK, lower=topology.root, lab=lab), timeout=600)
-    image.extract_kernel(_newest(f"{topology.root}/boot/vmlinuz-*"), f"{lab}/vmlinux")
+    run(_script(MAKE_DISK, lower=topology.root, lab=lab, unused=unused_files), timeout=600)
+    kernel = _newest(f"{topology.root}/boot/vmlinuz-*")
+    image.extract_kernel(kernel, f"{lab}/vmlinux")
+    image.write_disk_initramfs(f"{lab}/initramfs.cpio", kernel.partition("vmlinuz-")[2],
+                               ["virtio_pci", "virtio_blk", "crc32c_generic", "ext4"],
+                               topology.root)
 
 
 def _newest(pattern):

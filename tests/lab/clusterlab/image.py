@@ -73,13 +73,20 @@ def database_image():
             run(["cp", "-aT", debian_root(), root], timeout=300)
             run([configure, root, os.path.join(folder, "disk.qcow2")], timeout=300)
             shutil.move(os.path.join(root, "usr"), folder)
-        with tempfile.TemporaryDirectory() as root:
-            os.mkdir(os.path.join(root, "modules"))
-            _install(shutil.which("busybox"), root, "bin/busybox")
-            _install(init, root, "init")
-            _install_modules(newest_kernel(), AGENT_MODULES + OTHER_MODULES, root, "all")
-            _pack(root, os.path.join(folder, "database.cpio"))
+        write_disk_initramfs(os.path.join(folder, "database.cpio"), newest_kernel(),
+                             AGENT_MODULES + OTHER_MODULES)
     return cached("database", [*_boot_inputs(), bootstrap, configure, init], build)
+
+
+def write_disk_initramfs(target, version, modules, system="/"):
+    """Writes an initramfs that loads `modules` and boots /dev/vda. They are those of the kernel
+    `version` in the root directory `system`."""
+    with tempfile.TemporaryDirectory() as root:
+        os.mkdir(os.path.join(root, "modules"))
+        _install(shutil.which("busybox"), root, "bin/busybox")
+        _install(os.path.join(DATABASE_RECIPE, "init"), root, "init")
+        _install_modules(version, modules, root, "all", system)
+        _pack(root, target)
 
 
 def cached(kind, inputs, build, text=""):
@@ -197,14 +204,16 @@ def _pack(root, target):
     run(["sh", "-c", f"cd {root} && find . | cpio --quiet -o -H newc > {target}"])
 
 
-def _install_modules(version, names, root, list_name):
+def _install_modules(version, names, root, list_name, system="/"):
     """Copies modules and their dependencies, and lists them in load order in modules/LIST_NAME."""
     order = []
     for name in names:
-        shown = run(["modprobe", "-S", version, "--show-depends", name], check=False).stdout
+        shown = run(["modprobe", "-d", system, "-S", version, "--show-depends", name],
+                    check=False).stdout
         order += [line.split()[1] for line in shown.splitlines() if line.startswith("insmod ")]
     listing = ""
-    for path in dict.fromkeys(order):
+    # The modules in arch are optional, and need instructions that the emulated processor lacks.
+    for path in dict.fromkeys(path for path in order if "/kernel/arch/" not in path):
         target = "/modules/" + os.path.basename(path).removesuffix(".xz")
         if not target.endswith(".ko"):
             raise LabError(f"{path}: only modules that are uncompressed or use xz are supported")

@@ -140,6 +140,11 @@ def drop_large_frames(topology, name, link, size):
     _drop_on_port(topology, "size", name, link, f"meta length > {size}")
 
 
+def stall_migrations(topology, name, link):
+    """Lets QEMU connect to libvirt's migration ports on a node's link, but drops the memory."""
+    _drop_on_port(topology, "migration", name, link, "tcp dport 49152-49215 meta length > 500")
+
+
 def lose_frames(topology, name, link, percent):
     """Drops a random `percent` (below 100) of the frames in each direction of a node's link."""
     _drop_on_port(topology, "loss", name, link, f"numgen random mod 100 < {percent}")

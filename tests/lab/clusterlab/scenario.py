@@ -11,7 +11,7 @@
 A run in which a witness was paused is inconclusive, and is repeated once in a new lab.
 
 Exit codes: 0 passed, 1 failed, 77 skipped because this machine cannot run a lab. Every scenario
-accepts --keep, --bin DIR, --platform NAME and --name PREFIX.
+accepts --keep, --attach, --bin DIR, --platform NAME and --name PREFIX.
 """
 
 import argparse
@@ -110,6 +110,8 @@ def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, toke
     names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
 
     def create():
+        if options.attach:
+            return Scenario(Cluster.open(options.name))
         begin = time.monotonic()
         cluster = Cluster.up(
             options.name, node_count, guests=guests, qdevice=qdevice, last_host=last_host,
@@ -171,8 +173,12 @@ def _options():
                         help="name of the lab")
     parser.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
     parser.add_argument("--keep", action="store_true", help="leave the lab running")
+    parser.add_argument("--attach", action="store_true",
+                        help="continue in the lab that --keep has left, if the test can")
     platforms.add_option(parser)
-    return parser.parse_args()
+    options = parser.parse_args()
+    options.keep |= options.attach
+    return options
 
 
 def _keep_logs(name, cluster):

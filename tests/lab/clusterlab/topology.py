@@ -75,10 +75,10 @@ class Topology:
     bmc_password: str = ""
     own_folders: tuple = ()  # in addition to node.OWN_FOLDERS
     services: tuple = ()  # additional services, as fields of supervisor.Service
-    tier: str = "namespaces"  # or "containers" or "emulated"; see hosts.py
+    tier: str = "namespaces"  # see hosts.node_of
     platform: str = ""  # see Cluster.up
     platform_roots: dict = None  # the Debian system of each platform
-    root: str = ""  # the Debian system of the other two tiers
+    root: str = ""  # the Debian system of the other tiers
 
     @property
     def nodes(self):

@@ -75,6 +75,14 @@ def answer_prompt(node, command, answer):
     expect(process.wait(DEADLINE) == 0, f"`{command}` succeeds: {shown}")
 
 
+def example_addresses(topology):
+    """Yields each address that the pages give to a host or BMC, with the lab's address."""
+    for plan in topology.nodes:
+        yield f"192.0.2.1{plan.index}", plan.bmc_address
+        yield f"192.0.2.{plan.index}", plan.address("a")
+        yield f"198.51.100.{plan.index}", plan.address("b")
+
+
 class Tutorial:
     """One pass through "Your first cluster", with the packages in the hosts' directory
     `packages`. `typed` lists the commands that have run."""
@@ -156,10 +164,7 @@ class Tutorial:
 
     def _replacements(self):
         """Yields each example value of the page with the lab's value."""
-        for plan in self._cluster.topology.nodes:
-            yield f"192.0.2.{plan.index}", plan.address("a")
-            yield f"198.51.100.{plan.index}", plan.address("b")
-            yield f"192.0.2.1{plan.index}", plan.bmc_address
+        yield from example_addresses(self._cluster.topology)
 
     def _for_lab(self, text):
         for example, value in self._replacements():

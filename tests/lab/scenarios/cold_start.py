@@ -135,7 +135,7 @@ def operator_accepts(scenario, cluster, choice):
 
 
 def power_cut_all(cluster):
-    cluster._each(lambda name: cluster.node(name).power_cut())
+    cluster.each_node(lambda name: cluster.node(name).power_cut())
 
 
 def boot(cluster, *names):

@@ -1,0 +1,113 @@
+#!/usr/bin/python3
+# ctest: full timeout=3000
+"""A VM on a mirrored disk loses no acknowledged write when links and disks fail."""
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import data_disk, drbd  # noqa: E402
+from clusterlab.mirrors import MINOR, MIRROR, SIZE, run_cases  # noqa: E402
+from clusterlab.scenario import expect  # noqa: E402
+from clusterlab.sector_guest import WRITER  # noqa: E402
+from clusterlab.topology import LINKS, RING_LINKS  # noqa: E402
+
+
+def storage_link(lab):
+    """The storage link is cut, and the guest continues on one copy."""
+    home, other = lab.pair
+    boots = lab.records.boots()
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    lab.wait_alarm("alarm_mirror_degraded", mirror=MIRROR)
+    expect(lab.metrics().value("clusterd_mirror_usable_copies", mirror=MIRROR) == 1,
+           "the metric counts one copy")
+    reply = lab.ctl_json("vm", "migrate", lab.vm, other.name)
+    expect(reply.rejected("mirror_copy_stale"), f"the VM cannot move to the stale copy: {reply}")
+    lab.cluster.heal()
+    lab.wait_state("healthy")
+    expect(lab.home is home and lab.records.boots() == boots, "the guest has kept running")
+    expect(0 < drbd.resyncs(other, MINOR)[-1] < SIZE / 8, "only the changes were copied")
+
+
+def held_writes(lab):
+    """The storage link is cut while the daemon is stopped, and the writes wait for the daemon."""
+    home, other = lab.pair
+    home.shell("systemctl stop clusterd")
+    lab.wait_write()
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait(lambda: "Primary/Unknown" in drbd.state(home, MINOR), "DRBD has lost its peer")
+    expect_held(lab)
+    home.shell("systemctl start clusterd")
+    lab.wait_alone(stale=other)
+    lab.cluster.heal()
+
+
+def local_disk(lab):
+    """The disk below the guest fails, and later returns with its old content."""
+    home, boots = lab.home, lab.records.boots()
+    home.data_disk.fail()
+    lab.wait_alone(stale=home)
+    home.data_disk.repair()
+    lab.wait_state("healthy")
+    expect(lab.home is home and lab.records.boots() == boots, "the guest has kept running")
+
+
+def link_and_disk(lab):
+    """The storage link is cut, and the guest's disk fails with a write that only it has."""
+    home = lab.home
+    lab.cut(drbd.STORAGE_LINK)
+    # DRBD would notice a failed disk only at the next request.
+    home.shell(f"until grep -q 'lo:0 pe:[1-9]' /proc/drbd; do :; done;"
+               f" drbdsetup detach {MINOR} --force")
+    lab.wait(lambda: "Primary/Unknown" in drbd.state(home, MINOR), "DRBD has lost its peer")
+    expect_held(lab)
+    lab.cluster.heal()
+    lab.wait_write()
+
+
+def replaced_disk(lab):
+    """The disk of the other host fails, and is replaced with an empty one."""
+    (_, other), boots = lab.pair, lab.records.boots()
+    other.data_disk.fail()
+    lab.wait_alone(stale=other)
+    other.data_disk.replace()
+    other.data_disk.repair()
+    other.shell(f"dmsetup remove --retry /dev/mapper/{drbd.GROUP}-*;"
+                f" vgcreate {drbd.GROUP} {data_disk.DEVICE}")
+    lab.wait_state("healthy")
+    expect(lab.records.boots() == boots, "the guest has kept running")
+
+
+def cluster_links(lab):
+    """Corosync's links are cut, and the VM's host loses quorum."""
+    isolate(lab, RING_LINKS)
+
+
+def all_links(lab):
+    """All links between the hosts are cut, and the VM's host loses quorum."""
+    isolate(lab, LINKS)
+
+
+def expect_held(lab):
+    acks, pulses = lab.records.acks(WRITER), lab.records.pulses()
+    lab.wait(lambda: lab.records.pulses() > pulses + 100, "the guest runs for ten more seconds")
+    expect(lab.records.acks(WRITER) == acks, "no write has completed")
+
+
+def isolate(lab, links):
+    winner, loser = lab.cluster.nodes.values()  # the quorum device prefers the lowest node id
+    lab.migrate(loser)
+    lab.cut(*links)
+    lab.wait(lambda: not loser.powered, f"{loser.name} is fenced")
+    lab.wait_alone(stale=loser)
+    expect(lab.home is winner, "the VM has moved")
+    lab.cluster.heal()
+    lab.boot(loser)
+
+
+if __name__ == "__main__":
+    run_cases(storage_link, held_writes, local_disk, link_and_disk, replaced_disk, cluster_links,
+              all_links)

@@ -1,0 +1,75 @@
+#!/usr/bin/python3
+# ctest: full timeout=3000
+"""A VM on a mirrored disk migrates, and survives faults while both copies are primary."""
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import drbd, network  # noqa: E402
+from clusterlab.mirrors import MIGRATION_LINK, MINOR, run_cases  # noqa: E402
+from clusterlab.scenario import expect  # noqa: E402
+
+
+def drain(lab):
+    """A drain migrates the VM, and the drained host reboots."""
+    (source, target), boots = lab.pair, lab.records.boots()
+    lab.prepare_migration()
+    lab.ctl("node", "drain", source.name, "--yes")
+    source.run(["systemctl", "reboot"], check=False)  # the shutdown may end the command
+    lab.wait(lambda: not source.powered, f"{source.name} has shut down")
+    lab.wait_alone(stale=source)
+    lab.boot(source)
+    expect(lab.home is target and lab.records.boots() == boots, "the migration was live")
+    lab.ctl("node", "undrain", source.name)
+
+
+def storage_link(lab):
+    """The storage link is cut during a migration, and the guest stays on the source."""
+    boots = lab.records.boots()
+    source, target = begin_migration(lab)
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=target)
+    lab.cluster.heal()
+    lab.wait_state("healthy")
+    expect(lab.home is source and lab.records.boots() == boots, "the guest has kept running")
+
+
+def source_power(lab):
+    """The source of a migration loses power, and the VM restarts on the target."""
+    source, target = begin_migration(lab)
+    source.power_cut()
+    lab.cluster.heal()
+    lab.wait_alone(stale=source)
+    expect(lab.home is target, "the VM has moved")
+    lab.boot(source)
+
+
+def target_power(lab):
+    """The target of a migration loses power, and the guest stays on the source."""
+    boots = lab.records.boots()
+    source, target = begin_migration(lab)
+    target.power_cut()
+    lab.cluster.heal()
+    lab.wait_alone(stale=target)
+    lab.boot(target)
+    expect(lab.home is source and lab.records.boots() == boots, "the guest has kept running")
+
+
+def begin_migration(lab):
+    """Returns the source and the target of a migration that has stalled with two primaries."""
+    source, target = lab.pair
+    lab.prepare_migration()
+    network.stall_migrations(lab.cluster.topology, target.name, MIGRATION_LINK)
+    lab.ctl("vm", "migrate", lab.vm, target.name, "--no-wait")
+    lab.wait(lambda: source.shell("ss -Htn state established 'dport >= 49152 and dport <= 49215'"
+                                  f" dst {target.plan.address(MIGRATION_LINK)}"),
+             "the source sends the memory")
+    expect("Primary/Primary" in drbd.state(source, MINOR), "both copies are primary")
+    return source, target
+
+
+if __name__ == "__main__":
+    run_cases(drain, storage_link, source_power, target_power)

@@ -1,0 +1,125 @@
+#!/usr/bin/python3
+# ctest: full timeout=3000
+"""A mirrored disk is verified, repaired, grown, backed up, restored and accepted when stale."""
+
+import os
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+from clusterlab import backups, bare_guest, configs, drbd, hosts  # noqa: E402
+from clusterlab.mirrors import MINOR, MIRROR, SIZE, VM, run_cases  # noqa: E402
+from clusterlab.scenario import expect  # noqa: E402
+from clusterlab.sector_guest import RECORDS_END, WRITER  # noqa: E402
+
+BLOCK = 4096
+
+
+def doctor(lab):
+    """`clusterctl doctor` finds the host ready for mirrors."""
+    reply = lab.ctl_json("doctor")
+    expect(reply.has("doctor_mirroring_ok"), f"{reply}")
+
+
+def verify(lab):
+    """A verification finds a corrupt block, and a resynchronization repairs it."""
+    _, other = lab.pair
+    reply = lab.ctl_json("mirror", "verify", MIRROR)
+    expect(reply.returncode == 0 and lab.mirror()["verified"], f"the copies are equal: {reply}")
+    lab.volume(other).write(SIZE - BLOCK, b"corrupt")
+    reply = lab.ctl_json("mirror", "verify", MIRROR)
+    expect(reply.returncode != 0 and reply.has("mirror_copies_differ", bytes=BLOCK), f"{reply}")
+    lab.wait_alarm("alarm_mirror_differing", mirror=MIRROR)
+    lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
+    lab.wait_state("healthy")
+    expect(b"corrupt" not in lab.volume(other).read(), "the good copy has replaced the other")
+
+
+def grow(lab):
+    """The disk grows below the running guest."""
+    (home, other), boots = lab.pair, lab.records.boots()
+    size = lab.mirror()["size"] + (8 << 20)
+    lab.declare_mirror(size=size)
+    lab.wait(lambda: int(home.shell(f"virsh domblkinfo {VM} vda").split()[1]) == size,
+             "QEMU has the new size")
+    bare_guest.fill(home, ["vda"], 7, size - BLOCK, BLOCK)
+    expect(lab.volume(other).read()[size - 1] == 7, "the new part is mirrored")
+    expect(lab.records.boots() == boots, "the guest has kept running")
+
+
+def back_up_and_restore(lab):
+    """Backups are taken of the running and the stopped VM, and a restore changes both copies."""
+    home, other = lab.pair
+    shared, vault = lab.cluster.topology.shared_directory, f"{hosts.SHARED}/vault"
+    lab.ctl("backup", "init", vault, "--password-file", configs.SECRET_FILE)
+    lab.share("password", lab.cluster.topology.bmc_password)
+    backups.weaken_key(f"{shared}/vault", f"{shared}/password")
+    lab.apply(repositories={"vault": {
+        "location": vault, "secrets": {"password": configs.SECRET_FILE},
+        "prune_every": "0s", "scan_every": "0s", "check_every": "0s"}})
+    lab.declare_vm(backup={"repository": "vault", "every": "0s", "quiesce": "never"})
+    bare_guest.fill(home, ["vda"], 1, RECORDS_END, BLOCK)
+    lab.ctl("backup", "now", VM, "--name", "running")
+    bare_guest.fill(home, ["vda"], 2, RECORDS_END, BLOCK)
+    lab.ctl("vm", "stop", VM)
+    lab.cluster.ctl(other.name, "backup", "now", VM, "--name", "stopped")
+    # The second point has every record, which the check after this case requires.
+    for mark, point in enumerate(("running", "stopped"), 1):
+        lab.ctl("backup", "restore", VM, point, "--overwrite")
+        marks = [lab.volume(node).read()[RECORDS_END] for node in (home, other)]
+        expect(marks == [mark, mark], f"both copies have the point `{point}`: {marks}")
+    lab.ctl("vm", "start", VM)
+
+
+def promoted_by_hand(lab):
+    """A stale copy is promoted by hand and changed. It is kept until the operator discards it."""
+    _, other = lab.pair
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    other.shell(f"""systemctl stop clusterd
+        drbdsetup primary {MINOR} --force; drbdsetup resume-io {MINOR}
+        echo manual | dd of=/dev/drbd{MINOR} bs={BLOCK} seek={SIZE // BLOCK - 1} conv=fsync
+        systemctl start clusterd""")
+    lab.cluster.heal()
+    discard(lab, other, lambda content: b"manual" in content)
+
+
+def accept(lab):
+    """Only a stale copy is left. The VM waits until the operator accepts it."""
+    home, other = lab.pair
+    mirrored = len(lab.records.acks(WRITER))
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    volume = lab.volume(home)
+    home.power_cut()
+    lab.cluster.heal()
+    newer, pulses = volume.read(), lab.records.pulses()
+    lab.wait_alarm("alarm_mirror_unavailable", mirror=MIRROR)
+    lab.wait_dead(home)
+    expect("ds:UpToDate" in drbd.state(other, MINOR), "DRBD does not know that the copy is stale")
+    reply = lab.ctl_json("mirror", "accept", MIRROR, other.name)
+    expect(reply.returncode != 0 and reply.has("ctl_mirror_accept_stale"),
+           f"the command shows the age, and needs a confirmation: {reply}")
+    expect(lab.records.pulses() == pulses, "the VM has not started")
+    given_up = lab.records.acks(WRITER)[mirrored:]
+    lab.ctl("mirror", "accept", MIRROR, other.name, "--yes")
+    lab.wait_write()
+    expect(lab.records.lost(WRITER), "the check of the records detects this loss")
+    lab.records.forget(WRITER, given_up)
+    lab.boot(home)
+    discard(lab, home, lambda content: content == newer)
+
+
+def discard(lab, node, is_kept):
+    lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=node.name)
+    lab.wait(lambda: "cs:StandAlone" in drbd.state(node, MINOR), "the copy is isolated")
+    lab.wait_write()
+    expect(is_kept(lab.volume(node).read()), "the diverged copy is unchanged")
+    lab.ctl("mirror", "resync", MIRROR, node.name, "--yes")
+    lab.wait_state("healthy")
+    expect(not is_kept(lab.volume(node).read()), "the diverged copy is overwritten")
+
+
+if __name__ == "__main__":
+    run_cases(doctor, verify, grow, back_up_and_restore, promoted_by_hand, accept)
