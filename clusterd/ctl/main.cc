@@ -13,6 +13,7 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/import/import.h"
+#include "clusterd/ctl/mirror/mirror_commands.h"
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/notices/ctl.h"
@@ -42,7 +43,8 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
     }
   };
   group("Status commands", {status_commands, history_commands, failover_commands, health_commands});
-  group("VM and node commands", {vm_commands, node_commands, task_commands, wait_commands});
+  group("VM and node commands",
+        {vm_commands, node_commands, mirror_commands, task_commands, wait_commands});
   group("Configuration commands",
         {apply_commands, edit_commands, export_commands, discover_commands, import_commands});
   group("Placement commands", {plan_commands, rebalance_commands});

@@ -17,7 +17,7 @@ CLUSTERD_NOTICE(create_limit_too_low, (limit, option), "{limit} must not be less
 CLUSTERD_NOTICE(create_needs_disk, (), "The VM has no disk. Use --image, --disk or --iso");
 CLUSTERD_NOTICE(create_needs_storage, (),
                 "New disks and cloud-init data need --storage, an existing directory that all "
-                "nodes share");
+                "nodes share, or --mirrored");
 CLUSTERD_NOTICE(create_needs_root, (), "Run `clusterctl vm create` as root on a node");
 
 // ---- Rejections ----

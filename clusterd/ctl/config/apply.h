@@ -28,4 +28,8 @@ struct ApplyMode {
 [[nodiscard]] ApplyResult apply_file(const Options& options, const std::string& file,
                                      const ApplyMode& mode);
 
+// The same for objects without domain XML. See ApplyMode for `base`.
+[[nodiscard]] ApplyResult apply_declarations(const Options& options,
+                                             const Declarations& declarations, ConfigVersion base);
+
 }  // namespace clusterd::ctl

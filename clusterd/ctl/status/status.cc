@@ -13,6 +13,7 @@
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/ctl/mirror/mirror_output.h"
 #include "clusterd/ctl/site/site_status.h"
 #include "clusterd/ctl/status/watch.h"
 #include "clusterd/notices/ctl.h"
@@ -271,6 +272,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
     text += "\n" + format_violations(violations);
   }
   text += format_reserve("Reserve", status.reserve, colour);
+  text += format_mirror_summary(status, colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
   text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +

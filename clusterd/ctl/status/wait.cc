@@ -6,6 +6,7 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/progress_bar.h"
+#include "clusterd/ctl/mirror/mirror_commands.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
@@ -65,31 +66,21 @@ Command wait_command(const char* name, const char* help, Selectable kind, State 
 
 }  // namespace
 
-ControlReply wait_for_state(const Options& options, Selectable kind, NameSelection selection,
-                            const std::string& condition) {
+ControlReply poll_until(const Options& options, const std::string& condition,
+                        const std::function<WaitResult(const Options&)>& check) {
   using Clock = std::chrono::steady_clock;
   const auto deadline = Clock::now() + options.timeout;
   ProgressBar bar(options);
   for (Options attempt = options;; std::this_thread::sleep_for(kWaitPollInterval)) {
     attempt.timeout = std::max(std::chrono::duration_cast<Duration>(deadline - Clock::now()),
                                4 * kWaitPollInterval);
-    auto selected = query_selected(attempt, kind, selection);
+    const WaitResult checked = check(attempt);
     ControlReply result{ReplyCode::rejected};
-    if (auto* failed = std::get_if<ControlReply>(&selected)) {
-      if (failed->code != ReplyCode::unavailable) return *failed;
-      result = *failed;
+    if (const auto* reply = std::get_if<ControlReply>(&checked)) {
+      if (reply->code != ReplyCode::unavailable) return *reply;
+      result = *reply;
     } else {
-      const auto& status = std::get<StatusReport>(selected);
-      const std::set<std::string> names = selected_names(status, kind);
-      if (names.empty()) {
-        return {ReplyCode::rejected, {notice::ctl_selector_no_match(selection.selector)}};
-      }
-      // A VM that leaves its node must not drop out of the selection and so count as done.
-      selection = {names, ""};
-      result.notices = unmet_conditions(status, kind, condition);
-      if (result.notices.empty()) {
-        return {ReplyCode::done, {notice::ctl_wait_done(selection.names, condition)}};
-      }
+      result.notices = std::get<std::vector<Notice>>(checked);
     }
     if (!result.notices.empty()) bar.show(render(result.notices.front()), 0, 0);
     if (Clock::now() < deadline) continue;
@@ -98,13 +89,31 @@ ControlReply wait_for_state(const Options& options, Selectable kind, NameSelecti
   }
 }
 
+ControlReply wait_for_state(const Options& options, Selectable kind, NameSelection selection,
+                            const std::string& condition) {
+  return poll_until(options, condition, [&](const Options& attempt) -> WaitResult {
+    const auto selected = query_selected(attempt, kind, selection);
+    if (const auto* failed = std::get_if<ControlReply>(&selected)) return *failed;
+    const auto& status = std::get<StatusReport>(selected);
+    const std::set<std::string> names = selected_names(status, kind);
+    if (names.empty()) {
+      return ControlReply{ReplyCode::rejected, {notice::ctl_selector_no_match(selection.selector)}};
+    }
+    // A VM that leaves its node must not drop out of the selection and so count as done.
+    selection = {names, ""};
+    if (auto unmet = unmet_conditions(status, kind, condition); !unmet.empty()) return unmet;
+    return ControlReply{ReplyCode::done, {notice::ctl_wait_done(names, condition)}};
+  });
+}
+
 Commands wait_commands() {
   return {{.name = "wait",
-           .help = "Wait until VMs or nodes have reached a state",
+           .help = "Wait until VMs, nodes or mirrors have reached a state",
            .subcommands = {wait_command("vm", "Wait until VMs have reached a state",
                                         Selectable::vms, VmStatus::running),
                            wait_command("node", "Wait until nodes have reached a state",
-                                        Selectable::nodes, NodeStatus::online)}}};
+                                        Selectable::nodes, NodeStatus::online),
+                           wait_mirror_command()}}};
 }
 
 }  // namespace clusterd::ctl

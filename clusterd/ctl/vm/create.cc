@@ -8,15 +8,19 @@
 #include <filesystem>
 #include <map>
 
+#include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/temporary_directory.h"
+#include "clusterd/ctl/mirror/mirror_commands.h"
+#include "clusterd/ctl/mirror/new_mirrors.h"
 #include "clusterd/ctl/vm/new_domain.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/config.h"
+#include "clusterd/notices/ctl_mirror.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/vm_create.h"
 #include "clusterd/os/mounts.h"
@@ -43,6 +47,7 @@ struct CreateArguments {
   std::vector<std::string> disks;
   std::vector<std::string> isos;
   std::string storage;
+  std::string peer;
   CloudInitFiles cloud_init;
   std::string profile;
   std::string to = ".";
@@ -91,6 +96,11 @@ std::optional<Notice> check_create_usage(const CreateArguments& given) {
   if (given.images.empty() && given.disks.empty() && given.isos.empty()) {
     return notice::create_needs_disk();
   }
+  if (given.domain.mirrored) {
+    const bool has_disk = !given.images.empty() || !given.disks.empty();
+    if (has_disk && std::ranges::all_of(given.disks, is_new_disk_argument)) return std::nullopt;
+    return notice::create_mirrored_needs_new_disks();
+  }
   const bool stores = !given.images.empty() || sizes.contains("--disk") || given.has_seed();
   std::error_code unusable;
   if (stores && !std::filesystem::is_directory(given.storage, unusable)) {
@@ -125,6 +135,8 @@ class VmCreation {
       if (!options_.json) print_text("\n" + yaml() + "\n" + generated_.xml + "\n");
       result.details["xml"] = generated_.xml;
       result.reply.notices.push_back(notice::create_dry_run(new_paths()));
+    } else if (const auto failed = mirrors_ ? mirrors_->prepare(options_) : std::nullopt) {
+      return undo({*failed});
     } else if (const Status written = write_files(); !written) {
       return undo({{ReplyCode::rejected, {notice::create_step_failed(written.error().message)}}});
     } else if (result = declare(); result.reply.code == ReplyCode::rejected) {
@@ -136,6 +148,7 @@ class VmCreation {
       result.reply.notices.push_back(
           notice::create_done(name_, std::vector{yaml_path(), xml_path()}));
       if (!given_.no_wait) wait_for_start(result.reply);
+      if (mirrors_) add_mirror_notices(result.reply);
     }
     result.details["files"] = new_paths();
     return result;
@@ -151,26 +164,26 @@ class VmCreation {
   std::string xml_name() const { return "domains/" + name_ + ".xml"; }
   std::string xml_path() const { return absolute_path_in(given_.to, xml_name()); }
   std::string yaml_path() const { return absolute_path_in(given_.to, name_ + ".yaml"); }
-  std::string seed_path() const {
-    return absolute_path_in(given_.storage, name_ + "-cloud-init.qcow2");
-  }
 
   std::string yaml() const {
     return fmt::format(
         "# Written by `clusterctl vm create`. The configuration reference describes all keys.\n"
-        "vms:\n  {}:\n    domain: {}\n{}{}",
+        "vms:\n  {}:\n    domain: {}\n{}{}{}",
         name_, xml_name(), given_.profile.empty() ? "" : "    profile: " + given_.profile + "\n",
-        given_.stopped ? "    state: stopped\n" : "");
+        given_.stopped ? "    state: stopped\n" : "",
+        mirrors_ ? mirrors_yaml(mirrors_->planned()) : "");
   }
 
   std::vector<std::string> new_paths() const {
     std::vector<std::string> paths{yaml_path(), xml_path()};
+    if (mirrors_) return paths;
     for (const auto& [disk, source] : new_disks_) paths.push_back(disk.path);
-    if (given_.has_seed()) paths.push_back(seed_path());
+    if (given_.has_seed()) paths.push_back(domain_.disks.back().path);
     return paths;
   }
 
-  // Notes the disks of the declared VMs. Fails if the name is in use.
+  // Notes the disks of the declared VMs, and chooses the nodes of any mirrors. Fails if the name is
+  // in use.
   std::optional<ControlReply> read_cluster() {
     const auto fetched = fetch_status(options_);
     if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
@@ -190,6 +203,13 @@ class VmCreation {
         for (const std::string& path : device.reads) used_.push_back({path, vm.name, false});
       }
     }
+    if (!domain_.mirrored) return std::nullopt;
+    const auto local = corosync::read_corosync_settings();
+    mirrors_.emplace(std::get<Configuration>(stored), name_);
+    const std::optional<Notice> problem =
+        local ? mirrors_->choose_nodes(status, local.value().self, given_.peer)
+              : notice::create_step_failed(local.error().message);
+    if (problem) return ControlReply{ReplyCode::rejected, {*problem}};
     return std::nullopt;
   }
 
@@ -234,6 +254,9 @@ class VmCreation {
     const auto seed = make_cloud_init_seed(given_.cloud_init, name_, generated_.uuid);
     if (const auto* problem = std::get_if<Notice>(&seed)) return *problem;
     seed_ = std::get<std::string>(seed);
+    if (mirrors_ && seed_.size() > kSmallestNewMirror) {
+      return notice::create_seed_too_large(Bytes{kSmallestNewMirror});
+    }
     return std::nullopt;
   }
 
@@ -248,10 +271,15 @@ class VmCreation {
     domain_.max_vcpus = given_.max_vcpus.value_or(with_room(domain_.vcpus, kHotplugVcpuCap));
   }
 
+  ImageFile plan_disk(const std::string& suffix, std::uint64_t size) {
+    if (mirrors_) return mirrors_->add(suffix, size);
+    return {.path = absolute_path_in(given_.storage, name_ + "-" + suffix + ".qcow2"),
+            .size = size};
+  }
+
   std::optional<Notice> plan_drives(const config::NodeSettings& node) {
     const auto add_new = [&](std::uint64_t size, const std::optional<ImageFile>& source) {
-      const std::string file = fmt::format("{}-disk{}.qcow2", name_, domain_.disks.size() + 1);
-      domain_.disks.push_back({.path = absolute_path_in(given_.storage, file), .size = size});
+      domain_.disks.push_back(plan_disk(fmt::format("disk{}", domain_.disks.size() + 1), size));
       new_disks_.emplace_back(domain_.disks.back(), source);
     };
     for (const std::string& argument : given_.images) {
@@ -280,8 +308,8 @@ class VmCreation {
     }
     // Unlike a CD-ROM, a disk is backed up and replicated. A guest that boots without this data can
     // reset its host keys and its network.
-    if (given_.has_seed()) domain_.disks.push_back({.path = seed_path()});
-    return std::nullopt;
+    if (given_.has_seed()) domain_.disks.push_back(plan_disk("cloud-init", 0));
+    return mirrors_ ? mirrors_->check_names() : std::nullopt;
   }
 
   ApplyResult review() const {
@@ -304,14 +332,16 @@ class VmCreation {
       if (done) done = created_.create_disk(options_, disk, source);
     }
     if (done && given_.has_seed()) done = write_seed();
+    if (mirrors_) mirrors_->release();
     return done ? created_.write(yaml_path(), yaml()) : done;
   }
 
   Status write_seed() {
     TemporaryDirectory directory;
     if (Status added = directory.add("seed.iso", seed_); !added) return added;
-    const std::uint64_t whole_mebibytes = ((seed_.size() >> 20) + 1) << 20;
-    return created_.create_disk(options_, {.path = seed_path(), .size = whole_mebibytes},
+    ImageFile disk = domain_.disks.back();
+    disk.size = ((seed_.size() >> 20) + 1) << 20;  // whole mebibytes
+    return created_.create_disk(options_, disk,
                                 ImageFile{directory.path() + "/seed.iso", "raw", seed_.size()});
   }
 
@@ -326,6 +356,9 @@ class VmCreation {
         if (stored.vms.at(name_).domain.xml == digest_of(generated_.xml)) return {};
         return {{ReplyCode::rejected, {notice::create_name_in_use(name_)}}};
       }
+      if (mirrors_ && !mirrors_->are_declared_in(stored)) {
+        return {{ReplyCode::rejected, {notice::create_mirrors_changed()}}};
+      }
       ApplyResult result = apply_file(options_, yaml_path(), {.base = stored.version});
       const bool overtaken = std::ranges::any_of(result.reply.notices, [](const Notice& cause) {
         return cause == notice::ctl_edit_conflict ||
@@ -338,7 +371,17 @@ class VmCreation {
 
   ApplyResult undo(ApplyResult result) {
     for (const Notice& failure : created_.remove_all()) result.reply.notices.push_back(failure);
+    if (const auto kept = mirrors_ ? mirrors_->kept_notice() : std::nullopt) {
+      result.reply.notices.push_back(*kept);
+    }
     return result;
+  }
+
+  void add_mirror_notices(ControlReply& reply) const {
+    for (const ImageFile& iso : domain_.isos) {
+      reply.notices.push_back(notice::create_iso_not_mirrored(iso.path));
+    }
+    reply.notices.push_back(notice::create_mirrors_syncing(name_));
   }
 
   // Adds the result of any start to `reply`, and the nodes that could not take the VM over.
@@ -370,6 +413,7 @@ class VmCreation {
   GeneratedDomain generated_;
   std::string seed_;
   CreatedFiles created_;
+  std::optional<NewMirrors> mirrors_;  // with --mirrored
 };
 
 }  // namespace
@@ -387,8 +431,16 @@ Command vm_create_command() {
         .needs = "--image"},
        {"--disk", &given.disks,
         "Size of an empty disk, or path of an existing disk to use in place (repeatable)"},
-       {"--iso", &given.isos, "CD-ROM image on shared storage (repeatable)"},
+       {"--iso", &given.isos, "CD-ROM image, on shared storage unless --mirrored (repeatable)"},
        {"--storage", &given.storage, "Shared directory for new disks and cloud-init data"},
+       {.name = "--mirrored",
+        .target = &given.domain.mirrored,
+        .help = "Mirror the new disks between this node and another one",
+        .excludes = {"--storage"}},
+       {.name = "--peer",
+        .target = &given.peer,
+        .help = "Node for the second copy (default: the one with the least mirrored data)",
+        .needs = "--mirrored"},
        {.name = "--network",
         .target = &given.domain.networks,
         .help = "A bridge, `none`, or a value of virt-install's --network (repeatable)",

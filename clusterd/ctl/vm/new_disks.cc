@@ -93,6 +93,11 @@ Status fill_new_disk(const Options& options, const ImageFile& disk,
     };
     return run_confined_qemu_img(arguments, source ? source->path : "", disk.path, show);
   };
+  if (disk.block_device) {
+    if (!source) return ok_status();
+    return run({"convert", "-p", "-n", "--target-is-zero", "-t", "none", "-f", source->format, "-O",
+                "raw", source->path, disk.path});
+  }
   const std::string size = std::to_string(disk.size);
   if (!source) return run({"create", "-q", "-f", "qcow2", disk.path, size});
   Status copied =
@@ -228,7 +233,7 @@ Status CreatedFiles::create_disk(const Options& options, const ImageFile& disk,
     if (handlers[number] == SIG_IGN) std::signal(number, SIG_IGN);  // as under nohup
   }
   // qemu-img would overwrite an existing file, and make a new one readable by all users.
-  Status done = write(disk.path, "");
+  Status done = disk.block_device ? ok_status() : write(disk.path, "");
   if (done) done = fill_new_disk(options, disk, source);
   if (done) done = sync_new_file(disk.path);
   for (const auto& [number, handler] : handlers) std::signal(number, handler);

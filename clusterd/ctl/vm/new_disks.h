@@ -45,13 +45,14 @@ struct CloudInitFiles {
                                                                      const std::string& instance);
 
 // Creates files durably with mode 0600, and records them for removal. It never opens an existing
-// file for writing. A file whose creation has failed midway is also recorded.
+// regular file for writing. A file whose creation has failed midway is also recorded.
 class CreatedFiles {
  public:
   // Writes a file, and creates its missing directories.
   [[nodiscard]] Status write(const std::string& path, std::string_view content);
   // Creates the qcow2 image `disk`, as a copy of `source` or else empty, and shows the progress.
-  // Also fails if the copy stalls, or on SIGINT, SIGTERM or SIGHUP.
+  // Also fails if the copy stalls, or on SIGINT, SIGTERM or SIGHUP. If `disk` is a block device,
+  // it must contain only zeros. It receives the raw data, and is not recorded.
   [[nodiscard]] Status create_disk(const Options& options, const ImageFile& disk,
                                    const std::optional<ImageFile>& source);
   // Removes the recorded files, and returns a notice for each one that remains.

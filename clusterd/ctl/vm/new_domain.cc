@@ -70,7 +70,9 @@ std::vector<std::string> virt_install_command(const config::NodeSettings& node,
                     settings, boots ? fmt::format(",boot.order={}", ++boot_order) : ""));
   };
   for (const ImageFile& disk : wanted.disks) {
-    add_drive(disk, "cache=none,discard=unmap", &disk == &wanted.disks.front());
+    // Discarded blocks may read differently on the two copies of a mirror.
+    add_drive(disk, wanted.mirrored ? "cache=none,discard=ignore" : "cache=none,discard=unmap",
+              &disk == &wanted.disks.front());
   }
   for (const ImageFile& iso : wanted.isos) {
     add_drive(iso, "device=cdrom", &iso == &wanted.isos.front());
@@ -96,6 +98,9 @@ Status replace_placeholder_disks(pugi::xml_node root, const NewDomain& wanted) {
     disk.attribute("type") = image.block_device ? "block" : "file";
     source.set_name(image.block_device ? "dev" : "file");
     source = image.path.c_str();
+    if (wanted.mirrored && std::string_view(disk.attribute("device").value()) == "cdrom") {
+      disk.child("source").append_attribute("startupPolicy") = "optional";
+    }
     disk = disk.next_sibling("disk");
   }
   return ok_status();

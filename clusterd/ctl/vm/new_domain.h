@@ -16,12 +16,13 @@ struct NewDomain {
   std::string os = "linux2022";  // a name from `virt-install --osinfo list`
   std::string cpu = "host-model";
   bool uefi = false;
+  bool mirrored = false;     // the disks are mirrors, and other nodes may lack the ISOs
   std::uint64_t memory = 0;  // in bytes; like `max_memory`, a multiple of 1 MiB
   std::uint64_t max_memory = 0;
   std::uint64_t vcpus = 0;
   std::uint64_t max_vcpus = 0;
-  std::vector<ImageFile> disks;  // the first one boots; the files need not exist
-  std::vector<ImageFile> isos;   // the first one boots if that disk cannot
+  std::vector<ImageFile> disks;       // the first one boots; the files need not exist
+  std::vector<ImageFile> isos;        // the first one boots if that disk cannot
   std::vector<std::string> networks;  // names of bridges, or values of virt-install's --network
   std::vector<std::string> extra;     // further options of virt-install, as OPTION=VALUE
 };
