@@ -1,4 +1,4 @@
-// Notices of `clusterctl import`. None of them contains a value from the CIB, which may be secret.
+// Notices of `clusterctl import`. None of them contains a value that may be secret.
 #pragma once
 
 #include "clusterd/base/notice.h"
@@ -33,6 +33,8 @@ CLUSTERD_NOTICE(import_topic_no_vm, (), "the CIB has no VM that clusterd can man
 CLUSTERD_NOTICE(import_topic_pacemaker, (), "features that need a running Pacemaker");
 CLUSTERD_NOTICE(import_topic_unfenced, (), "nodes without a fence device");
 CLUSTERD_NOTICE(import_topic_secrets, (), "passwords that are not in the CIB");
+CLUSTERD_NOTICE(import_topic_drbd, (), "DRBD resources that were not translated");
+CLUSTERD_NOTICE(import_topic_mirrors, (), "DRBD resources whose files must leave /etc/drbd.d");
 CLUSTERD_NOTICE(import_topic_unmanaged, (), "VMs that would not be recovered");
 CLUSTERD_NOTICE(import_topic_resources, (), "resources that would no longer be managed");
 CLUSTERD_NOTICE(import_topic_fencing_lost, (), "fence devices, targets and levels left out");
@@ -99,5 +101,22 @@ CLUSTERD_NOTICE(import_fence_level, (node, device),
                 "the level was not translated for {node}, because {device} cannot be used for it");
 CLUSTERD_NOTICE(import_node_unfenced, (),
                 "the node has no fence device, so its VMs are not recovered if it fails");
+CLUSTERD_NOTICE(import_drbd_adopted, (),
+                "the resource becomes a mirror. When Pacemaker has stopped, move its file out of "
+                "/etc/drbd.d on both nodes");
+CLUSTERD_NOTICE(import_drbd_rejected, (reason), "the resource was not translated: {reason}");
+
+// ---- The reasons in import_drbd_rejected ----
+
+CLUSTERD_NOTICE(import_drbd_needs_dump, (),
+                "the CIB lacks its devices. Pass the output of `drbdadm dump-xml` with --drbd");
+CLUSTERD_NOTICE(import_drbd_not_promoted, (),
+                "it is disabled, unmanaged or not promotable, and clusterd would promote it");
+CLUSTERD_NOTICE(import_drbd_below_resource, (resource),
+                "{resource} uses its device, but a mirror can only be the disk of a VM. Copy each "
+                "disk image to a mirror of its own");
+CLUSTERD_NOTICE(import_drbd_not_one_vm, (device, vms),
+                "{device} is a disk of {vms:% VM|% VMs}, but a mirror belongs to exactly one. If "
+                "it holds a file system or a volume group, copy each disk to a mirror of its own");
 
 }  // namespace clusterd::notice

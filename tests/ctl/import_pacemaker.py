@@ -67,11 +67,33 @@ def resource_set(*names, extra=""):
     return f'<resource_set id="{next(IDS)}" {extra}>{members}</resource_set>'
 
 
+def drbd(name, meta=None):
+    return (f'<clone id="{name}-clone">'
+            + settings("meta_attributes", {"promotable": "true", "clone-max": 2} | (meta or {}))
+            + primitive(name, "ocf:linbit:drbd", {"drbd_resource": name}) + "</clone>")
+
+
+def on_drbd(name, user):
+    return (f'<rsc_order id="{next(IDS)}" first="{name}-clone" first-action="promote"'
+            f' then="{user}" then-action="start"/><rsc_colocation id="{next(IDS)}" rsc="{user}"'
+            f' with-rsc="{name}-clone" with-rsc-role="Promoted" score="INFINITY"/>')
+
+
+def drbd_resource(minor, metadata="internal", volume=0, peer="n2.example.com", port=None):
+    return f"""resource r{minor} {{
+        net {{ cram-hmac-alg sha1; shared-secret "{PASSWORD}"; }}
+        volume {volume} {{ device minor {minor}; disk /dev/vg/r{minor}; meta-disk {metadata}; }}
+        on n1 {{ address 192.0.2.1:{7700 + minor}; }}
+        on {peer} {{ address 192.0.2.2:{port or 7700 + minor}; }}
+    }}\n"""
+
+
 class Import(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = pathlib.Path(folder.name)
+        self.options = []
         for name in "abcd":
             (self.folder / f"{name}.xml").write_text(
                 f"<domain type='kvm'><name>{name}</name><uuid>{uuid.uuid4()}</uuid>"
@@ -94,7 +116,7 @@ class Import(unittest.TestCase):
 
     def run_import(self, capacity="8GiB,8"):
         return self.call(CLUSTERCTL, "--json", "import", "pacemaker", "cib.xml", "--to", "out",
-                         "--domains", ".", "--capacity", capacity)
+                         "--domains", ".", "--capacity", capacity, *self.options)
 
     def translate(self, *parts, **named):
         """Returns the YAML, and keeps the omissions as (id, reason)."""
@@ -174,7 +196,69 @@ class Import(unittest.TestCase):
                          {"nfs": False, "fs1": True, "fs2": True})
         self.assertEqual(vms["c"]["state"], "unmanaged")
         self.assertEqual(self.reasons("c"), {"import_vm_unmanaged"})
+        self.assertEqual(self.drbd_blockers(), {"drbd": "import_drbd_needs_dump"})
         self.assertEqual(self.reasons("ip"), {"import_resource_unused"})
+
+    def use_drbd(self, resources, **disks):
+        """Passes drbdadm's dump of the resources to the import, and gives VMs a block device."""
+        (self.folder / "drbd.conf").write_text(
+            "global { usage-count no; disable-ip-verification; }\n" + "".join(resources))
+        dump = self.call("env", "__DRBD_NODE__=n1", "/lib/drbd/drbdadm-84", "-c", "drbd.conf",
+                         "dump-xml")
+        self.assert_succeeds(dump)
+        (self.folder / "drbd.xml").write_text(dump.stdout)
+        self.options = ["--drbd", "drbd.xml"]
+        for name, device in disks.items():
+            file = self.folder / f"{name}.xml"
+            file.write_text(file.read_text().replace("</os>", (
+                "</os><devices><disk type='block' device='disk'><driver type='raw' cache='none'/>"
+                f"<source dev='{device}'/><target dev='vda'/></disk></devices>")))
+
+    def drbd_blockers(self):
+        return {name: reason["args"]["reason"]["code"] for name, reason in self.omitted
+                if reason["code"] == "import_drbd_rejected"}
+
+    def test_drbd_below_one_vm_becomes_a_mirror(self):
+        self.use_drbd([drbd_resource(0), drbd_resource(1, "/dev/vg/meta")],
+                      a="/dev/drbd0", b="/dev/drbd/by-res/r1/0")
+        config = self.translate(
+            vm("a") + vm("b") + drbd("r0") + drbd("r1", {"promoted-max": 2})
+            + "".join(bmc(f"n{n}") for n in range(1, 5)), on_drbd("r0", "a") + on_drbd("r1", "b"))
+        self.assertEqual(config["mirrors"]["r0"], {
+            "nodes": ["n1", "n2"], "minor": 0, "port": 7700,
+            "existing": {f"n{n}": {"device": "/dev/vg/r0", "address": f"192.0.2.{n}"}
+                         for n in (1, 2)}})
+        self.assertEqual(config["mirrors"]["r1"]["existing"]["n2"]["metadata"], "/dev/vg/meta")
+        self.assertEqual([one.get("state") for one in config["vms"].values()], [None, None])
+        self.assertEqual(self.result["blockers"], 0)
+
+    def test_a_file_system_on_drbd_is_a_blocker_also_without_an_order(self):
+        self.use_drbd(map(drbd_resource, range(4)), d="/dev/drbd3p1")
+        groups = "".join(
+            f'<group id="g{name}">{filesystem("fs" + name, device=device)}{vm(name)}</group>'
+            for name, device in zip("abc", ("/dev/drbd0", "/dev/inner/lv", "/dev/drbd2")))
+        config = self.translate(
+            groups + vm("d") + "".join(drbd(f"r{n}") for n in range(4)), on_drbd("r0", "ga")
+            + '<rsc_colocation id="with" rsc="fsb" with-rsc="r1-clone" score="INFINITY"/>')
+        self.assertFalse({"mirrors", "resources"} & set(config))
+        self.assertEqual([one.get("state") for one in config["vms"].values()], ["unmanaged"] * 4)
+        self.assertEqual(list(self.drbd_blockers().values()),
+                         ["import_drbd_below_resource", "import_drbd_not_one_vm"] * 2)
+        self.assertIn("import_topic_drbd", [
+            one["args"]["topic"]["code"] for one in self.result["notices"]
+            if one["code"] == "import_blocker"])
+
+    def test_drbd_that_cannot_be_a_mirror_is_a_blocker(self):
+        self.use_drbd([drbd_resource(0), drbd_resource(1, "/dev/vg/meta[1]"),
+                       drbd_resource(2, volume=1), drbd_resource(3, peer="other"),
+                       drbd_resource(4, port=7000)], a="/dev/drbd0")
+        config = self.translate(vm("a") + drbd("r0", {"target-role": "Stopped"})
+                                + "".join(drbd(f"r{n}") for n in range(1, 6)))
+        self.assertEqual(config["vms"]["a"]["state"], "unmanaged")
+        self.assertEqual(self.drbd_blockers(), {
+            "r0": "import_drbd_not_promoted", "r1": "drbd_needs_one_volume",
+            "r2": "drbd_needs_one_volume", "r3": "drbd_host_unknown", "r4": "drbd_numbers_differ",
+            "r5": "drbd_resource_unknown"})
 
     def test_sets_and_scores_become_rules(self):
         vms = self.translate(

@@ -9,6 +9,7 @@
 #include "clusterd/ctl/core/file_set.h"
 #include "clusterd/ctl/import/pacemaker_topics.h"
 #include "clusterd/ctl/import/pacemaker_translation.h"
+#include "clusterd/ctl/mirror/drbd_dump.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/model/limits.h"
@@ -26,6 +27,7 @@ struct ImportArguments {
   std::string cib;
   std::string directory = ".";
   std::string domains;
+  std::string drbd;
   std::string capacity;  // empty: as reported by libvirt
 };
 
@@ -135,12 +137,15 @@ int import_cib(const Options& options, const ImportArguments& arguments) {
   if (const auto text = config::read_text_file(arguments.cib, kMaxCibBytes, input.errors)) {
     Cib cib(arguments.cib, *text, input.errors);
     Translation translation;
+    const std::optional<std::string> drbd =
+        arguments.drbd.empty() ? ""
+                               : config::read_text_file(arguments.drbd, kMaxDrbdDump, input.errors);
     if (input.errors.empty()) {
       translate_cluster(cib, translation);
       report_pacemaker_dependencies(cib);
       for (auto& [name, node] : translation.declarations.nodes) node.capacity = capacity;
       translate_fencing(cib, translation);
-      translate_vms(cib, arguments.domains, translation, input.errors);
+      translate_vms(cib, arguments.domains, *drbd, translation, input.errors);
       cib.omit_remaining(cib.properties);
     }
     if (input.errors.empty()) return write_import(options, arguments, cib, std::move(translation));
@@ -163,6 +168,7 @@ Commands import_commands() {
         .required = true},
        {"--to", &arguments.directory, "Output directory (default: the current directory)"},
        {"--domains", &arguments.domains, "Search this directory for domain XML first"},
+       {"--drbd", &arguments.drbd, "File with the output of `drbdadm dump-xml`"},
        {"--capacity", &arguments.capacity,
         "Declare this memory and these vCPUs for each node, as in 256GiB,64; `plan` needs it"}},
       [](const Options& options) { return pacemaker::import_cib(options, arguments); }};

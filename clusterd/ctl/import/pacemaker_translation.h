@@ -37,8 +37,9 @@ void translate_fencing(Cib& cib, Translation& out);
 
 // Adds the VMs and the OCF resources that they need. The domain XML of a VM is read from
 // `domains`/ID.xml, from the file in `domains` that is named like its `config`, or from `config`.
-// Appends to `errors` if it is missing or invalid. `domains` may be empty.
-void translate_vms(Cib& cib, const std::string& domains, Translation& out,
+// Appends to `errors` if it is missing or invalid. `domains` may be empty. Also adds the mirrors,
+// for which it needs the output of `drbdadm dump-xml` in `drbd`.
+void translate_vms(Cib& cib, const std::string& domains, const std::string& drbd, Translation& out,
                    config::ConfigErrors& errors);
 
 }  // namespace clusterd::ctl::pacemaker

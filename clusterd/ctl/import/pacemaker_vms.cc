@@ -6,6 +6,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/config/domain_file.h"
 #include "clusterd/ctl/import/pacemaker_constraints.h"
+#include "clusterd/ctl/import/pacemaker_drbd.h"
 #include "clusterd/ctl/import/pacemaker_translation.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/import.h"
@@ -49,8 +50,8 @@ struct ImportedVm {
 
 class VmTranslator {
  public:
-  VmTranslator(Cib& cib, Translation& out)
-      : cib_(cib), out_(out), constraints_(read_constraints(cib)) {}
+  VmTranslator(Cib& cib, const std::string& drbd, Translation& out)
+      : cib_(cib), out_(out), constraints_(read_constraints(cib)), drbd_(cib, drbd) {}
 
   void run(const std::string& domains, config::ConfigErrors& errors) {
     symmetric_ = cib_.properties.take("symmetric-cluster", parse_boolean).value_or(true);
@@ -62,6 +63,7 @@ class VmTranslator {
       if (is_qemu_vm(primitive)) read_domain_of(id, domains, errors);
     }
     if (!errors.empty()) return;
+    translate_mirrors();
     join_colocated();
     for (auto& [id, vm] : vms_) {
       std::set<std::string> visited{id};
@@ -72,7 +74,9 @@ class VmTranslator {
     translate_locations();
     for (auto& [id, vm] : vms_) declare(id, vm);
     for (const auto& [id, primitive] : cib_.primitives) {
-      if (vms_.contains(id) || resources_.contains(id) || primitive.standard == "stonith") continue;
+      if (vms_.contains(id) || resources_.contains(id) || is_drbd(primitive) ||
+          primitive.standard == "stonith")
+        continue;
       cib_.omit(primitive.element, is_cloned_service(primitive)
                                        ? notice::import_service(primitive.agent())
                                        : notice::import_resource_unused(primitive.agent()));
@@ -112,6 +116,15 @@ class VmTranslator {
     }
     out_.declarations.domain_xml.emplace(facts->xml, *xml);
     vms_[id] = {.name = name, .declaration = {.domain = *facts}};
+  }
+
+  void translate_mirrors() {
+    std::vector<Devices> devices;
+    for (const auto& [id, vm] : vms_) devices.push_back(vm.declaration.domain.devices);
+    for (const auto& [id, primitive] : cib_.primitives) {
+      if (is_drbd(primitive)) drbd_.translate(id, states_.at(id), devices);
+    }
+    out_.declarations.mirrors = drbd_.mirrors();
   }
 
   bool is_cloned(const std::string& id) const { return cib_.primitives.at(id).cloned; }
@@ -313,12 +326,21 @@ class VmTranslator {
     const Element element = cib_.primitives.at(id).element;
     bool managed = states_.at(id) != DesiredState::unmanaged;
     if (!managed) cib_.omit(element, notice::import_maintenance());
+    Ids stack = vm.needs;
+    stack.push_back(id);
+    if (const auto missing =
+            drbd_.missing_for(stack, vm.declaration.domain.devices, constraints_)) {
+      // The VM's resources are left out too: clusterd must not mount or unmount what is on DRBD.
+      cib_.omit(element, notice::import_vm_unmanaged(*missing));
+      return DesiredState::unmanaged;
+    }
     std::set<std::string> visited;
     const bool runs = has_node && !is_disabled(id, visited);
     Ids names;
     for (const std::string& needed : vm.needs) {
       const Primitive& primitive = cib_.primitives.at(needed);
-      if (is_cloned_service(primitive) || primitive.standard == "stonith") continue;
+      if (is_cloned_service(primitive) || is_drbd(primitive) || primitive.standard == "stonith")
+        continue;
       const bool usable = is_usable_resource(primitive);
       if (usable) names.push_back(declare_resource(needed));
       // clusterd would start a disabled resource for a VM that runs.
@@ -381,6 +403,7 @@ class VmTranslator {
   Cib& cib_;
   Translation& out_;
   const CibConstraints constraints_;
+  DrbdTranslator drbd_;
   bool symmetric_ = true;
   std::optional<MigrationTransport> transport_;
   // All of these are indexed by the id of a primitive.
@@ -392,9 +415,9 @@ class VmTranslator {
 
 }  // namespace
 
-void translate_vms(Cib& cib, const std::string& domains, Translation& out,
+void translate_vms(Cib& cib, const std::string& domains, const std::string& drbd, Translation& out,
                    config::ConfigErrors& errors) {
-  VmTranslator(cib, out).run(domains, errors);
+  VmTranslator(cib, drbd, out).run(domains, errors);
 }
 
 }  // namespace clusterd::ctl::pacemaker
