@@ -346,6 +346,7 @@ void describe(JsonObject& out, const FinishedSiteTest& test);
 void describe(JsonObject& out, const RecoveryPlanReport& plan);
 void describe(JsonObject& out, const DisasterRecoveryReport& report);
 void describe(JsonObject& out, const TaskReport& report);
+void describe(JsonObject& out, const MirrorReport& mirror);
 void describe(JsonObject& out, const MigrationReport& migration);
 void describe(JsonObject& out, const ViolationReport& violation);
 void describe(JsonObject& out, const ExplainReport& report);

@@ -387,6 +387,7 @@ static void describe(JsonObject& out, const StatusReport& report) {
   out("violations", report.scheduling.violations);
   out("undeclared", report.undeclared, "Running VMs that are not in the configuration.");
   out("resources", report.resources, "The storage that OCF resource agents activate.");
+  out("mirrors", report.mirrors);
   out("backups", report.backups);
   out("tasks", report.tasks, "The open tasks, and then the five that have ended last.");
   out("disaster_recovery", report.disaster_recovery);
@@ -704,6 +705,7 @@ template std::string to_json(const DisasterRecoveryReport&);
 template std::string to_json(const ExplainReport&);
 template std::string to_json(const FinishedSiteTest&);
 template std::string to_json(const ForecastReport&);
+template std::string to_json(const MirrorReport&);
 template std::string to_json(const RebalanceReport&);
 template std::string to_json(const RecoveryPlanReport&);
 template std::string to_json(const ReserveReport&);
@@ -711,6 +713,7 @@ template std::string to_json(const StatusReport&);
 template std::string to_json(const TaskListReport&);
 template std::string to_json(const TaskReport&);
 template std::string to_json(const std::vector<Finding>&);
+template std::string to_json(const std::vector<MirrorReport>&);
 template std::string to_json(const std::vector<NodeReport>&);
 template std::string to_json(const std::vector<UndeclaredReport>&);
 

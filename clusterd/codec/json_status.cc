@@ -142,6 +142,9 @@ class StatusReader {
     }
     each(json, "nodes", limits::kNodes, [&](const Object& object) { node(object); });
     each(json, "vms", limits::kElements, [&](const Object& object) { vm(object); });
+    if (json.contains("mirrors")) {
+      each(json, "mirrors", kMaxMirrors, [&](const Object& object) { mirror(object); });
+    }
     if (const auto found = json.find("load"); found != json.end() && found->is_object()) {
       load(Object(*found, "load", problems));
     }
@@ -218,6 +221,19 @@ class StatusReader {
     if (!names_.insert(node.name).second) object.fail("name", "duplicate name " + node.name);
     if (node.id.value != 0 && !ids_.insert(node.id).second) object.fail("id", "duplicate id");
     report.nodes.push_back(std::move(node));
+  }
+
+  void mirror(const Object& object) {
+    object.require("name");
+    MirrorReport mirror{.name = object.text("name"), .primary = object.text("primary")};
+    for (const Object& copy : object.objects("copies")) {
+      copy.require("node");
+      mirror.copies.push_back(
+          {.node = copy.text("node"),
+           .state = copy.choice<CopyState>("state").value_or(CopyState::undecided),
+           .usable = copy.boolean("usable", false)});
+    }
+    report.mirrors.push_back(std::move(mirror));
   }
 
   void load(const Object& object) {

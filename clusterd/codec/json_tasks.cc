@@ -13,7 +13,7 @@ void describe(JsonObject& out, const TaskReport& report) {
   out.component("Task");
   out("id", task.id.str());
   out("kind", task.kind);
-  out("subject", task.subject, "The name of its VM, repository, plan or node.");
+  out("subject", task.subject, "The name of its VM, repository, plan, mirror or node.");
   out("state", named(only_if(!task.ended, status.activity), state_name));
   out("phase", only_if(!task.ended && !status.phase.empty(), status.phase));
   out("node", or_null(report.node));

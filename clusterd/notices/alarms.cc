@@ -170,6 +170,24 @@ constexpr AlarmType kAlarms[] = {
      "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
     {"resource_duplicate", critical, "ResourceFailed",
      "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
+    // Mirrored disks.
+    {"alarm_mirror_unavailable", critical, "MirrorDown",
+     "Find the current copy, and bring its node back", "clusterctl mirror show {mirror}"},
+    {"alarm_mirror_suspended", critical, "MirrorDown",
+     "Restore the storage link, or find out what blocks the cluster", "clusterctl status"},
+    {"alarm_mirror_split_brain", critical, "MirrorDown",
+     "Only after you have chosen the copy to keep", "clusterctl mirror accept {mirror} NODE"},
+    {"alarm_mirror_degraded", warning, "MirrorDegraded", "Show the cause or the progress",
+     "clusterctl mirror show {mirror}"},
+    {"alarm_mirror_problem", warning, "MirrorDegraded", "Run on the affected node",
+     "clusterctl doctor"},
+    {"alarm_mirror_diverged", warning, "MirrorDegraded",
+     "Only if the other copy is usable, and you need no data from this one",
+     "clusterctl mirror resync {mirror} {node}"},
+    {"alarm_mirror_differing", warning, "MirrorDegraded",
+     "Only after you have chosen the copy to overwrite", "clusterctl mirror resync {mirror} NODE"},
+    {"alarm_mirror_unverified", warning, "MirrorDegraded", "Verify the copies now",
+     "clusterctl mirror verify {mirror}"},
     // Backups.
     {"backup_never_succeeded", critical, "BackupOverdue", "After you have removed the cause",
      "clusterctl backup now {vm}"},
@@ -261,9 +279,9 @@ constexpr AlarmType kAlarms[] = {
 
 // The arguments that become labels if they are text. They must not change while an alarm lasts,
 // because that restarts the delay of its alert.
-constexpr std::string_view kLabels[] = {"cause", "device",  "kind",    "label",      "limit",
-                                        "link",  "node",    "plan",    "repository", "resource",
-                                        "site",  "storage", "subject", "value",      "vm"};
+constexpr std::string_view kLabels[] = {
+    "cause", "device",     "kind",     "label", "limit",   "link",    "mirror", "node",
+    "plan",  "repository", "resource", "site",  "storage", "subject", "value",  "vm"};
 
 }  // namespace alarm_rows
 }  // namespace

@@ -77,6 +77,7 @@ struct MetricsSnapshot {
   BackupReport backups;
   DisasterRecoveryReport disaster_recovery;
   LoadReport load;
+  std::vector<MirrorReport> mirrors;
 };
 
 // Any thread may call these functions.

@@ -122,6 +122,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   snapshot.load = std::move(report.scheduling.load);
   snapshot.violations = std::move(report.scheduling.violations);
   snapshot.backups = std::move(report.backups);
+  snapshot.mirrors = std::move(report.mirrors);
   snapshot.disaster_recovery = std::move(report.disaster_recovery);
   convert_timestamps_to_dates(state, snapshot);
   return snapshot;

@@ -214,6 +214,7 @@ const char* add_overview(const Json& status, const Selection& selection, const Q
   view["unassigned"] = unassigned_view(status);
   view["has_unassigned"] = !view["unassigned"].empty();
   view["tasks"] = tasks_view(status);
+  view["mirrors"] = mirrors_view(status);
   view["backups"] = backups_view(status);
   view["disaster_recovery"] = disaster_recovery_view(status);
   view["choices"] = node_choices(status, selection);
@@ -316,7 +317,7 @@ struct Page::Template {
     data root = data_of(view);
     root.set("content_partial", data{std::string(asset(content))});
     for (const std::string name : {"advice", "alarms", "backups", "buttons", "events", "forecast",
-                                   "group", "names", "shape", "sites"}) {
+                                   "group", "mirrors", "names", "shape", "sites"}) {
       root.set(name + "_partial", data{std::string(asset(name + ".html"))});
     }
     return {view.contains("error") ? 404 : 200, "text/html; charset=utf-8", page.render(root)};
@@ -351,6 +352,7 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["time"] = clock_of(text_at(cluster, "time"));
   view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
   view["summary"] = summary_view(status);
+  view["has_mirrors"] = !status.at("mirrors").empty();
   view["has_backups"] = !status.at("backups").at("repositories").empty();
   const Json& recovery = status.at("disaster_recovery");
   view["has_sites"] = !recovery.at("sites").empty() || !recovery.at("plans").empty();

@@ -66,6 +66,8 @@ struct VmOrder {
 [[nodiscard]] Json tasks_view(const Json& status);              // null if there is no task
 [[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
 [[nodiscard]] Json disaster_recovery_view(const Json& status);  // null without another site
+// Returns all mirrors or those of one VM, the worst first, or null if there are none.
+[[nodiscard]] Json mirrors_view(const Json& status, const std::string& vm = "");
 
 // Returns the latest failovers. In their timeline charts, a phase that is still in progress ends
 // at `now`, an RFC 3339 time.

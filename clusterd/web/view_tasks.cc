@@ -28,7 +28,8 @@ Json task_row(const Json& task) {
   std::replace(kind.begin(), kind.end(), '_', ' ');
   Json row{
       {"id", task.at("id")},
-      {"cancellable", !ended && kind != "start" && kind != "stop" && kind != "restart"},
+      {"cancellable",
+       !ended && kind != "start" && kind != "stop" && kind != "restart" && kind != "resync"},
       {"kind", kind},
       {"subject", task.at("subject")},
       {"state", task.at(ended ? "result" : "state")},

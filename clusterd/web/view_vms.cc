@@ -222,6 +222,7 @@ Json vm_view(const Json& status, const Json& explanation) {
   view["address_list"] = joined(vm.at("addresses").get<std::vector<std::string>>());
   view["vm_load"] = vm_load_view(explanation.at("load"));
   view["check_results"] = check_results_view(explanation);
+  view["mirrors"] = mirrors_view(status, name);
   view["backup"] = vm_backup_view(status, name);
   view["replica"] = vm_replica_view(status, name);
   return view;

@@ -30,6 +30,9 @@ TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items()
                if state not in ("no_policy", "lost")}
 REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
                   "missing": BAD, "diverged": SEVERE}
+MIRROR_STATES = {"healthy": GOOD, "preparing": INFO, "unknown": "gray", "resyncing": WARN,
+                 "differing": WARN, "degraded": BAD, "conflict": BAD, "suspended": SEVERE,
+                 "unavailable": SEVERE}
 HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
            "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray",
            "agent_silent": WARN}
@@ -417,9 +420,22 @@ def sites():
     ])
 
 
+def mirrors():
+    return dashboard("clusterd-mirrors", "clusterd: mirrored disks", [
+        panel("state-timeline", "Mirror states", "State of each mirror over time.",
+              (as_number("clusterd_mirror_state", "mirror", "state", MIRROR_STATES), "{{mirror}}"),
+              states=MIRROR_STATES, width=24),
+        panel("timeseries", "Usable copies", "Number of copies from which the VM could start.",
+              (reported("mirror", "clusterd_mirror_usable_copies"), "{{mirror}}"), minimum=0),
+        panel("timeseries", "Resynchronization", "Data that remains to be copied.",
+              (reported("mirror", "clusterd_mirror_resync_remaining_bytes"), "{{mirror}}"),
+              unit="bytes", minimum=0),
+    ])
+
+
 def main():
     stale = []
-    for make in (overview, node, vm, failovers, capacity, backups, sites):
+    for make in (overview, node, vm, failovers, capacity, backups, sites, mirrors):
         path = os.path.join(HERE, f"{make.__name__}.json")
         text = json.dumps(make(), indent=1, ensure_ascii=False) + "\n"
         if "--check" not in sys.argv:

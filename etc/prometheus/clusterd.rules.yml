@@ -23,7 +23,7 @@ groups:
       - record: clusterd:alarm
         expr: >
           max by (cluster, scope, code, severity, runbook, cause, device, kind, label, limit, link,
-          node, plan, repository, resource, site, storage, subject, value, vm)
+          mirror, node, plan, repository, resource, site, storage, subject, value, vm)
           (clusterd_alarm{scope="cluster"} and on (instance) clusterd:authoritative)
           or clusterd_alarm{scope="daemon"}
 
@@ -226,6 +226,20 @@ groups:
         annotations:
           summary: "Resource {{ $labels.resource }} has failed{{ with $labels.node }} on {{ . }}{{ end }} ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdResourceFailed.html
+
+      - alert: ClusterdMirrorDown
+        expr: clusterd:alarm{runbook="MirrorDown"}
+        for: 1m
+        annotations:
+          summary: "Mirror {{ $labels.mirror }}{{ with $labels.vm }} of VM {{ . }}{{ end }} cannot be used ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMirrorDown.html
+
+      - alert: ClusterdMirrorDegraded
+        expr: clusterd:alarm{runbook="MirrorDegraded"}
+        for: 5m
+        annotations:
+          summary: "Mirror {{ $labels.mirror }}{{ with $labels.vm }} of VM {{ . }}{{ end }} is at risk ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMirrorDegraded.html
 
       - alert: ClusterdVmsUnprotected
         expr: clusterd:alarm{runbook="VmsUnprotected"}

@@ -70,11 +70,29 @@ void check_node(const ClusterState& state, const NodeReport& report) {
   }
 }
 
+// An operator may reboot either node of a healthy mirror.
+void check_mirror(const ClusterState& state, const StatusReport& report) {
+  const MirrorReport& mirror = report.mirrors.front();
+  if (mirror.state != MirrorCondition::healthy) {
+    REQUIRE(mirror.reason);
+    REQUIRE(std::ranges::any_of(report.alarms, [](const Notice& alarm) {
+      return alarm.code().starts_with("alarm_mirror_");
+    }));
+    return;
+  }
+  for (const auto& [node, copy] : state.mirrors.at(mirror.name).copies) {
+    REQUIRE(copy.state == CopyState::current);
+    REQUIRE(state.view.members.at(node).incarnation == copy.reporter);
+    REQUIRE(copy.observed.value().facts.disk == MirrorDisk::up_to_date);
+  }
+}
+
 }  // namespace
 
 TEST_CASE("reports property: the status of any state is complete, accurate and has reasons") {
   std::set<VmStatus> vm_states;
   std::set<NodeStatus> node_states;
+  std::set<MirrorCondition> mirror_states;
   for (std::uint64_t seed = 1; seed <= 30; ++seed) {
     RandomCluster world(seed);
     LocalView local;
@@ -104,8 +122,13 @@ TEST_CASE("reports property: the status of any state is complete, accurate and h
         node_states.insert(node.state);
       }
       REQUIRE_FALSE(to_json(report).empty());
+      if (report.mirrors.empty()) continue;
+      check_mirror(state, report);
+      mirror_states.insert(report.mirrors.front().state);
     }
   }
+  CHECK(mirror_states.contains(MirrorCondition::healthy));
+  CHECK(mirror_states.size() >= 4);
   for (const char* name : {"running", "unknown", "stopped", "pending", "starting", "stuck"}) {
     CAPTURE(name);
     CHECK(vm_states.contains(value_named<VmStatus>(name).value()));

@@ -198,6 +198,9 @@ inline std::vector<AccessCase> access_cases() {
   add_kinds<ClusterCommandKind>(cases, "the cluster", {},
                                 [](auto kind) { return ClusterCommand{kind}; });
   add_kinds<SiteOpKind>(cases, "a plan", {}, [](auto kind) { return SiteCommand{"shop", kind}; });
+  add_kinds<MirrorCommandKind>(cases, "a mirror", {}, [](auto kind) {
+    return MirrorCommand{"m", kind, "n1"};
+  });
   return cases;
 }
 

@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/mirror_records.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"
 
@@ -75,6 +76,23 @@ Body data_report(Prng& prng, const ClusterState& state, const VmId& id, NodeId n
                         bad ? ResourceState::inactive : ResourceState::active, ""};
 }
 
+// Returns a command for the mirror "m", or a report on it. No VM uses it, so the facts may be
+// false.
+Body mirror_entry(Prng& prng, const Mirror& mirror, NodeId node) {
+  RandomValue random(prng, 0);
+  if (prng.chance(150)) {
+    return MirrorCommandEntry{"m", random.make<MirrorCommandKind>(), node_of(node.value), 1};
+  }
+  MirrorFacts facts{.volume = MirrorVolume::present,
+                    .disk = MirrorDisk::up_to_date,
+                    .peer_disk = MirrorDisk::up_to_date,
+                    .link = MirrorLink::connected,
+                    .primary = node == mirror.primary,
+                    .configured = true};
+  if (prng.chance(400)) random.fill(facts);
+  return ReportMirror{"m", {mirror.revision, facts}};
+}
+
 }  // namespace
 
 RandomCluster::RandomCluster(std::uint64_t seed) : prng_(seed) {
@@ -105,6 +123,7 @@ void RandomCluster::build() {
     cluster.run(vm_of(v), node_of(n));
     machines_.at(NodeId(static_cast<std::uint32_t>(n))).running.insert(cluster.vm_id(vm_of(v)));
   }
+  if (prng_.chance(200)) add_mirror(cluster, "m", "n1", "n2");
   state_ = cluster.build();
   if (prng_.chance(400)) add_plan(declaration_of(prng_, kVms + 1, nodes));
   update_backup_records(state_);
@@ -138,6 +157,11 @@ LogEntry RandomCluster::next() {
     }
   }
   if (!state_.sites.plans.empty() && !submission && prng_.chance(400)) submission = site_entry();
+  if (!state_.mirrors.empty() && !submission && prng_.chance(200)) {
+    const Mirror& mirror = state_.mirrors.at("m");
+    const NodeId node = any_of(prng_, mirror.copies)->first;
+    submission = submit(node, mirror_entry(prng_, mirror, node));
+  }
   if (!submission && prng_.chance(100)) submission = backup_entry();
   if (!submission) submission = plan_entry();
   const std::string bytes = encode(submission->message);

@@ -133,6 +133,12 @@ class RandomValue {
           if (!prng_.chance(odd_)) this->fit(key.value, key.format);
         });
       }
+      // A mirror has two copies, and one of them is on its primary.
+      if constexpr (requires { value.copies[value.primary].claim; }) {
+        value.copies.clear();
+        fill(value.copies[value.primary]);
+        while (value.copies.size() < 2) fill(value.copies[make<NodeId>()]);
+      }
       // A restore order needs a disk.
       if constexpr (requires { value.overwrite_firmware; }) {
         if (value.disks.empty()) fill(value.disks["vda"]);

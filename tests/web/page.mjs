@@ -276,6 +276,8 @@ try {
   await checkDetails(browser, "backups", "/vms/web2",
     ["#vm [data-code=backup_overdue] .advice", "#backup [data-kind=backup][data-state=overdue]"]);
   await checkDetails(browser, "standby", "/vms/shop2", ["#replica [data-state=late]"]);
+  await checkDetails(browser, "mirrors", "/vms/db1",
+    ["#vm [data-code=alarm_mirror_degraded] .advice", "#mirrors [data-state=degraded]"]);
   await checkDetails(browser, "lost", "/nodes/n1",
     ["#node [data-code=alarm_node_fencing]", "[data-device=bmc-n1]"]);
   await checkDetails(browser, "duplicate", "/vms", ["#vms tr:first-child#vm-db2"]);

@@ -19,6 +19,7 @@
 #include "clusterd/web/site.h"
 #include "tests/support/backup_records.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/mirror_records.h"
 #include "tests/support/plan_records.h"
 
 namespace {
@@ -134,6 +135,15 @@ ClusterState backups() {
   return cluster.build();
 }
 
+// The mirror of db1 has a stale copy.
+ClusterState mirrors() {
+  ClusterBuilder cluster = cluster_of(2, 3);
+  add_mirror(cluster, "app1-vda", "n1", "n2", "app1");
+  make_stale(add_mirror(cluster, "db1-vdb", "n1", "n2", "db1"), NodeId(2),
+             ClusterTime{kNow - 90'000});
+  return cluster.build();
+}
+
 // The standby of a plan, of which one replica is late. Returns the reports in `local`.
 ClusterState standby(LocalView& local) {
   ClusterBuilder cluster = cluster_of(2, 1);
@@ -215,14 +225,16 @@ int main(int count, char** arguments) {
       {"lost", lost},
       {"duplicate", duplicate},
       {"backups", backups},
+      {"mirrors", mirrors},
       {"large", large},
       {"alone", healthy},
       {"guest", [&] { return with_guest(healthy(), local); }},
       {"standby", [&] { return standby(local); }}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {
-    std::fputs("usage: web-states healthy|lost|duplicate|backups|standby|large|alone [PORT]\n",
-               stderr);
+    std::fputs(
+        "usage: web-states healthy|lost|duplicate|backups|mirrors|standby|large|alone [PORT]\n",
+        stderr);
     return 2;
   }
   ClusterState state = wanted->second();

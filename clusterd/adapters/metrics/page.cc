@@ -8,6 +8,7 @@
 #include "clusterd/adapters/metrics/backup_families.h"
 #include "clusterd/adapters/metrics/families.h"
 #include "clusterd/adapters/metrics/load_families.h"
+#include "clusterd/adapters/metrics/mirror_families.h"
 #include "clusterd/adapters/metrics/site_families.h"
 #include "clusterd/model/api/names.h"
 
@@ -453,6 +454,7 @@ Page MetricsPage::families() const {
   add_downtimes(page, *snapshot);
   add_backup_families(page, snapshot->backups);
   add_load_families(page, snapshot->load);
+  add_mirror_families(page, snapshot->mirrors);
   add_site_families(page, snapshot->disaster_recovery, *replicas);
   lock.lock();
   add_ring(page, ring_);

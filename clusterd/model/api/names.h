@@ -61,7 +61,7 @@ template <class Enum>
 template <class Enum>
 [[nodiscard]] std::optional<Enum> value_named(std::string_view name) {
   for (const Enum value : all_values<Enum>()) {
-    if (name_of(value) == name) return value;
+    if (public_name(value) == name) return value;
   }
   return std::nullopt;
 }

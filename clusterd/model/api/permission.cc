@@ -104,6 +104,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const CancelTask& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },
+          [](const MirrorCommand&) { return kChange; },
           [](const CredentialCommand&) { return kChange; },
           [](const GetCredentials&) { return kSecret; },
           [](const OpenConsole& r) {

@@ -14,6 +14,7 @@
 #include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/api/load_report.h"
 #include "clusterd/model/api/migration_report.h"
+#include "clusterd/model/api/mirror_report.h"
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/api/task_report.h"
@@ -432,11 +433,13 @@ struct StatusReport {
     CLUSTERD_FIELDS(s.violations, s.load);
   };
   Scheduling scheduling;
-  std::vector<TaskReport> tasks;  // the open ones, and then those that have ended last
+  std::vector<TaskReport> tasks;      // the open ones, and then those that have ended last
+  std::vector<MirrorReport> mirrors;  // by name
   CLUSTERD_FIELDS(s.name, s.uuid, s.initialized, s.quorate, s.synced, s.epoch, s.coordinator,
                   s.members, s.armed, s.wait_for_all, s.blocked_by, s.alarms, s.reserve, s.nodes,
                   s.vms, s.operations, s.config_version, s.feature_level, s.time, s.undeclared,
-                  s.coverage, s.resources, s.backups, s.disaster_recovery, s.scheduling, s.tasks);
+                  s.coverage, s.resources, s.backups, s.disaster_recovery, s.scheduling, s.tasks,
+                  s.mirrors);
 };
 
 enum class ActionKind : std::uint8_t {

@@ -235,9 +235,9 @@ def dashboards_have_data(scenario, cluster, monitoring, begin):
     wait_until(lambda: monitoring.points("clusterd_node_load_ratio", begin, time.time(),
                                          dashboards.STEP),
                LOAD_SECONDS, "the first load sample is scraped", 5.0)
-    # This cluster has no second site.
+    # This cluster has no second site and no mirror.
     filled = [one for one in dashboards.filled(monitoring, begin, time.time(), VARIABLES)
-              if one["name"] != "sites"]
+              if one["name"] not in ("sites", "mirrors")]
     empty = {panel["title"] for dashboard in filled for panel in dashboard["panels"]
              if not panel["series"]}
     count = sum(len(dashboard["panels"]) for dashboard in filled)

@@ -109,12 +109,14 @@ TEST_CASE("json: a status has the documented shape") {
   report.vms[0].definition.drift.emplace_back();
   report.undeclared.resize(1);
   report.operations.resize(1);
+  report.mirrors = {test::filled<MirrorReport>(0)};
   const Json json = Json::parse(to_json(report));
   CHECK(documented(shape(json.at("cluster").at("reserve"))));
   CHECK(documented(shape(json.at("nodes"))));
   CHECK(documented(shape(json.at("vms"))));
   CHECK(documented(shape(json.at("operations"))));
   CHECK(documented(shape(json.at("undeclared"))));
+  CHECK(documented(shape(json.at("mirrors"))));
   CHECK(documented(shape(json.at("coverage"))));
 }
 

@@ -52,6 +52,7 @@ std::vector<Event> sample_events() {
       FirmwareKeysChanged{},
       GuestResumed{vm},
       ReconfigurationEnded{op, vm},
+      MirrorObserved{"m", 3, {.primary = true}, true, "EIO"},
       ResourcesChecked{{{Digest(7), {CheckCause::missing, "no value", StorageIdentity{}, 4096}}}},
       StorageObserved{"san-a", false, "", {{NodeId(1), {{BootId{}, Presence::dead}, true}}}},
       CopyProgress{op, vm, 1ULL << 30, 1ULL << 29},

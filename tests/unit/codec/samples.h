@@ -87,6 +87,10 @@ inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op
           {"ci", {CredentialKind::token, {Role::operator_, {{"team", {"shop"}}}}, "0f"}}, 9}),
       sample_of(ExpireTask{{op}}),
       sample_of(ReconfigureVm{vm}),
+      sample_of(ReportMirror{
+          "m",
+          {op, {.problem = "no module"}, MirrorFailure{MirrorAction::attach, "EIO"}, TaskId{op}}}),
+      sample_of(MirrorCommandEntry{"m", MirrorCommandKind::accept, "n2", 9, "root"}),
       sample_of(ReconfigurationEnded{op, vm, {{"vcpu", {ChangeError::failed, "no"}}}}),
       sample_of(EndTask{{op}, {TaskOutcome::succeeded}}),
       sample_of(ShareGuests{true,

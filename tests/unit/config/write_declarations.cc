@@ -146,6 +146,11 @@ class Loadable {
     p.files.clear();
   }
   void rules(NodeDeclaration& n) { std::erase(n.fencing, std::vector<std::string>{}); }
+  void rules(NodeMirroring& m) { m.address = one_of({"192.0.2.7", "fd00::7"}); }
+  void rules(ExistingCopy& c) {
+    c = {"/" + c.device, one_of({"", "/dev/meta"}), one_of({"", "fd00::7"})};
+  }
+  void rules(MirrorDeclaration& m) { m.verify_every = Duration(one_of({0, 90'000, 86'400'000})); }
   void rules(Preference& p) {
     std::set<std::string> listed;
     for (auto& tier : p.nodes) {

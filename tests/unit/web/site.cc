@@ -12,6 +12,7 @@
 #include "clusterd/web/api.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
+#include "tests/support/mirror_records.h"
 #include "tests/support/plan_records.h"
 #include "tests/support/source_file.h"
 
@@ -229,6 +230,21 @@ TEST_CASE("web: openapi.json describes a recovery plan, and the page shows it") 
               Json::parse(fixture.query_daemon(GetStatus{}).payload).at("disaster_recovery"), "");
   CHECK_THAT(fixture.get("/").body,
              Catch::Contains(R"(id="replica-standby")") && !Catch::Contains("<b>"));
+}
+
+TEST_CASE("web: a mirror is on the overview and on the page of its VM, with its remedy") {
+  SiteFixture fixture;
+  Mirror& mirror = add_mirror(fixture.cluster, "m", "n2", "n3", "db1");
+  make_stale(mirror, NodeId(3), fixture.cluster.state().time);
+  mirror.copies.at(NodeId(3)).state = CopyState::diverged;
+  const Json document = description();
+  check_shape(document, document.at("components").at("schemas").at("Mirror"),
+              Json::parse(fixture.query_daemon(GetStatus{}).payload).at("mirrors").at(0), "");
+  for (const char* path : {"/", "/vms/db1"}) {
+    CHECK_THAT(fixture.get(path).body, Catch::Contains(R"(class="bad" data-state="conflict")") &&
+                                           Catch::Contains("/runbooks/ClusterdMirrorDegraded"));
+  }
+  CHECK_THAT(fixture.get("/vms/web1").body, !Catch::Contains(R"(id="mirrors")"));
 }
 
 TEST_CASE("web: the API returns the same JSON as clusterctl --json") {

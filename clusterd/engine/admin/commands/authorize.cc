@@ -142,6 +142,8 @@ class OperatorCheck {
       case reprotect:
       case failback:
       case reconfigure:
+      case resync:
+      case verify:
         break;
     }
     return check_role(principal_, Role::administrator);

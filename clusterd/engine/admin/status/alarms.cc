@@ -12,6 +12,7 @@
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/mirrors/mirror_status.h"
 #include "clusterd/engine/vm/resources/resource_status.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/health.h"
@@ -118,9 +119,9 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
 
 void add_reserve_alarms(const StatusReport& report, Alarms& alarms) {
   for (const auto& [cause, vms] : report.coverage.unprotected) {
-    // Undeclared and unverified VMs have alarms of their own.
+    // Undeclared and unverified VMs, and resynchronizing mirrors, have alarms of their own.
     if (vms == 0 || cause == name_of(Exposure::undeclared) ||
-        cause == name_of(Exposure::unverified))
+        cause == name_of(Exposure::unverified) || cause == name_of(Exposure::resyncing))
       continue;
     alarms.push_back(notice::alarm_vms_unprotected(vms, cause));
   }
@@ -209,6 +210,9 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   report_definition_alarms(report);
   report_disk_alarms(report);
   report_resources(state, report);
+  for (const MirrorReport& mirror : report.mirrors) {
+    if (report.synced) report_mirror_alarms(state, mirror, now, alarms);
+  }
   for (const VmReport& vm : report.vms) add_vm_alarms(vm, overdue.contains(vm.name), alarms);
   for (const auto& [id, vm] : state.vms) {
     for (const auto& [host, observed] : vm.holders) {

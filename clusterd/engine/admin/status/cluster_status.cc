@@ -20,6 +20,7 @@
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/mirrors/mirror_status.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/firmware.h"
 #include "clusterd/notices/readiness.h"
@@ -164,6 +165,9 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report_nodes(state, now, report);
   const std::set<std::string> overdue = report_vms(state, local, now, report);
   report_operations(state, report);
+  for (const auto& [name, mirror] : state.config.mirrors) {
+    report.mirrors.push_back(report_mirror(state, local, name));
+  }
   report_alarms(state, overdue, now, report);
   report.disaster_recovery = report_disaster_recovery(state, local, now);
   report_site_alarms(state, local, report);
@@ -203,6 +207,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   for (const ViolationReport& violation : report_violations(state, outlook.plan)) {
     if (violation.vm == vm.name) reasons.push_back(notice::explain_rule_violated(violation.reason));
   }
+  explain_mirrors(state, local, vm, reasons);
   if (auto alarm = readiness_alarm(report.vm)) reasons.push_back(std::move(*alarm));
   if (const auto& firmware = report.vm.firmware; firmware && firmware->reason) {
     reasons.push_back(notice::explain_firmware(firmware->reason));

@@ -75,8 +75,12 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
       report.alarms.insert(report.alarms.begin(), notice::alarm_ring_unconfirmed(node.name));
     }
   }
+  std::set<std::string> unmirrored;
+  for (const MirrorReport& mirror : report.mirrors) {
+    if (!has_two_copies(mirror.state)) unmirrored.insert(mirror.vm);
+  }
   for (VmReport& vm : report.vms) {
-    if (unrecovered.contains(vm.node)) vm.downtime.reset();
+    if (unrecovered.contains(vm.node) || unmirrored.contains(vm.name)) vm.downtime.reset();
     mark_if_stale(state, local, vm);
   }
   if (local.active) report_current_alarms(state, report);

@@ -19,6 +19,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
+#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/conditions.h"
@@ -187,6 +188,9 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
   const Notice cause = operation_cause(state, vm, operation);
   switch (operation.kind) {
     case VmOpKind::start: {
+      if (const auto role = promotion_blocker(state, vm, operation.executor.node)) {
+        return {VmStatus::starting, join_reasons(cause, *role)};
+      }
       const Activation activation = activation_of(state, vm, operation.executor.node);
       if (activation.phase != Activation::Phase::pending) return {VmStatus::starting, cause};
       return {VmStatus::starting,

@@ -12,6 +12,7 @@
 #include "clusterd/engine/data/sites/operation_tasks.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/migration/migration_tasks.h"
+#include "clusterd/engine/vm/mirrors/mirror_tasks.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/tasks.h"
@@ -80,6 +81,10 @@ const TaskType& type_of(TaskKind kind) {
     case stop:
     case restart:
       return kVmCommandTask;
+    case resync:
+      return kResyncTask;
+    case verify:
+      return kVerifyTask;
     case drain:
       break;
   }

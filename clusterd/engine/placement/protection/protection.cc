@@ -6,6 +6,7 @@
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/placement/protection/failure_model.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
+#include "clusterd/engine/vm/mirrors/mirror_status.h"
 
 namespace clusterd {
 
@@ -43,8 +44,9 @@ void assume_devices_work(ClusterState& state, NodeId id) {
 }
 
 const char* name_of(Exposure exposure) {
-  static constexpr std::array kNames{"blocked",    "no_other_node", "no_fencing", "no_quorum",
-                                     "undeclared", "no_ready_node", "unverified"};
+  static constexpr std::array kNames{"blocked",    "no_other_node", "no_fencing",
+                                     "no_quorum",  "undeclared",    "no_ready_node",
+                                     "unverified", "one_copy",      "resyncing"};
   static_assert(kNames.size() == static_cast<std::size_t>(enum_last(Exposure{})) + 1);
   return kNames.at(static_cast<std::size_t>(exposure));
 }
@@ -69,6 +71,7 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
                                          {Exposure::no_quorum, 0},
                                          {Exposure::undeclared, undeclared_domains(state).size()}};
   counts[Exposure::not_ready] = counts[Exposure::unverified] = 0;
+  if (!state.config.mirrors.empty()) counts[Exposure::one_copy] = counts[Exposure::resyncing] = 0;
   const ReadyNodes ready_nodes(state, state.time);
   for (const auto& [id, vm] : state.vms) {
     const auto host = active_on(vm);
@@ -80,6 +83,9 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
       ++counts[Exposure::alone];
     } else if (const auto found = exposed.find(host->node); found != exposed.end()) {
       ++counts[found->second];
+    } else if (const MirrorCondition worst = worst_mirror_condition(state, vm);
+               !has_two_copies(worst)) {
+      ++counts[worst == MirrorCondition::resyncing ? Exposure::resyncing : Exposure::one_copy];
     } else if (const Readiness best = ready_nodes.best(vm); best != Readiness::ready) {
       ++counts[best == Readiness::unknown ? Exposure::unverified : Exposure::not_ready];
     }

@@ -34,9 +34,11 @@ enum class Exposure : std::uint8_t {
   undeclared,   // it runs, but is not in the configuration
   not_ready,    // every other node lacks one of its resources (R33)
   unverified,   // no other node is verified to have its resources
+  one_copy,     // one of its mirrors is not known to have two usable copies
+  resyncing,    // the same, and a resynchronization is repairing that
 };
 constexpr Exposure enum_last(Exposure) {
-  return Exposure::unverified;
+  return Exposure::resyncing;
 }
 
 // Returns the stable name.

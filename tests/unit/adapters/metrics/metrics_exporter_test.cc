@@ -144,6 +144,11 @@ MetricsSnapshot snapshot() {
   now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};
   now.vms.at(0).firmware = FirmwareStatus::replicated;
   now.backups = backups();
+  now.mirrors = {{.name = "m",
+                  .state = MirrorCondition::resyncing,
+                  .vm = "web1",
+                  .copies = {{.node = "n1", .usable = true}, {.node = "n2"}},
+                  .resync = BackupProgress{3, 10}}};
   now.disaster_recovery = disaster_recovery();
   now.load.nodes = {{"n1", {900000, 400000}, {50000, 0}, true}};
   now.unprotected_vms = {{"no_fencing", 3}};
@@ -398,6 +403,14 @@ TEST_CASE("metrics: aborted and idle connections do not block a scrape") {
   }
   CHECK(has(scrape(metrics), "clusterd_vms{state=\"running\"} 4001"));
   for (const int fd : silent) ::close(fd);
+}
+
+TEST_CASE("metrics: a mirror has its state, its usable copies and the rest of its resync") {
+  const Served metrics;
+  const std::string page = full_page(metrics);
+  CHECK(has(page, R"(clusterd_mirror_state{mirror="m",vm="web1",state="resyncing"} 1)"));
+  CHECK(has(page, R"(clusterd_mirror_usable_copies{mirror="m",vm="web1"} 1)"));
+  CHECK(has(page, R"(clusterd_mirror_resync_remaining_bytes{mirror="m",vm="web1"} 7)"));
 }
 
 }  // namespace metrics_exporter_test

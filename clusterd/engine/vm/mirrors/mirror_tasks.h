@@ -1,0 +1,12 @@
+// The resynchronization and the verification of a mirror as tasks (kernel/tasks.h). The subject of
+// both is the name of the mirror. task_records.h opens them and reports their results.
+#pragma once
+
+#include "clusterd/engine/kernel/tasks.h"
+
+namespace clusterd {
+
+extern const TaskType kResyncTask;
+extern const TaskType kVerifyTask;
+
+}  // namespace clusterd
