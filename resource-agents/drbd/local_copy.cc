@@ -319,7 +319,6 @@ Status LocalCopy::configure(const Attributes& settings) const {
 }
 
 Status LocalCopy::attach() const {
-  const Status tracked = volume_->track_metadata();  // the copy is usable without this
   if (Status prepared = volume_->prepare_attach(); !prepared) return prepared;
   const BackingDevices& devices = volume_->devices();
   Attributes request = combined(required_disk_settings(), initial_disk_settings());
@@ -327,8 +326,7 @@ Status LocalCopy::attach() const {
   request[Attribute::metadata_device] = text_value(devices.metadata);
   request[Attribute::metadata_index] =
       binary_value(devices.is_internal() ? kInternalMetadata : kExternalMetadata);
-  const Status attached = call_kernel(Operation::attach, setup_.minor, request);
-  return attached ? tracked : attached;
+  return call_kernel(Operation::attach, setup_.minor, request);
 }
 
 Status LocalCopy::connect(Attributes overrides) const {

@@ -150,10 +150,7 @@ Result<MirrorVolume> CopyVolume::examine() const {
         return on.error();
     }
   }
-  const auto found = read_superblock(devices_);
-  if (!found || found.value() == MirrorVolume::present) return found;
-  // drbdmeta fails if the metadata is not at its previous place either.
-  return track_metadata() ? read_superblock(devices_) : found;
+  return read_superblock(devices_);
 }
 
 Result<std::uint64_t> CopyVolume::capacity() const {
@@ -259,10 +256,6 @@ Status CopyVolume::prepare_attach() const {
   return run_drbdmeta("apply-al");
 }
 
-Status CopyVolume::track_metadata() const {
-  return devices_.is_internal() ? run_drbdmeta("check-resize") : ok_status();
-}
-
 Result<std::set<std::string>> CopyVolume::list_volumes() const {
   return query_paths("lv_path", group_);
 }
@@ -286,10 +279,11 @@ Status CopyVolume::add_volume(const std::string& path, std::uint64_t size) const
 }
 
 Status CopyVolume::run_drbdmeta(const std::string& command) const {
-  // With a minor, drbdmeta needs a lock in /var/lock, which any user can take.
+  // With a minor, drbdmeta needs a lock in /var/lock, which any user can take. Only internal
+  // metadata needs the minor, under which drbdmeta records its position for `check-resize`.
   std::vector<std::string> whole{
-      "drbdmeta",        command == "check-resize" ? std::to_string(minor_) : "-", "v08",
-      devices_.metadata, devices_.is_internal() ? "internal" : "flex-external",    command};
+      "drbdmeta",        devices_.is_internal() ? std::to_string(minor_) : "-", "v08",
+      devices_.metadata, devices_.is_internal() ? "internal" : "flex-external", command};
   if (command == "create-md") whole.emplace_back("--force");
   const auto ran = run_program(whole);
   return ran ? ok_status() : ran.error();

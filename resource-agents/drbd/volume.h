@@ -48,9 +48,6 @@ class CopyVolume {
   [[nodiscard]] Status wipe() const;
   // Applies the activity log to the bitmap, which DRBD requires before each attachment.
   [[nodiscard]] Status prepare_attach() const;
-  // Records where internal metadata is. Moves it to the end of the device if that has grown since
-  // the last call. The copy must not be attached.
-  [[nodiscard]] Status track_metadata() const;
 
  private:
   struct Extension {
