@@ -44,6 +44,7 @@ class BoundsWalk {
     node.labels = {{"rack", "r1"}};
     node.capacity = Resources{1ULL << 30, 1};
     node.fencing = {{"bmc"}};
+    node.mirroring = NodeMirroring{"vms", "192.0.2.1"};
     HealthPolicy& health = all_.profiles["p"].health.emplace();
     health.repair = {"/bin/repair"};
     health.networks = {"192.0.2.0/24"};

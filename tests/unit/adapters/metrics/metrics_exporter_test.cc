@@ -299,6 +299,7 @@ TEST_CASE("metrics: removed or changed objects leave no stale series") {
   later.devices.pop_back();
   later.undeclared.clear();
   later.backups.vms.clear();
+  later.mirrors.clear();
   later.nodes.pop_back();
   later.reserve.reset();
   metrics->publish(later);

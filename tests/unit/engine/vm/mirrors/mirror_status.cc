@@ -6,6 +6,7 @@
 #include "clusterd/codec/json_status.h"
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
@@ -25,7 +26,13 @@ struct MirrorStatusBench : LoggedCluster {
   MirrorStatusBench() {
     add_mirror(*this, "m", "n1", "n2", "web");
     for (auto& [id, one] : state().nodes) one.facts.votes = {1, 2};
+    // A downtime is predicted from the measured detection, fence query and start.
     local.detection = Duration(2000);
+    node_state("n1").device_status.at("bmc-n1").query_duration = Duration(300);
+    record(state(), EventKind::vm_starting, n1, web, {});
+    wait(Duration(1000));
+    record(state(), EventKind::vm_running, n1, web, {});
+    mirror().declared_at = now();
   }
 
   Mirror& mirror() { return state().mirrors.at("m"); }
