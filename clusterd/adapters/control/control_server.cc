@@ -13,7 +13,6 @@
 #include <system_error>
 #include <utility>
 
-#include "clusterd/adapters/control/peer_rights.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/os/start_thread.h"
@@ -26,6 +25,7 @@ constexpr std::size_t kMiB = 1024 * 1024;
 constexpr std::size_t kChunk = 64 * 1024;
 // The pause after a failed accept(). The socket stays readable, so retrying at once would spin.
 constexpr Duration kAcceptRetry{100};
+constexpr Duration kLookupPollInterval{20};
 
 }  // namespace
 
@@ -141,6 +141,7 @@ void ControlServer::run() {
   if (!options_.admin_only) ::setpriority(PRIO_PROCESS, 0, 0);
   while (!stopping_) wait_and_serve();
   take_replies();
+  arrivals_.clear();
   connections_.clear();
   client_count_ = 0;
 }
@@ -150,6 +151,7 @@ void ControlServer::wait_and_serve() {
   const bool accepting = Clock::now() >= accept_after_;
   std::optional<Clock::time_point> due;
   if (!accepting) due = accept_after_;
+  if (!arrivals_.empty()) due = Clock::now() + kLookupPollInterval;
   std::vector<pollfd> fds{{replies_.fd(), POLLIN, 0},
                           {accepting ? listener_.get() : -1, POLLIN, 0}};
   for (const auto& [id, connection] : connections_) {
@@ -179,6 +181,7 @@ void ControlServer::wait_and_serve() {
   take_replies();
   close_finished();
   if (fds[1].revents != 0) accept_one();
+  admit_identified();
   close_finished();
 }
 
@@ -192,7 +195,22 @@ void ControlServer::accept_one() {
   ucred credentials{};
   socklen_t size = sizeof credentials;
   if (::getsockopt(fd.get(), SOL_SOCKET, SO_PEERCRED, &credentials, &size) != 0) return;
-  const ControlPeer peer = identify(credentials.uid, credentials.gid, credentials.pid);
+  arrivals_.push_back(
+      {std::move(fd), credentials,
+       std::make_shared<GroupWatch>(credentials.uid, credentials.gid, options_.has_member)});
+}
+
+void ControlServer::admit_identified() {
+  for (Arrival& arrival : std::exchange(arrivals_, {})) {
+    if (const auto peer = identify(arrival)) {
+      admit(std::move(arrival.fd), *peer);
+    } else {
+      arrivals_.push_back(std::move(arrival));
+    }
+  }
+}
+
+void ControlServer::admit(ClientSocket fd, const ControlPeer& peer) {
   const bool admitted = has_room_for(peer);
   const ClientId id = std::exchange(next_client_, next_client_.next());
   Connection& connection =
@@ -205,12 +223,14 @@ void ControlServer::accept_one() {
   connection.deadline = Clock::now() + options_.request_timeout;
 }
 
-ControlPeer ControlServer::identify(uid_t uid, gid_t gid, pid_t pid) const {
+// Returns nullopt while the name service has yet to confirm the client's group.
+std::optional<ControlPeer> ControlServer::identify(const Arrival& arrival) const {
+  const auto [pid, uid, gid] = arrival.credentials;
   Principal principal{.name = user_of(uid, pid), .source = "socket, pid " + std::to_string(pid)};
   if (uid == 0) {
     principal.bindings.push_back({Role::administrator});
     principal.current_bindings = [bindings = principal.bindings] { return bindings; };
-    return {uid, pid, ClientClass::root, principal};
+    return ControlPeer{uid, pid, ClientClass::root, principal};
   }
   const auto bindings_of = [this](const std::set<std::string>& groups) {
     std::map<std::string, RoleBinding> roles;
@@ -223,11 +243,15 @@ ControlPeer ControlServer::identify(uid_t uid, gid_t gid, pid_t pid) const {
     }
     return bindings;
   };
-  principal.bindings = bindings_of(groups_of(uid, gid));
-  principal.current_bindings = [bindings_of, watch = std::make_shared<GroupWatch>(uid, gid)] {
+  principal.current_bindings = [bindings_of, watch = arrival.groups] {
     return bindings_of(watch->current());
   };
-  return {uid, pid, class_of(principal.role()), principal};
+  // A client that claims no role does not depend on the name service.
+  if (!bindings_of(groups_of(uid, gid)).empty()) {
+    principal.bindings = principal.current_bindings();
+    if (arrival.groups->awaits_first_answer()) return std::nullopt;
+  }
+  return ControlPeer{uid, pid, class_of(principal.role()), principal};
 }
 
 bool ControlServer::has_room_for(const ControlPeer& peer) const {

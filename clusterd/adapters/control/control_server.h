@@ -4,6 +4,7 @@
 // its request. The handler must authorize that request.
 #pragma once
 
+#include <sys/socket.h>
 #include <sys/types.h>
 
 #include <atomic>
@@ -12,11 +13,13 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "clusterd/adapters/control/client_socket.h"
+#include "clusterd/adapters/control/peer_rights.h"
 #include "clusterd/adapters/control/protocol.h"
 #include "clusterd/model/api/permission.h"
 #include "clusterd/os/descriptor.h"
@@ -59,6 +62,7 @@ struct ControlServerOptions {
   ClientId first_client{1};                 // clients are numbered upwards from here
   Duration request_timeout{10'000};         // from the connection to the last byte of the request
   Duration reply_timeout{30'000};           // for the client to read the replies that wait for it
+  MembershipLookup has_member = name_service_has_member;
 };
 
 // All handlers are called on the server's thread and must not block. They may call reply().
@@ -97,11 +101,19 @@ class ControlServer final : public Control {
     std::string message;
     bool last = false;
   };
+  // A client that is connected, but not identified yet.
+  struct Arrival {
+    ClientSocket fd;
+    ucred credentials{};
+    std::shared_ptr<GroupWatch> groups{};
+  };
   struct Connection;
 
   void run();
   void wait_and_serve();
   void accept_one();
+  void admit_identified();
+  void admit(ClientSocket fd, const ControlPeer& peer);
   void read_from(Connection& connection);
   void dispatch(Connection& connection, std::string_view body);
   void take_replies();
@@ -110,14 +122,15 @@ class ControlServer final : public Control {
   void reject(Connection& connection, ClientFault fault, const Notice& reason);
   void drop(Connection& connection, const Notice& reason);
   void close_finished();
-  [[nodiscard]] ControlPeer identify(uid_t uid, gid_t gid, pid_t pid) const;
+  [[nodiscard]] std::optional<ControlPeer> identify(const Arrival& arrival) const;
   [[nodiscard]] bool has_room_for(const ControlPeer& peer) const;
   [[nodiscard]] bool may_buffer(const Connection& connection, std::size_t more) const;
 
   const ControlServerOptions options_;
   const ControlHandlers handlers_;
   ClientSocket listener_;
-  // The next three belong to the server's thread.
+  // The next four belong to the server's thread.
+  std::vector<Arrival> arrivals_;  // each waits for one of the bounded lookups of GroupWatch
   std::map<ClientId, std::unique_ptr<Connection>> connections_;
   ClientId next_client_;
   Clock::time_point accept_after_;

@@ -62,7 +62,8 @@ std::string user_or_number(uid_t uid) {
   return user ? user->name : "uid " + std::to_string(uid);
 }
 
-// Can block for any time.
+}  // namespace
+
 bool name_service_has_member(uid_t uid, gid_t gid) {
   const auto buffer = std::make_unique_for_overwrite<char[]>(kLine);
   passwd entry{};
@@ -73,8 +74,6 @@ bool name_service_has_member(uid_t uid, gid_t gid) {
   return ::getgrouplist(entry.pw_name, entry.pw_gid, groups.data(), &count) > 0 &&
          std::count(groups.begin(), groups.begin() + count, gid) != 0;
 }
-
-}  // namespace
 
 std::string user_of(uid_t uid, pid_t process) {
   constexpr uid_t kNoLogin = static_cast<uid_t>(-1);  // the process is not part of a login session
@@ -106,8 +105,8 @@ std::set<std::string> GroupWatch::current() {
   }
   if (!answer_.valid()) {
     if (running_lookups >= kMaxLookups) return {};
-    std::packaged_task<bool()> lookup([uid = uid_, gid = gid_] {
-      const bool member = name_service_has_member(uid, gid);
+    std::packaged_task<bool()> lookup([uid = uid_, gid = gid_, has_member = has_member_] {
+      const bool member = has_member(uid, gid);
       --running_lookups;
       return member;
     });
@@ -116,7 +115,11 @@ std::set<std::string> GroupWatch::current() {
     std::thread(std::move(lookup)).detach();  // a lookup cannot be cancelled
     ++running_lookups;
   }
-  return member_ && now < deadline_ ? groups_of(uid_, gid_) : std::set<std::string>();
+  return member_ == true && now < deadline_ ? groups_of(uid_, gid_) : std::set<std::string>();
+}
+
+bool GroupWatch::awaits_first_answer() const {
+  return !member_.has_value() && answer_.valid() && std::chrono::steady_clock::now() < deadline_;
 }
 
 std::optional<gid_t> group_id(const std::string& group) {

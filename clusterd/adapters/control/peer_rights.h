@@ -17,19 +17,29 @@ namespace clusterd::control {
 // `sg GROUP -c ...`, because a process keeps its gid after its user has left the group.
 [[nodiscard]] std::set<std::string> groups_of(uid_t uid, gid_t gid);
 
-// Repeats groups_of() for a client that stays connected. For one thread at a time.
+// Returns whether the system's name service lists the user as a member of the group. It returns
+// false after any failure, and can block for any time.
+[[nodiscard]] bool name_service_has_member(uid_t uid, gid_t gid);
+using MembershipLookup = bool (*)(uid_t, gid_t);
+
+// Follows the groups of one client. A setgid program also keeps a gid that its user has lost, so
+// the name service must confirm the gid of a user that /etc/passwd lacks. For one thread at a time.
 class GroupWatch {
  public:
-  GroupWatch(uid_t uid, gid_t gid) : uid_(uid), gid_(gid) {}
+  GroupWatch(uid_t uid, gid_t gid, MembershipLookup has_member)
+      : uid_(uid), gid_(gid), has_member_(has_member) {}
 
-  // For a user that /etc/passwd lacks, this asks the name service in the background. Later calls
-  // return no group if it has denied the membership, or has not answered for 10 s. Never waits.
+  // Returns groups_of(), and asks the name service again in the background. Returns no group before
+  // its first answer, after a denial, or if it has not answered for 10 s. Never waits.
   [[nodiscard]] std::set<std::string> current();
+  // Returns whether the last result of current() was empty only because the first answer is due.
+  [[nodiscard]] bool awaits_first_answer() const;
 
  private:
   uid_t uid_;
   gid_t gid_;
-  bool member_ = true;
+  MembershipLookup has_member_;
+  std::optional<bool> member_;
   std::future<bool> answer_;
   std::chrono::steady_clock::time_point deadline_;  // of answer_
 };

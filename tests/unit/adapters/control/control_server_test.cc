@@ -37,7 +37,8 @@ struct Identity {
   gid_t gid;
 };
 constexpr Identity kRoot{0, 0};
-constexpr Identity kAdministrator{60000, 1};
+constexpr Identity kAdministrator{1, 1};
+constexpr Identity kUnlisted{60000, 1};  // neither /etc/passwd nor the name service has this uid
 constexpr Identity kUser{65534, 65534};
 
 // Changes the effective ids of the calling thread only. The C library would change all threads.
@@ -173,12 +174,15 @@ ApplyConfiguration dry_run(std::size_t bytes = 1) {
 // The daemon's ControlService on test::access_state(), with a main loop that accepts every request.
 class ServiceWithRoles {
  public:
-  // The groups with the ids 1 to 4 on every Debian system get the roles, in the order of test::Who.
-  static Identity identity_of(test::Who who) { return {60000, 1 + static_cast<gid_t>(who)}; }
+  // These users of every Debian system get the roles of their groups, in the order of test::Who.
+  static Identity identity_of(test::Who who) {
+    const uid_t id = std::array{1U, 2U, 3U, 7U}.at(static_cast<std::size_t>(who));
+    return {id, id};
+  }
 
   ServiceWithRoles() {
     REQUIRE(::chmod(folder_.path.c_str(), 0755) == 0);
-    const std::array groups{"daemon", "bin", "sys", "adm"};
+    const std::array groups{"daemon", "bin", "sys", "lp"};
     for (const auto& [who, principal] : test::access_principals()) {
       state_.config.cluster.access_groups[groups.at(static_cast<std::size_t>(who))] =
           principal.bindings.front();
@@ -298,14 +302,40 @@ TEST_CASE("control: a process loses the role of a group that its user has left")
   CHECK(removed.current_bindings().empty());
   CHECK(principal_of({1, kUser.gid}).current_bindings().size() == 1);  // its primary group
   CHECK(principal_of(kRoot).current_bindings().size() == 1);
+  CHECK(principal_of(kUnlisted).bindings.empty());  // a deleted user, or a subordinate uid
+}
 
-  const Principal deleted = principal_of(kAdministrator);  // no name service has this uid
-  CHECK(deleted.current_bindings().size() == 1);
+TEST_CASE("control: a directory user has its role only while the name service confirms it") {
+  static std::atomic<bool> is_member;
+  static std::atomic<bool> hangs;
+  is_member = hangs = true;
+  Service service(ControlReply{}, {.has_member = [](uid_t, gid_t) {
+                    hangs.wait(true);
+                    return is_member.load();
+                  }});
+  RawSocket waiting;
+  {
+    const ActingAs acting(kUnlisted);
+    REQUIRE(waiting.connect(service.path));
+  }
+  CHECK(service.ask(kUser, GetStatus{}).code == ReplyCode::done);
+  hangs = false;
+  hangs.notify_all();
+
+  service.ask(kUnlisted, GetStatus{});
+  const ControlPeer member = service.seen().peers.back();
+  CHECK(member.client_class == ClientClass::administrator);
+  CHECK(member.principal.current_bindings().size() == 1);
+
+  is_member = false;
+  service.ask(kUnlisted, GetStatus{});
+  CHECK(service.seen().peers.back().client_class == ClientClass::reader);
   const auto deadline = std::chrono::steady_clock::now() + kTimeout;
-  while (!deleted.current_bindings().empty() && std::chrono::steady_clock::now() < deadline) {
+  while (!member.principal.current_bindings().empty() &&
+         std::chrono::steady_clock::now() < deadline) {
     std::this_thread::yield();
   }
-  CHECK(deleted.current_bindings().empty());
+  CHECK(member.principal.current_bindings().empty());
 }
 
 TEST_CASE("control: only root and the group can open the admin socket") {
@@ -389,7 +419,8 @@ TEST_CASE("control: invalid messages are rejected and counted") {
 }
 
 TEST_CASE("control: the connections of one user, or of one role, do not lock others out") {
-  Service service(ControlReply{}, {.request_timeout = Duration(600'000)});
+  Service service(ControlReply{}, {.request_timeout = Duration(600'000),
+                                   .has_member = [](uid_t, gid_t) { return true; }});
   std::vector<Client> idle;
   const auto exhaust = [&](Identity who, ClientClass role) {
     const RoleLimits limits = limits_of(role);
@@ -402,7 +433,7 @@ TEST_CASE("control: the connections of one user, or of one role, do not lock oth
     CHECK_FALSE(service.connect(who));
   };
   exhaust({61000, kUser.gid}, ClientClass::reader);
-  exhaust(kAdministrator, ClientClass::administrator);
+  exhaust(kUnlisted, ClientClass::administrator);
   CHECK(service.ask(kRoot, VmCommand{}).code == ReplyCode::done);
   for (const ClientFault fault : service.seen().faults) {
     CHECK(fault == ClientFault::too_many_clients);
