@@ -221,6 +221,21 @@ std::string ascii_json(const Json& json) {
   return json.dump(-1, ' ', true, Json::error_handler_t::replace);
 }
 
+// Returns false if the record has no argument that is worth shortening.
+bool halve_longest_argument(Json& record) {
+  const auto arguments = record.find("arguments");
+  if (arguments == record.end()) return false;
+  Json* longest = nullptr;
+  std::size_t size = limits::kName;
+  for (Json& value : *arguments) {
+    if (!value.is_string() || value.get_ref<const std::string&>().size() <= size) continue;
+    longest = &value;
+    size = value.get_ref<const std::string&>().size();
+  }
+  if (longest != nullptr) *longest = sanitize_line(longest->get<std::string>(), size / 2);
+  return longest != nullptr;
+}
+
 }  // namespace
 
 Json describe(const AuditAction& action) {
@@ -273,6 +288,9 @@ std::string encode_record(Json record, std::size_t limit) {
   std::vector<std::pair<const char*, Json>> lists;
   for (const char* key : {"runs_as_root", "notices", "targets", "changes"}) {
     if (record.contains(key)) lists.emplace_back(key, std::exchange(record[key], Json::array()));
+  }
+  // A long argument, such as a reason, must not displace the target.
+  while (ascii_json(record).size() > limit / 4 * 3 && halve_longest_argument(record)) {
   }
   std::size_t used = ascii_json(record).size();
   for (auto& [key, items] : lists) {

@@ -126,6 +126,16 @@ TEST_CASE_METHOD(Trail,
   CHECK(calls == "GP");
 }
 
+TEST_CASE_METHOD(Trail, "audit: a long reason does not displace the target") {
+  std::string reason;
+  while (reason.size() < 1024) reason += "\xc3\xa9";  // JSON escapes it with six characters
+  REQUIRE(
+      begin(1, NodeCommand{.name = "n1", .kind = NodeCommandKind::drain, .reason = reason}, kBob));
+  const Json found = records({.target = "n1"});
+  REQUIRE(found.size() == 1);
+  CHECK(found[0]["arguments"]["reason"].get<std::string>().starts_with(reason.substr(0, 100)));
+}
+
 TEST_CASE_METHOD(Trail, "audit: a root script is visible, and no secret is") {
   Configuration config;
   config.vms["a"].domain.xml = Digest{1};
