@@ -1,5 +1,6 @@
 #include "clusterd/web/action_api.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -19,6 +20,7 @@ constexpr std::string_view kRenewPath = "/api/v1/renew";
 constexpr std::size_t kMaxActionBody = 4096;
 // Half of PostHandler::max_waiting. The other half remains for administrators and logins.
 constexpr std::size_t kMaxOperatorCommands = 16;
+constexpr std::ptrdiff_t kMaxCommandsPerOperator = 8;
 constexpr Duration kTaskPollInterval{100};
 
 AuditActor http_actor(const Principal& principal) {
@@ -117,10 +119,15 @@ void ActionApi::receive(const HttpPost& post, const PostHandler::Respond& respon
     ports_.audit.deny(http_actor(*principal), post_action(post), *problem);
     return respond(api_error(400, *problem));
   }
-  ports_.loop.post([=, this] {
+  ports_.loop.post([=, this, action = post_action(post)] {
+    if (!has_room_for(*principal)) {
+      const Notice cause = notice::control_too_many_commands();
+      ports_.audit.deny(http_actor(*principal), action, cause);
+      return respond(api_error(503, cause));
+    }
     const Position& position = ports_.state().position;
     submit(*principal, std::get<ControlRequest>(request),
-           {target, respond, {position.epoch, position.index}});
+           {target, respond, {position.epoch, position.index}, principal->name});
   });
 }
 
@@ -167,10 +174,14 @@ std::optional<Principal> ActionApi::authenticate(const HttpPost& post) {
   return principal;
 }
 
+bool ActionApi::has_room_for(const Principal& principal) const {
+  const auto own = std::ranges::count_if(
+      commands_, [&](const auto& command) { return command.second.user == principal.name; });
+  return principal.role() == Role::administrator ||
+         (commands_.size() < kMaxOperatorCommands && own < kMaxCommandsPerOperator);
+}
+
 void ActionApi::submit(Principal principal, ControlRequest request, Command command) {
-  if (principal.role() != Role::administrator && commands_.size() >= kMaxOperatorCommands) {
-    return command.respond(api_error(503, notice::control_too_many_commands()));
-  }
   const std::uint64_t id = next_command_++;
   commands_.emplace(id, std::move(command));
   restart_timer(id);

@@ -42,6 +42,7 @@ class ActionApi {
     ActionTarget target;
     PostHandler::Respond respond;
     OpId after;  // the last log entry before the command
+    std::string user;
     ClientId client{};
     Loop::TimerId timer = Loop::kNoTimer;
   };
@@ -53,6 +54,7 @@ class ActionApi {
   [[nodiscard]] std::optional<Principal> authenticate(const HttpPost& post);
 
   // These run on the loop.
+  [[nodiscard]] bool has_room_for(const Principal& principal) const;
   void submit(Principal principal, ControlRequest request, Command command);
   void restart_timer(std::uint64_t id);
   void on_reply(std::uint64_t id, const ControlReply& reply);

@@ -68,13 +68,18 @@ class Console final : public RequestGateway, public Audit {
     thread_.join();
   }
 
+  // The connection stays open for as long as the result exists.
+  std::unique_ptr<HttpClient> send(const std::string& path, const std::string& headers,
+                                   const std::string& body = "") {
+    auto client = std::make_unique<HttpClient>(server_->port());
+    REQUIRE(client->write("POST /api/v1" + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers +
+                          "Connection: close\r\nContent-Length: " + std::to_string(body.size()) +
+                          "\r\n\r\n" + body));
+    return client;
+  }
   HttpReply post(const std::string& path, const std::string& headers,
                  const std::string& body = "") {
-    const HttpClient client(server_->port());
-    REQUIRE(client.write("POST /api/v1" + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers +
-                         "Connection: close\r\nContent-Length: " + std::to_string(body.size()) +
-                         "\r\n\r\n" + body));
-    return parse_reply(client.read());
+    return parse_reply(send(path, headers, body)->read());
   }
   HttpReply get(const std::string& path, const std::string& headers) {
     return http_get(server_->port(), "/api/v1" + path, "Host: localhost\r\n" + headers);
@@ -96,6 +101,11 @@ class Console final : public RequestGateway, public Audit {
   ClientId submit(Principal principal, ControlRequest request, OnReply on_reply) override {
     if (const auto denial = authorize(state_, principal, request)) {
       on_reply({ReplyCode::rejected, {*denial}});
+      return {};
+    }
+    if (principal.name == ignored_user) {
+      ++ignored;
+      ignored.notify_all();
       return {};
     }
     if (const auto* vm = std::get_if<VmCommand>(&request);
@@ -124,6 +134,8 @@ class Console final : public RequestGateway, public Audit {
   credentials::AccessDirectory directory;
   std::atomic<int> minutes = 0;
   std::atomic<int> denials = 0;
+  std::string ignored_user;  // whose requests get no reply; set it before the first request
+  std::atomic<int> ignored = 0;
   std::atomic<ReplyCode> outcome = ReplyCode::done;
 
  private:
@@ -268,6 +280,19 @@ TEST_CASE("actions: the response names the new task, and an unknown result is no
     console.outcome = code;
     CHECK(console.post("/vms/own/stop", bearer("operator")).status == status);
   }
+}
+
+TEST_CASE("actions: one operator cannot block the others, and the rejection is audited") {
+  Console console;
+  console.ignored_user = "token-of-operator";
+  std::vector<std::unique_ptr<HttpClient>> waiting;
+  for (int sent = 0; sent < 8; ++sent) {
+    waiting.push_back(console.send("/vms/own/stop", bearer("operator")));
+    console.ignored.wait(sent);
+  }
+  CHECK(console.post("/vms/own/stop", bearer("operator")).status == 503);
+  CHECK(console.denials == 1);
+  CHECK(console.post("/vms/own/stop", console.log_in("operator")).status == 202);
 }
 
 TEST_CASE("actions: a session ends") {
