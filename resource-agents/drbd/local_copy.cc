@@ -130,6 +130,9 @@ Inspection LocalCopy::inspect() {
   if (found.volume == MirrorVolume::absent) return found;
   if (const auto capacity = examined_ ? volume_->capacity() : examined_.error(); capacity) {
     found.capacity = capacity.value();
+    // The operator may have withdrawn a growth.
+    const Status freed = found.capacity >= setup_.size ? volume_->abandon_draft() : ok_status();
+    if (!freed) found.problem = freed.error().message;
   } else {
     found.problem = capacity.error().message;
   }

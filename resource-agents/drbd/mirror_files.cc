@@ -6,7 +6,7 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
-#include "resource-agents/drbd/programs.h"
+#include "clusterd/os/tool.h"
 #include "resource-agents/drbd/volume.h"
 
 namespace clusterd::drbd {
@@ -37,10 +37,20 @@ std::string host_section(const std::string& mirror, const MirrorSetup& setup,
                      is_ipv6 ? "ipv6 [" + end.address + "]" : end.address, setup.port);
 }
 
+// drbdadm's errors quote the files of other resources, which may have a shared secret. Every local
+// user can read the status, so the output is discarded.
+Status run_drbdadm(std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), "drbdadm");
+  const auto ran = run_tool(std::move(arguments), Duration(30000), ToolStderr::discarded);
+  if (!ran) return ran.error();
+  if (ran.value().succeeded) return ok_status();
+  return Error{"drbdadm rejects the configuration; see `drbdadm dump`"};
+}
+
 // One conflict in drbdadm's configuration disables the handlers of every resource on the host.
 Status test_new_file(const std::string& draft, const std::string& text) {
   if (Status written = write_file(draft, text, ::fdatasync); !written) return written;
-  const auto tested = run_program({"drbdadm", "--config-to-test", draft, "sh-nop"});
+  const Status tested = run_drbdadm({"--config-to-test", draft, "sh-nop"});
   const Status removed = remove_file(draft);
   if (tested) return removed;
   return tested.error().in(
@@ -81,7 +91,7 @@ std::string resource_text(const MirrorFiles& files, const MirrorSetup& setup) {
 }
 
 Status check_handlers(const MirrorFiles& files) {
-  const auto found = run_program({"drbdadm", "sh-minor", files.mirror}, Duration(30000));
+  const Status found = run_drbdadm({"sh-minor", files.mirror});
   if (found) return ok_status();
   return found.error().in(
       "DRBD cannot call its fence-peer handler. Correct /etc/drbd.d, which needs clusterd.res");

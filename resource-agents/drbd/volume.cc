@@ -84,6 +84,11 @@ Status zero_range(const std::string& path, std::uint64_t offset, std::uint64_t e
   return zeroed ? ok_status() : zeroed.error();
 }
 
+// Zeroes the part of a volume that the resynchronization of `size` bytes does not overwrite.
+Status zero_beyond(const std::string& path, std::uint64_t size) {
+  return zero_range(path, size / kSuperblock * kSuperblock, UINT64_MAX);
+}
+
 Status erase_superblock(const BackingDevices& devices) {
   const auto device = open_device(devices.metadata, O_RDONLY);
   if (!device) return device.error();
@@ -174,6 +179,8 @@ Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
     return Error{devices_.data + " has no DRBD metadata, but may hold data. Rename or remove it"};
   }
   if (!group_.empty()) {
+    // A larger volume of an earlier mirror would expose its data when this one grows.
+    if (Status cleared = zero_beyond(devices_.data, size); !cleared) return cleared;
     const auto existing = capacity();
     return existing ? create_metadata(existing.value()) : existing.error();
   }
@@ -185,9 +192,7 @@ Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
 // The volume gets its name last, so it never exists with the metadata or data of a predecessor.
 Status CopyVolume::create_data(std::uint64_t size, bool zeroed) const {
   if (Status created = create_metadata(size); !created) return created;
-  // A resynchronization does not overwrite the space by which LVM has rounded the size up.
-  const std::uint64_t first = zeroed ? 0 : size / kSuperblock * kSuperblock;
-  if (Status cleared = zero_range(draft_, first, UINT64_MAX); !cleared) return cleared;
+  if (Status cleared = zero_beyond(draft_, zeroed ? 0 : size); !cleared) return cleared;
   return change_volumes({"lvrename", draft_, devices_.data});
 }
 
@@ -274,8 +279,10 @@ Status CopyVolume::add_volume(const std::string& path, std::uint64_t size) const
     if (Status removed = change_volumes({"lvremove", path}); !removed) return removed;
   }
   const std::lock_guard lock(allocation_mutex);
+  // The initramfs lacks clusterd's udev rule, and would interpret the guest's data.
   return change_volumes({"lvcreate", size_option(size), "--wipesignatures=n",
-                         "--name=" + path.substr(path.rfind('/') + 1), group_});
+                         "--setautoactivation=n", "--name=" + path.substr(path.rfind('/') + 1),
+                         group_});
 }
 
 Status CopyVolume::run_drbdmeta(const std::string& command) const {

@@ -123,4 +123,12 @@ TEST_CASE("A DRBD permit survives a restart, and is reported until its mirror is
   CHECK(std::filesystem::is_empty(files.directory));
 }
 
+TEST_CASE("drbd: an error of drbdadm is not quoted, because it may contain a secret") {
+  const test::TemporaryFolder folder;
+  const MirrorEnd end{.address = "hidden", .volume_group = "vg"};
+  const Status installed = install_resource_file({folder.path, "m"}, {1, 7789, 0, end, end});
+  REQUIRE_FALSE(installed.ok());
+  CHECK(installed.error().message.find("hidden") == std::string::npos);
+}
+
 }  // namespace drbd_test
