@@ -54,6 +54,13 @@ CLUSTERD_NOTICE(config_mirror_target_absent, (from, to),
 CLUSTERD_NOTICE(config_mirror_holder_needs_copy, (vm, node, mirror),
                 "{vm} may be active on {node}, which would have no copy of {mirror}. Migrate or "
                 "stop the VM first");
+CLUSTERD_NOTICE(config_mirror_copy_open, (mirror, node),
+                "a backup job or the replication from another site uses {mirror} on {node}. Wait "
+                "for the job, or drain the node");
+CLUSTERD_NOTICE(
+    config_mirror_backing_omitted, (vm, overlay, device),
+    "the disk {overlay} of {vm} is an overlay on {device}, but the domain XML does not "
+    "name that device. Add its <backingStore>, as `clusterctl config export` writes it");
 CLUSTERD_NOTICE(config_mirror_volume_fixed, (mirror, node),
                 "the copy of {mirror} on {node} is in use, so its volume group and its devices "
                 "cannot be changed. Move the copy to another node first");

@@ -78,16 +78,6 @@ bool awaits_guest_on(const ClusterState& state, const Mirror& mirror, NodeId nod
          vm->operation->migration->target.node == node && is_in_use_on(state, mirror, node);
 }
 
-// Returns the plan by which another site's data is written to the mirror, or nullptr.
-const PlanState* receiving_plan(const ClusterState& state, const Mirror& mirror) {
-  if (!mirror.vm) return nullptr;
-  for (const auto& [name, plan] : state.sites.plans) {
-    const auto member = plan.vms.find(*mirror.vm);
-    if (member != plan.vms.end() && member->second.disks != DiskRole::live) return &plan;
-  }
-  return nullptr;
-}
-
 // Returns how well the node suits as the primary of a mirror that no guest uses; higher is better.
 // `siblings` are the mirrors of its VM, which a backup must be able to open on one node.
 auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
@@ -100,18 +90,15 @@ auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
     return node == one->primary && peer != nullptr && peer->facts.is_connected() &&
            !(one->vm && state.nodes.at(node).loss);
   };
-  const bool runs_job = std::ranges::any_of(state.backups.jobs, [&](const auto& job) {
-    const auto& run = job.second.run;
-    return mirror.vm && job.second.task.vm == mirror.vm && run && run->executor.node == node;
-  });
-  const PlanState* plan = receiving_plan(state, mirror);
-  const bool receives =
-      plan != nullptr && plan->receiving_node && plan->receiving_node->node == node;
   const bool able = serves(&mirror);
   // A mirror without a VM may have a user that the cluster does not know, and cannot move.
   const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance);
-  return std::tuple(able, able && receives, able && runs_job && node == mirror.primary,
-                    std::ranges::all_of(siblings, serves), stays,
+  // A backup also needs the VM's other disks, which may be local to one node.
+  const VmState* vm = vm_of(state, mirror);
+  const bool has_other_disks = vm == nullptr || !vm->readiness.unready.contains(node);
+  return std::tuple(able, able && receives_replica_on(state, mirror, node),
+                    able && node == mirror.primary && has_job_on(state, mirror, node),
+                    std::ranges::all_of(siblings, serves), stays, able && has_other_disks,
                     able && siblings.front()->primary == node);
 }
 
@@ -124,8 +111,12 @@ void follow_holders(ClusterState& state, const std::string& name,
   // The role never moves to a stale copy. A node with a permit therefore keeps it.
   if (is_current(mirror, peer)) {
     const std::optional<NodeId> writer = writing_node(state, mirror);
+    // M5: the mirrors of a migrating VM must not continue alone on different nodes.
+    const auto can_follow = [&](const Mirror* one) {
+      return one->primary == peer || is_current(*one, peer);
+    };
     const bool moves =
-        writer ? writer == peer
+        writer ? writer == peer && std::ranges::all_of(siblings, can_follow)
                : !is_current(mirror, primary) || idle_rank(state, mirror, peer, siblings) >
                                                      idle_rank(state, mirror, primary, siblings);
     if (moves) primary = peer;

@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
@@ -122,6 +123,11 @@ class MirrorChangeChecker {
       const Notice absent = notice::node_not_synced(node_name(state_, kept));
       return error(key, notice::config_mirror_move_unsafe(from, absent));
     }
+    // DRBD would hold the I/O of a program that has the device open there.
+    if (mirror.primary == dropped && synced_member(state_, dropped) != nullptr &&
+        (has_job_on(state_, mirror, dropped) || receives_replica_on(state_, mirror, dropped))) {
+      return error(key, notice::config_mirror_copy_open(name, from));
+    }
     const auto& nodes = next_.mirrors.at(name).nodes;
     const std::string& to = nodes[nodes[0] == next_name(node_name(state_, kept)) ? 1 : 0];
     // An outdated file must not move the copy back to the host that it was rescued from.
@@ -148,6 +154,31 @@ class MirrorChangeChecker {
       new_users_[mirror] = vm.domain.uuid;
       const auto known = state_.vms.find(vm.domain.uuid);
       if (known != state_.vms.end()) check_holders(known->second, mirror);
+    }
+    check_overlays(name, vm.domain);
+  }
+
+  // libvirt would find the mirror in the overlay's header, but the role would not follow the VM.
+  void check_overlays(const std::string& name, const DomainFacts& declared) {
+    const auto known = state_.vms.find(declared.uuid);
+    const auto* used =
+        known == state_.vms.end() ? nullptr : effective_domain(state_, known->second);
+    if (used == nullptr) return;
+    const auto is_probed = [](const Need& need) {
+      return need.details.contains(need_detail::kProbedFormat);
+    };
+    for (const auto& [key, device] : used->devices) {
+      for (const std::string& source : device.reads) {
+        const std::string* mirror = mirror_at(state_.config, source);
+        if (mirror == nullptr || device.writes.empty() ||
+            mirrors_of(next_, declared.devices).contains(*mirror)) {
+          continue;
+        }
+        for (const auto& [next_key, next] : declared.devices) {
+          if (next.writes != device.writes || std::ranges::none_of(next.needs, is_probed)) continue;
+          error(*mirror, notice::config_mirror_backing_omitted(name, next.writes, source));
+        }
+      }
     }
   }
 

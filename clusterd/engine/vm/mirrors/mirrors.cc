@@ -55,6 +55,21 @@ std::optional<Notice> volume_problem(const ClusterState& state, const std::strin
   return std::nullopt;
 }
 
+// Returns the mirrors of the VM's current or last run, also as read-only disks and backing files.
+std::set<std::string> opened_mirrors(const ClusterState& state, const VmState& vm) {
+  std::set<std::string> names;
+  if (state.config.mirrors.empty()) return names;
+  const auto add = [&](const std::string& source) {
+    if (const std::string* name = mirror_at(state.config, source)) names.insert(*name);
+  };
+  std::ranges::for_each(vm.definition.disks, add);
+  for (const auto& [key, device] : vm.definition.running) {
+    add(device.source);
+    for (const auto& [detail, value] : device.details) add(value);
+  }
+  return names;
+}
+
 }  // namespace
 
 const Mirror* find_mirror(const ClusterState& state, const std::string& name) {
@@ -101,6 +116,27 @@ bool is_in_use_on(const ClusterState& state, const Mirror& mirror, NodeId node) 
          std::ranges::any_of(vm->holders, [&](const auto& one) { return one.first.node == node; });
 }
 
+const PlanState* receiving_plan(const ClusterState& state, const Mirror& mirror) {
+  if (!mirror.vm) return nullptr;
+  for (const auto& [name, plan] : state.sites.plans) {
+    const auto member = plan.vms.find(*mirror.vm);
+    if (member != plan.vms.end() && member->second.disks != DiskRole::live) return &plan;
+  }
+  return nullptr;
+}
+
+bool receives_replica_on(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const PlanState* plan = receiving_plan(state, mirror);
+  return plan != nullptr && plan->receiving_node && plan->receiving_node->node == node;
+}
+
+bool has_job_on(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  return std::ranges::any_of(state.backups.jobs, [&](const auto& job) {
+    const auto& run = job.second.run;
+    return mirror.vm && job.second.task.vm == mirror.vm && run && run->executor.node == node;
+  });
+}
+
 MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, NodeId node) {
   const MirrorDeclaration& declared = state.config.mirrors.at(name);
   const Mirror& mirror = state.mirrors.at(name);
@@ -108,9 +144,8 @@ MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, Nod
   MirrorSetup setup{declared.minor, declared.port, declared.size.value_or(0),
                     mirror_end(state, declared, node), mirror_end(state, declared, peer)};
   // DRBD refuses a copy that is smaller than the device, which may exceed the declared size. A
-  // larger
-  // one would have a part that no resynchronization overwrites, so it grows only when it is
-  // current.
+  // larger copy would have a part that no resynchronization overwrites, so a copy grows only when
+  // it is current.
   const auto& seen = mirror.copies.at(peer).observed;
   if (seen && seen->facts.size != 0 && !is_current(mirror, node)) {
     setup.size = std::max(is_current(mirror, peer) ? 0 : setup.size, seen->facts.size);
@@ -188,11 +223,7 @@ std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm
   if (const DomainFacts* domain = effective_domain(state, vm)) {
     names = mirrors_of(state.config, domain->devices);
   }
-  if (!vm.holders.empty()) {
-    for (const std::string& disk : vm.definition.disks) {
-      if (const std::string* name = mirror_at(state.config, disk)) names.insert(*name);
-    }
-  }
+  if (!vm.holders.empty()) names.merge(opened_mirrors(state, vm));
   return {names.begin(), names.end()};
 }
 
@@ -239,9 +270,8 @@ Duration promotion_timeout(const ClusterState& state, const VmState& vm) {
 }
 
 bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node) {
-  return std::ranges::all_of(vm.definition.disks, [&](const std::string& disk) {
-    const std::string* name = mirror_at(state.config, disk);
-    const Mirror* mirror = name == nullptr ? nullptr : find_mirror(state, *name);
+  return std::ranges::all_of(opened_mirrors(state, vm), [&](const std::string& name) {
+    const Mirror* mirror = find_mirror(state, name);
     return mirror == nullptr || (mirror->primary == node && mirror->copies.at(node).claim);
   });
 }

@@ -39,6 +39,16 @@ inline constexpr Duration kPromotionTimeout{60000};
 // Returns whether the mirror's VM may be active on the node.
 [[nodiscard]] bool is_in_use_on(const ClusterState& state, const Mirror& mirror, NodeId node);
 
+// Returns the plan by which another site's data is written to the mirror, or nullptr.
+[[nodiscard]] const PlanState* receiving_plan(const ClusterState& state, const Mirror& mirror);
+
+// Returns whether the node is the receiving node of that plan.
+[[nodiscard]] bool receives_replica_on(const ClusterState& state, const Mirror& mirror,
+                                       NodeId node);
+
+// Returns whether the node runs a backup job of the mirror's VM.
+[[nodiscard]] bool has_job_on(const ClusterState& state, const Mirror& mirror, NodeId node);
+
 // Returns the settings of the node's copy, which must exist.
 [[nodiscard]] MirrorSetup mirror_setup(const ClusterState& state, const std::string& name,
                                        NodeId node);
@@ -63,7 +73,7 @@ inline constexpr Duration kPromotionTimeout{60000};
 
 // ---- The mirrors of a VM ----
 
-// Returns the sorted names of the declared mirrors that the VM may be writing or starts with.
+// Returns the sorted names of the declared mirrors that the VM may have open or starts with.
 [[nodiscard]] std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm);
 
 // The start guard (M1). Blocks a start on `node`, and a migration to it, unless it has a usable
@@ -88,7 +98,7 @@ inline constexpr Duration kPromotionTimeout{60000};
 // Returns kPromotionTimeout, or zero if the VM has no mirror.
 [[nodiscard]] Duration promotion_timeout(const ClusterState& state, const VmState& vm);
 
-// Returns whether `node` is Mirror::primary of all mirrors that the VM may be writing (M5).
+// Returns whether `node` is Mirror::primary of all mirrors that the VM may have open (M5).
 [[nodiscard]] bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node);
 
 // Returns whether `node` has reported that DRBD holds the I/O of one of the VM's mirrors.

@@ -28,6 +28,7 @@ class CopyPlanner {
     // M4: a connection to a node without a disk would make any copy up to date.
     if (is_diskless() && !own_.primary && !awaits_stale_record()) return MirrorAction::disconnect;
     if (has_lost_last_copy() && !own_.is_connected()) return MirrorAction::disconnect;
+    if (awaits_unattended_peer()) return MirrorAction::disconnect;
     if (!own_.is_connected() || mirror_.primary != self_ || !copy_.claim) return {};
     // M3: DRBD copies the marked blocks only in a new generation, which a disconnection begins.
     const bool skipped_resync = own_.primary && own_.permit && own_.link == MirrorLink::connected &&
@@ -117,6 +118,12 @@ class CopyPlanner {
   // copy has its generation UUID, and DRBD would serve the guest from that copy.
   [[nodiscard]] bool has_lost_last_copy() const {
     return is_diskless() && is_current(mirror_, self_) && !is_current(mirror_, peer_);
+  }
+
+  // M4: a peer without a daemon would keep connecting after it has lost the last current copy.
+  [[nodiscard]] bool awaits_unattended_peer() const {
+    return copy_.state == CopyState::stale && !own_.primary && !own_.is_connected() &&
+           synced_member(state_, peer_) == nullptr;
   }
 
   // Returns whether the report of the failed disk is about to make this copy stale (M4).

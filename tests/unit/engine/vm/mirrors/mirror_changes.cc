@@ -189,6 +189,15 @@ TEST_CASE_METHOD(MirroredVm, "mirror changes: a move never gives up the current 
     edited().nodes = {"n2", "n3"};
     CHECK(finds(notice::config_mirror_holder_needs_copy));
   }
+  SECTION("a backup of the stopped VM reads the removed copy") {
+    builder.vm_state("a").holders.clear();
+    edited().nodes = {"n2", "n3"};
+    CHECK(is_accepted());
+    auto& job = state.backups.jobs[{}];
+    job.task.vm = id();
+    job.run.emplace().executor.node = first;
+    CHECK(finds(notice::config_mirror_copy_open));
+  }
   SECTION("both nodes change") {
     builder.node("n4");
     edited().nodes = {"n2", "n4"};
@@ -344,6 +353,19 @@ TEST_CASE("mirrored VM: a raw disk grows after its mirror, and a qcow2 image doe
   CHECK(due_changes(site.state, site.id())["size/vda"].disk_size == (format == "raw" ? gib(2) : 0));
   site.edited().size = gib(1);
   CHECK(site.finds(notice::config_mirror_never_shrinks, Severity::warning));
+}
+
+TEST_CASE("mirror changes: a declared overlay keeps the mirror that is its backing file") {
+  const auto overlay = [](const std::string& chain) {
+    return file_disk("/overlay", "<driver name='qemu' type='qcow2'/>" + chain);
+  };
+  MirroredVm bench(
+      overlay("<backingStore type='block'><format type='raw'/>"
+              "<source dev='/dev/drbd7'/></backingStore>"));
+  bench.declare('a', overlay(""));
+  CHECK(bench.rejects(notice::config_mirror_backing_omitted));
+  bench.declare('a', overlay("<backingStore/>"));  // the operator has flattened it
+  CHECK(bench.is_accepted());
 }
 
 }  // namespace mirror_changes_test

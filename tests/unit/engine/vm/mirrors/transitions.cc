@@ -211,4 +211,44 @@ TEST_CASE("A mirror without a VM keeps its primary for as long as that is connec
   CHECK(bench.mirror().primary == n2);
 }
 
+TEST_CASE("The mirrors of a VM do not follow it to a node on which one of them is stale") {
+  Mirrored bench;
+  bench.state().config.mirrors["second"] = {.nodes = {"n1", "n2"}, .minor = 2, .port = 7790};
+  bench.vm_state("web").definition.disks.insert("/dev/drbd2");
+  bench.state().mirrors["second"] = Mirror(bench.mirror());
+  follow_mirror_declarations(bench.state());
+  const bool link_fails = GENERATE(false, true);
+  if (link_fails) bench.report(n1, primary(up_to_date, unknown));
+
+  auto& holders = bench.vm_state("web").holders;
+  const auto running = holders.begin()->second;
+  holders.clear();
+  holders[{n2, bench.node_state("n2").boot}] = running;
+  bench.must(Tick{});
+  for (const auto& [name, mirror] : bench.state().mirrors) {
+    CHECK(mirror.primary == (link_fails ? n1 : n2));
+  }
+}
+
+TEST_CASE("A guest that only reads a mirror also needs its primary role") {
+  Mirrored bench;
+  VmState& vm = bench.vm_state("web");
+  vm.definition.disks.clear();
+  vm.definition.running["disk/vda"] = GENERATE(
+      DeviceSignature{"/dev/drbd1"}, DeviceSignature{"/overlay", {{"backing1", "/dev/drbd1"}}});
+  CHECK(mirrors_of(bench.state(), vm) == std::vector<std::string>{"m"});
+  CHECK(is_primary_of_all(bench.state(), vm, n1));
+  CHECK_FALSE(is_primary_of_all(bench.state(), vm, n2));
+}
+
+TEST_CASE("The mirror of a stopped VM is primary on the node that has its other disks") {
+  Mirrored bench;
+  bench.vm_state("web").holders.clear();
+  bench.must(Tick{});
+  REQUIRE(bench.mirror().primary == n1);
+  bench.vm_state("web").readiness.unready[n1] = {NeedProblem{}};
+  bench.must(Tick{});
+  CHECK(bench.mirror().primary == n2);
+}
+
 }  // namespace mirror_transitions_test
