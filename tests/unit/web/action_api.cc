@@ -105,7 +105,6 @@ class Console final : public RequestGateway, public Audit {
     }
     if (principal.name == ignored_user) {
       ++ignored;
-      ignored.notify_all();
       return {};
     }
     if (const auto* vm = std::get_if<VmCommand>(&request);
@@ -284,12 +283,16 @@ TEST_CASE("actions: the response names the new task, and an unknown result is no
 
 TEST_CASE("actions: one operator cannot block the others, and the rejection is audited") {
   Console console;
-  console.ignored_user = "token-of-operator";
+  console.ignored_user = "token token-of-operator";
   std::vector<std::unique_ptr<HttpClient>> waiting;
   for (int sent = 0; sent < 8; ++sent) {
     waiting.push_back(console.send("/vms/own/stop", bearer("operator")));
-    console.ignored.wait(sent);
   }
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
+  while (console.ignored < 8 && std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::yield();
+  }
+  REQUIRE(console.ignored == 8);
   CHECK(console.post("/vms/own/stop", bearer("operator")).status == 503);
   CHECK(console.denials == 1);
   CHECK(console.post("/vms/own/stop", console.log_in("operator")).status == 202);
