@@ -36,6 +36,8 @@ vgcreate {drbd.GROUP} {data_disk.DEVICE}
 sed -i 's/usage-count yes/usage-count no/' /etc/drbd.d/global_common.conf
 echo 'auth_tcp = "none"' >>/etc/libvirt/libvirtd.conf
 {LISTEN}
+# The first run of the agent can exceed the time that `apply` allows it.
+fence_ipmilan -o metadata >/dev/null
 (umask 077; echo $password >{configs.SECRET_FILE})
 systemctl stop libvirtd.service
 systemctl enable --no-reload libvirtd-tcp.socket corosync.service $device clusterd.service
