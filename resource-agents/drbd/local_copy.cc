@@ -69,7 +69,9 @@ Status verify_sectors(std::uint32_t minor, std::uint64_t start, std::uint64_t st
                       {Attribute::verify_stop, binary_value(stop)}});
 }
 
-Status fail_held_io(std::uint32_t minor) {
+// The handler pri-on-incon-degr could not disconnect while resume_io waits for it.
+Status fail_held_io(const Attributes& settings, std::uint32_t minor) {
+  if (Status ended = force_disconnect(settings); !ended) return ended;
   const Status detached =
       call_kernel(Operation::detach, minor, {{Attribute::force_detach, binary_value(true)}});
   return detached ? call_kernel(Operation::resume_io, minor) : detached;
@@ -173,7 +175,7 @@ Status LocalCopy::perform(MirrorAction action) {
     case MirrorAction::forbid_two_primaries:
       return set_two_primaries(settings, false);
     case MirrorAction::fail_io:
-      return state.suspended ? fail_held_io(setup_.minor) : ok_status();
+      return state.suspended ? fail_held_io(settings, setup_.minor) : ok_status();
     case MirrorAction::extend:
       return volume_->extend(setup_.size);
     case MirrorAction::resize:

@@ -91,7 +91,9 @@ const char* refusal(const DrbdEnd& end, const DrbdEnd& peer) {
 // Must follow each change of state.
 void apply_state(DrbdEnd& end) {
   const bool has_data = !end.primary || end.disk == up_to_date || end.peer_disk == up_to_date;
-  if (std::exchange(end.had_data, has_data) && !has_data && end.fencing) end.awaits_data = true;
+  if (std::exchange(end.had_data, has_data) && !has_data && end.fencing) {
+    end.awaits_data = end.owes_disconnect = true;
+  }
   if (!end.has_disk()) return;
   DrbdMetadata& metadata = end.metadata();
   metadata.disk = std::min(end.disk, consistent);
@@ -199,6 +201,7 @@ void SimDrbd::advance() {
     if (!end.up) continue;
     const SimHost& host = env_.sim.world.host(id);
     if (!host.powered || host.frozen) continue;
+    if (std::exchange(end.owes_disconnect, false)) disconnect(end, true);
     if (end.is_connected()) {
       advance_connected(end);
     } else {
@@ -218,6 +221,7 @@ void SimDrbd::advance_unconnected(DrbdEnd& end) {
   if (end.handler == waiting && end.permit) end.handler = permitted;
   if (end.link != MirrorLink::connecting || env_.sim.queue.now() < end.next_attempt) return;
   DrbdEnd& peer = ends.at(end.peer);
+  if (peer.owes_disconnect) return;
   if (peer.link == MirrorLink::connecting && peer.peer == end.id && env_.reaches(end.id, peer.id)) {
     shake_hands(end, peer);
   }

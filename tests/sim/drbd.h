@@ -74,6 +74,7 @@ struct DrbdDevice {
   bool awaits_fence = false;  // each of these two suspends all I/O
   bool awaits_data = false;
   bool had_data = true;          // false while it is primary and knows no disk that is up to date
+  bool owes_disconnect = false;  // the handler pri-on-incon-degr has been called
   bool owes_generation = false;  // a new one begins when I/O resumes without the peer
   bool two_primaries = false;
   bool discards = false;

@@ -68,6 +68,30 @@ def link_and_disk(lab):
     lab.wait_write()
 
 
+def stale_generation(lab):
+    """The guest's disk fails while no daemon runs, and DRBD would mistake the stale copy for it."""
+    (home, other), boots = lab.pair, lab.records.boots()
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    lab.cluster.each_node(lambda name: lab.cluster.node(name).shell("systemctl stop clusterd"))
+    # A link that fails in the last instant of a resynchronization leaves these UUIDs.
+    generation = home.shell(f"drbdadm get-gi {MIRROR}").split(":")[0]
+    other.shell(f"drbdadm detach {MIRROR}; drbdmeta --force {MINOR} v08"
+                f" /dev/{drbd.GROUP}/{lab.volume_name}+meta flex-external set-gi {generation};"
+                f" drbdadm attach {MIRROR}")
+    expect("WFConnection" in drbd.state(home, MINOR) and "WFConnection" in drbd.state(other, MINOR),
+           "both nodes wait for the link")
+    home.data_disk.fail()
+    lab.wait(lambda: "ds:Diskless" in drbd.state(home, MINOR), "DRBD has detached the disk")
+    lab.cluster.heal()
+    expect_held(lab)
+    expect("StandAlone" in drbd.state(home, MINOR), "the guest's node has disconnected")
+    home.data_disk.repair()
+    lab.cluster.each_node(lambda name: lab.cluster.node(name).shell("systemctl start clusterd"))
+    lab.wait_write()
+    expect(lab.records.boots() == boots, "the guest has kept running")
+
+
 def replaced_disk(lab):
     """The disk of the other host fails, and is replaced with an empty one."""
     (_, other), boots = lab.pair, lab.records.boots()
@@ -109,5 +133,5 @@ def isolate(lab, links):
 
 
 if __name__ == "__main__":
-    run_cases(storage_link, held_writes, local_disk, link_and_disk, replaced_disk, cluster_links,
-              all_links)
+    run_cases(storage_link, held_writes, local_disk, link_and_disk, stale_generation,
+              replaced_disk, cluster_links, all_links)

@@ -28,7 +28,7 @@ class CopyPlanner {
     // M4: a connection to a node without a disk would make any copy up to date.
     if (is_diskless() && !own_.primary && !awaits_stale_record()) return MirrorAction::disconnect;
     if (has_lost_last_copy() && !own_.is_connected()) return MirrorAction::disconnect;
-    if (awaits_unattended_peer()) return MirrorAction::disconnect;
+    if (both_are_targets()) return MirrorAction::disconnect;
     if (!own_.is_connected() || mirror_.primary != self_ || !copy_.claim) return {};
     // M3: DRBD copies the marked blocks only in a new generation, which a disconnection begins.
     const bool skipped_resync = own_.primary && own_.permit && own_.link == MirrorLink::connected &&
@@ -115,15 +115,17 @@ class CopyPlanner {
   [[nodiscard]] bool is_adopted() const { return !setup_.local.device.empty(); }
 
   // M4: such a node must not connect. If it has missed the end of a resynchronization, the stale
-  // copy has its generation UUID, and DRBD would serve the guest from that copy.
+  // copy has its generation UUID, and DRBD would serve the guest from that copy. DRBD's
+  // handler has already disconnected it, unless that has failed.
   [[nodiscard]] bool has_lost_last_copy() const {
     return is_diskless() && is_current(mirror_, self_) && !is_current(mirror_, peer_);
   }
 
-  // M4: a peer without a daemon would keep connecting after it has lost the last current copy.
-  [[nodiscard]] bool awaits_unattended_peer() const {
-    return copy_.state == CopyState::stale && !own_.primary && !own_.is_connected() &&
-           synced_member(state_, peer_) == nullptr;
+  // If a primary attaches its disk just as it connects, the two nodes can compare different
+  // generations. Each then waits for the other's data, and the guest hangs until they reconnect.
+  [[nodiscard]] bool both_are_targets() const {
+    return copy_.state == CopyState::current && own_.link == MirrorLink::sync_target &&
+           other_ != nullptr && other_->link == MirrorLink::sync_target;
   }
 
   // Returns whether the report of the failed disk is about to make this copy stale (M4).
@@ -155,9 +157,10 @@ class CopyPlanner {
   }
 
   [[nodiscard]] bool may_connect() const {
-    if (other_ == nullptr || copy_.is_isolated() || mirror_.copies.at(peer_).is_isolated())
-      return false;
-    if (has_lost_last_copy()) return false;
+    if (copy_.is_isolated() || mirror_.copies.at(peer_).is_isolated()) return false;
+    // M4: a guest that runs on the peer's copy does not depend on the peer's daemon.
+    if (own_.primary && copy_.claim && copy_.state == CopyState::stale) return true;
+    if (other_ == nullptr || has_lost_last_copy()) return false;
     if (own_.primary) return copy_.claim || mirror_.phase == MirrorPhase::undecided;
     if (is_diskless() || (other_->disk == MirrorDisk::diskless && !other_->primary)) return false;
     switch (mirror_.phase) {

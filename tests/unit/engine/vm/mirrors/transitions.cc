@@ -142,6 +142,32 @@ TEST_CASE("A connection to the former node does not make the moved copy of a mir
   CHECK(bench.mirror().phase == MirrorPhase::alone);
 }
 
+TEST_CASE("A primary that has lost the only current copy of a mirror stays disconnected") {
+  Alone bench;
+  bench.report(n2, secondary(up_to_date, unknown));
+  MirrorFacts lost = primary(diskless, outdated);
+  CHECK_FALSE(bench.would(n1, MirrorAction::connect, lost));
+  lost.link = MirrorLink::connecting;
+  CHECK(bench.would(n1, MirrorAction::disconnect, lost));
+}
+
+TEST_CASE("The current copy of a mirror reconnects if each node awaits the data of the other") {
+  Mirrored bench;
+  bench.report(n1, primary(diskless));
+  MirrorFacts attached = primary(inconsistent);
+  MirrorFacts current = secondary(outdated);
+  attached.link = MirrorLink::sync_source;
+  current.link = MirrorLink::sync_target;
+  bench.report(n1, attached);
+  CHECK_FALSE(bench.would(n2, MirrorAction::disconnect, current));
+  attached.link = MirrorLink::sync_target;
+  bench.report(n1, attached);
+  bench.report(n2, current);
+  CHECK(bench.would(n2, MirrorAction::disconnect, current));
+  CHECK_FALSE(bench.would(n1, MirrorAction::disconnect, attached));
+  CHECK(bench.would(n2, MirrorAction::connect, secondary(outdated, unknown)));
+}
+
 TEST_CASE("A rebooted copy of a mirror does not connect to a primary that holds writes") {
   Mirrored bench;
   bench.report(n1, primary());
