@@ -83,8 +83,11 @@ def hand_over(lab):
     lab.ctl("vm", "stop", VM)
     lab.records.forget(WRITER)
     cluster.each_node(lambda name: cluster.node(name).shell(
-        "systemctl disable --now clusterd clusterd-watchdog clusterd-heartbeat; drbdsetup down all;"
-        " rm /etc/libvirt/hooks/qemu.d/clusterd; systemctl start pacemaker"))
+        "systemctl disable --now clusterd clusterd-watchdog clusterd-heartbeat;"
+        " rm /etc/libvirt/hooks/qemu.d/clusterd"))
+    # The secondary goes down last, so that the primary does not wait for a permit.
+    for node in sorted(cluster.nodes.values(), key=lambda one: not is_primary(one, mirrors.MINOR)):
+        node.shell(f"drbdsetup down {lab.name}; systemctl start pacemaker")
     drbd.create_resource(cluster, RESOURCE, MINOR, mirrors.SIZE >> 20, FENCING)
     cluster.node("n1").shell(f"dd if={mirrors.IMAGE} of=/dev/drbd{MINOR} conv=fsync")
     lab.share(f"domains/{VM}.xml", sector_guest.domain_xml(f"/dev/drbd{MINOR}"))
@@ -104,8 +107,12 @@ def with_pacemaker(lab):
                 node.shell(f"vgchange -ay {drbd.GROUP}; systemctl start pacemaker")
         lab.wait(lambda: is_promotable(nodes[0]), "Pacemaker could promote either copy")
         pacemaker_lab.settle(lab.cluster)
-        other, home = sorted(nodes, key=lambda node: "ro:Primary" in drbd.state(node, MINOR))
+        other, home = sorted(nodes, key=lambda node: is_primary(node, MINOR))
         yield measure(lab, home, other)
+
+
+def is_primary(node, minor):
+    return "ro:Primary" in drbd.state(node, minor)
 
 
 def is_promotable(node):
