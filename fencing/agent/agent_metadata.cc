@@ -16,8 +16,9 @@ Result<std::string> agent_metadata(const std::string& agent) {
     if (check_device_files({agent}, agent_search_path(""), ::geteuid())) return program.error();
     return Error{program.error().message + "; run `apt install fence-agents` on every node"};
   }
-  auto run = run_tool({program.value(), "-o", "metadata"}, Duration(10'000), ToolStderr::discarded);
-  if (run && run.value().succeeded) return std::move(run).value().output;
+  auto run = run_tool({program.value(), "-o", "metadata"}, Duration(30'000), ToolStderr::discarded);
+  if (!run) return run.error().in("cannot read the metadata of agent " + agent);
+  if (run.value().succeeded) return std::move(run).value().output;
   return Error{fmt::format("agent {0} returned no metadata; check `{0} -o metadata`", agent)};
 }
 

@@ -8,7 +8,7 @@
 namespace clusterd::agent {
 
 // Returns the output of `AGENT -o metadata`: XML, possibly surrounded by Python warnings. Blocks
-// for up to ten seconds, so the daemon must not call it. Fails if the agent is missing or fails.
+// for up to 30 seconds, so the daemon must not call it. Fails if the agent is missing or fails.
 [[nodiscard]] Result<std::string> agent_metadata(const std::string& agent);
 
 }  // namespace clusterd::agent
