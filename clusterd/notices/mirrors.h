@@ -35,7 +35,8 @@ CLUSTERD_NOTICE(mirror_action_failed, (mirror, node, action, error),
                 "the action `{action}` on the copy of {mirror} on {node} has failed: {error}");
 CLUSTERD_NOTICE(mirror_connection_refused, (mirror, node),
                 "DRBD keeps refusing the connection of {mirror} on {node}. The kernel log gives "
-                "the reason. If the stale copy has unrelated data, run `clusterctl mirror resync`");
+                "the reason. If DRBD rejects the data of the stale copy, and you do not need it, "
+                "run `clusterctl mirror resync`");
 CLUSTERD_NOTICE(mirror_disk_failed, (mirror, node),
                 "the disk with the copy of {mirror} on {node} is detached. If it has failed, "
                 "replace it, or run `clusterctl mirror move`");

@@ -34,6 +34,15 @@ bool is_sound(const SimDrbd& drbd, const DrbdEnd& end) {
          drbd.is_complete(*end.volume);
 }
 
+// Returns whether the primary has missed the end of a resynchronization, after which its peer has
+// begun a generation without writing to it. DRBD then finds that peer newer (M6).
+bool is_overtaken(const DrbdEnd& end, const DrbdEnd& peer) {
+  if (!end.primary || !end.has_disk() || !peer.has_disk()) return false;
+  const DrbdUuids& own = end.metadata().uuids;
+  return own.bitmap != 0 && own.current == peer.metadata().uuids.bitmap &&
+         peer.metadata().out_of_sync.none();
+}
+
 }  // namespace
 
 bool draws_mirrors(std::uint64_t seed) {
@@ -277,10 +286,11 @@ void MirrorWorkload::unblock() {
   for (const auto& [name, mirror] : state.mirrors) {
     const SimDrbd& drbd = mirrors_.at(name).drbd;
     for (const auto& [id, copy] : mirror.copies) {
-      // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
       const DrbdEnd& end = drbd.ends.at(id);
-      if (!end.primary || !end.awaits_data) continue;
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
+      if (is_overtaken(end, peer)) attended_.insert(name);
+      // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
+      if (!end.primary || !end.awaits_data) continue;
       const bool can_reconnect =
           is_usable(state, mirror, peer.id) && (end.has_disk() || end.exposed == peer.exposed);
       if (can_reconnect) continue;
