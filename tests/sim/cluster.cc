@@ -496,7 +496,7 @@ std::string SimCluster::unsettled() const {
     if (leaves) return name_of(id) + " has not left a drained node yet";
     const bool wanted = is_wanted(vm);
     const std::size_t copies = env_.world.active_on(id).size();
-    if (wanted && copies == 0) return name_of(id) + " does not run: " + render(vm.failures.reason);
+    if (wanted && copies == 0) return name_of(id) + " does not run";
     // A deleted VM is no longer managed and may keep running.
     const bool unwanted = !vm.tombstone && required_state(vm) == DesiredState::stopped;
     if (unwanted && copies != 0) return name_of(id) + " runs";
@@ -578,12 +578,15 @@ std::string SimCluster::describe() const {
   }
   const SimNode* best = authority();
   if (best == nullptr) return text + "no node is active in a committed view\n";
-  for (const auto& [id, vm] : best->state().vms) {
+  const ClusterState& state = best->state();
+  VmOutlook outlook(state, state.time);
+  for (const auto& [id, vm] : state.vms) {
     text += name_of(id) + ":";
     for (const auto& [host, observed] : vm.holders) text += " held by " + name_of(host.node);
     for (const NodeId on : env_.world.active_on(id)) text += " active on " + name_of(on);
     if (vm.operation) text += " operation " + vm.operation->id.str();
-    if (vm.failures.reason) text += " (" + render(vm.failures.reason) + ")";
+    const auto reason = report_vm(state, best->local(), id, outlook, state.time).reason;
+    if (reason) text += " (" + render(reason) + ")";
     text += "\n";
   }
   return text;

@@ -183,6 +183,9 @@ void check_readiness(SimCluster& cluster, Prng& prng) {
   if (!host || !should_run(vm) || vm.operation) return;
   // If a drain is waiting for capacity, the restarted VM could be left without a node.
   if (!plan_relocations(authority->state(), authority->cluster_time()).relocations.empty()) return;
+  // A VM that leaves a node in degraded mode frees no room there, so its restart preempts another.
+  const NodeCapacity capacity = capacity_of(authority->state(), host->node);
+  if (capacity.memory_used > capacity.memory) return;
   const Needs needs = needs_of(authority->state(), vm);
   const bool has_disk =
       std::ranges::any_of(needs, [](const auto& need) { return needs_same_storage(need.second); });
