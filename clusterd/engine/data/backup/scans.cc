@@ -61,18 +61,20 @@ void record_vm_scan(ClusterState& state, const BackupJob& job, const VmId& vm,
     lost = std::min(lost, promised - std::min(promised, found.count.own));
   }
   // Another job may have replaced or deleted the expected point while the scan was running.
-  if (!found.missing.empty() && found.missing == relied_point(record, name)) {
+  const bool is_gone = !found.missing.empty() && found.missing == relied_point(record, name);
+  if (is_gone && member == &VmBackups::points) {
+    fall_back_to(state, record, found.remaining);
+  } else if (is_gone) {
+    // Without the mark of the last copy, the next one transfers all points that are missing.
+    record.copy.success.reset();
+    record.newest_copy.clear();
+  }
+  // The points that the other site makes of a VM may displace the last one from here.
+  if (is_gone && !is_away(state, vm)) {
     known.missing = found.missing;
     lost = std::max(lost, 1U);
     ++losses.newest;
     losses.vms.insert(losses.vms.begin(), vm);
-    if (member == &VmBackups::points) {
-      fall_back_to(state, record, found.remaining);
-    } else {
-      // Without the mark of the last copy, the next one transfers all points that are missing.
-      record.copy.success.reset();
-      record.newest_copy.clear();
-    }
   } else if (lost > 0) {
     losses.vms.push_back(vm);
   }
@@ -93,8 +95,7 @@ void prepare_scan(const ClusterState& state, const BackupJob& job, RunBackupJob&
   for (const auto& [vm, record] : state.backups.vms) {
     const KnownMember member = known_member(state, vm, name);
     if (member == nullptr) continue;
-    // The points that the other site makes of a VM may displace the last one from here.
-    request.expected[vm] = {is_away(state, vm) ? std::string() : relied_point(record, name),
+    request.expected[vm] = {relied_point(record, name),
                             (record.*member).value_or(KnownPoints{}).count.until};
   }
   const auto record = state.backups.repositories.find(name);
