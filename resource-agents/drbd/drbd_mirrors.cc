@@ -111,7 +111,7 @@ struct DrbdMirrors::Shared : std::enable_shared_from_this<Shared> {
       lock.unlock();
       if (request) local.use(request->setup);
       const Status result = action    ? local.perform(*action)
-                            : request ? local.supervise_handler()
+                            : request ? local.supervise()
                                       : ok_status();
       const bool is_removed = action == MirrorAction::remove && result;
       const Inspection inspection = request && !is_removed ? local.inspect() : Inspection{};

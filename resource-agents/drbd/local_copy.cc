@@ -56,6 +56,10 @@ Status force_disconnect(const Attributes& settings) {
                            {{Attribute::force_disconnect, binary_value(true)}});
 }
 
+Status force_detach(std::uint32_t minor) {
+  return call_kernel(Operation::detach, minor, {{Attribute::force_detach, binary_value(true)}});
+}
+
 Status set_two_primaries(const Attributes& settings, bool allowed) {
   if (allowed && !has_connection(settings)) return Error{"the peer is not connected"};
   return change_connection(Operation::net_options, settings,
@@ -72,8 +76,7 @@ Status verify_sectors(std::uint32_t minor, std::uint64_t start, std::uint64_t st
 // The handler pri-on-incon-degr could not disconnect while resume_io waits for it.
 Status fail_held_io(const Attributes& settings, std::uint32_t minor) {
   if (Status ended = force_disconnect(settings); !ended) return ended;
-  const Status detached =
-      call_kernel(Operation::detach, minor, {{Attribute::force_detach, binary_value(true)}});
+  const Status detached = force_detach(minor);
   return detached ? call_kernel(Operation::resume_io, minor) : detached;
 }
 
@@ -127,6 +130,7 @@ Inspection LocalCopy::inspect() {
     examined_ = volume_->examine();
     examine_at_ = Clock::now() + kRetryInterval;
   }
+  if (!probed_ && has_disk(settings)) found.problem = probed_.error().message;
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
   if (found.volume == MirrorVolume::absent) return found;
@@ -197,12 +201,33 @@ Status LocalCopy::perform(MirrorAction action) {
   return remove();
 }
 
-Status LocalCopy::supervise_handler() {
+Status LocalCopy::supervise() {
   if (Clock::now() >= check_handlers_at_ && path_exists(files_.resource())) {
     handlers_ = check_handlers(files_);
     check_handlers_at_ = Clock::now() + (handlers_ ? kHandlerInterval : kRetryInterval);
   }
+  if (Clock::now() >= probe_at_) {
+    probed_ = probe_disk();
+    probe_at_ = Clock::now() + kRetryInterval;
+  }
   return revive_handler();
+}
+
+// DRBD notices a failed disk only when it uses it, so an idle copy would remain current (M4).
+Status LocalCopy::probe_disk() const {
+  const auto device = read_device();
+  if (!device) return ok_status();  // inspect() reports this
+  const Attributes& settings = device.value().settings;
+  if (!has_disk(settings) || !is_configured(settings)) return ok_status();
+  const auto readable = volume_->is_readable();
+  if (!readable) return readable.error();
+  if (readable.value()) return ok_status();
+  // The only good copy stays attached, because the guest may still reach its data.
+  const auto after = read_device();
+  if (!after || after.value().state.peer_disk != MirrorDisk::up_to_date) {
+    return Error{"cannot read " + volume_->devices().metadata + ", so its disk may have failed"};
+  }
+  return force_detach(setup_.minor);
 }
 
 // DRBD calls the handler whenever a primary gives up a connection, or an attempt to connect.

@@ -42,8 +42,9 @@ class LocalCopy {
   [[nodiscard]] Status perform(MirrorAction action);
 
   // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
-  // been held despite the permit. Call this periodically, between actions.
-  [[nodiscard]] Status supervise_handler();
+  // been held despite the permit. Detaches a disk that has failed while it was idle. Call this
+  // periodically, between actions.
+  [[nodiscard]] Status supervise();
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -52,6 +53,7 @@ class LocalCopy {
     MirrorFacts state{};
   };
 
+  [[nodiscard]] Status probe_disk() const;
   [[nodiscard]] Status revive_handler();
   [[nodiscard]] Status load_module();
   [[nodiscard]] Result<Device> read_device() const;
@@ -77,6 +79,8 @@ class LocalCopy {
   Clock::time_point load_at_;
   Status handlers_ = ok_status();
   Clock::time_point check_handlers_at_;
+  Status probed_ = ok_status();
+  Clock::time_point probe_at_;
   std::optional<Clock::time_point> held_since_;
   bool is_stopping_ = false;  // the running verification will end early
 };

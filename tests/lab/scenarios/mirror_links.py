@@ -14,6 +14,8 @@ from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.sector_guest import WRITER  # noqa: E402
 from clusterlab.topology import LINKS, RING_LINKS  # noqa: E402
 
+SECOND = "second"  # an idle mirror on the same disks, like the cloud-init disk of `vm create`
+
 
 def storage_link(lab):
     """The storage link is cut, and the guest continues on one copy."""
@@ -48,10 +50,13 @@ def held_writes(lab):
 def local_disk(lab):
     """The disk below the guest fails, and later returns with its old content."""
     home, boots = lab.home, lab.records.boots()
+    declare_second(lab)
     home.data_disk.fail()
     lab.wait_alone(stale=home)
+    lab.wait_alarm("alarm_mirror_degraded", mirror=SECOND)
     home.data_disk.repair()
-    lab.wait_state("healthy")
+    for name in (MIRROR, SECOND):
+        lab.wait_state("healthy", name)
     expect(lab.home is home and lab.records.boots() == boots, "the guest has kept running")
 
 
@@ -69,39 +74,54 @@ def link_and_disk(lab):
 
 
 def stale_generation(lab):
-    """The guest's disk fails while no daemon runs, and DRBD would mistake the stale copy for it."""
+    """A disk with two mirrors fails while no daemon runs, and DRBD would trust the stale copies."""
     (home, other), boots = lab.pair, lab.records.boots()
+    minors = {MIRROR: MINOR, SECOND: MINOR + 1}
+    declare_second(lab)
     lab.cut(drbd.STORAGE_LINK)
     lab.wait_alone(stale=other)
+    write_second = f"dd if=/dev/zero of=/dev/drbd{minors[SECOND]} count=1 oflag=direct"
+    home.shell(write_second)
     lab.cluster.each_node(lambda name: lab.cluster.node(name).shell("systemctl stop clusterd"))
     # A link that fails in the last instant of a resynchronization leaves these UUIDs.
-    generation = home.shell(f"drbdadm get-gi {MIRROR}").split(":")[0]
-    other.shell(f"drbdadm detach {MIRROR}; drbdmeta --force {MINOR} v08"
-                f" /dev/{drbd.GROUP}/{lab.volume_name}+meta flex-external set-gi {generation};"
-                f" drbdadm attach {MIRROR}")
-    expect("WFConnection" in drbd.state(home, MINOR) and "WFConnection" in drbd.state(other, MINOR),
+    for name, minor in minors.items():
+        generation = home.shell(f"drbdadm get-gi {name}").split(":")[0]
+        other.shell(f"drbdadm detach {name}; drbdmeta --force {minor} v08"
+                    f" /dev/{drbd.GROUP}/clusterd_{name}+meta flex-external set-gi {generation};"
+                    f" drbdadm attach {name}")
+
+    def all_show(node, state):
+        return all(state in drbd.state(node, minor) for minor in minors.values())
+
+    expect(all_show(home, "WFConnection") and all_show(other, "WFConnection"),
            "both nodes wait for the link")
+    home.shell(f"(while {write_second}; do sleep 0.1; done) >/dev/null 2>&1 & echo $! >writer.pid")
     home.data_disk.fail()
-    lab.wait(lambda: "ds:Diskless" in drbd.state(home, MINOR), "DRBD has detached the disk")
+    lab.wait(lambda: all_show(home, "ds:Diskless"), "DRBD has detached the disks")
     lab.cluster.heal()
     expect_held(lab)
-    expect("StandAlone" in drbd.state(home, MINOR), "the guest's node has disconnected")
+    expect(all_show(home, "StandAlone"), "the guest's node has disconnected both mirrors")
+    home.shell("kill $(cat writer.pid)")
     home.data_disk.repair()
     lab.cluster.each_node(lambda name: lab.cluster.node(name).shell("systemctl start clusterd"))
     lab.wait_write()
+    lab.wait_state("healthy", SECOND)
     expect(lab.records.boots() == boots, "the guest has kept running")
 
 
 def replaced_disk(lab):
     """The disk of the other host fails, and is replaced with an empty one."""
     (_, other), boots = lab.pair, lab.records.boots()
+    declare_second(lab)
     other.data_disk.fail()
     lab.wait_alone(stale=other)
+    lab.wait_alarm("alarm_mirror_degraded", mirror=SECOND)
     other.data_disk.replace()
     other.data_disk.repair()
     other.shell(f"dmsetup remove --retry /dev/mapper/{drbd.GROUP}-*;"
                 f" vgcreate {drbd.GROUP} {data_disk.DEVICE}")
-    lab.wait_state("healthy")
+    for name in (MIRROR, SECOND):
+        lab.wait_state("healthy", name)
     expect(lab.records.boots() == boots, "the guest has kept running")
 
 
@@ -113,6 +133,13 @@ def cluster_links(lab):
 def all_links(lab):
     """All links between the hosts are cut, and the VM's host loses quorum."""
     isolate(lab, LINKS)
+
+
+def declare_second(lab):
+    """Makes SECOND healthy. It is created with its primary on the VM's node."""
+    if not lab.mirror(SECOND):
+        lab.declare_mirror(SECOND, MINOR + 1, size=4 << 20, nodes=[node.name for node in lab.pair])
+    lab.wait_state("healthy", SECOND)
 
 
 def expect_held(lab):
