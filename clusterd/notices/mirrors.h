@@ -57,9 +57,9 @@ CLUSTERD_NOTICE(mirror_split_brain, (mirror),
                 "mirror accept {mirror} NODE`");
 CLUSTERD_NOTICE(
     mirror_copy_diverged, (mirror, node),
-    "the copy of {mirror} on {node} may have writes that the current copy lacks, so it "
-    "stays disconnected. Discard it with `clusterctl mirror resync {mirror} {node}`, or "
-    "stop the VM and choose it with `clusterctl mirror accept {mirror} {node}`");
+    "the copy of {mirror} on {node} stays disconnected, because it may have writes of its own or "
+    "is left over from a move. Discard it with `clusterctl mirror resync {mirror} {node}`. Only if "
+    "it has the better data, stop the VM and run `clusterctl mirror accept {mirror} {node}`");
 
 // History events and the results of tasks.
 CLUSTERD_NOTICE(mirror_became_stale, (mirror, node), "The copy of {mirror} on {node} is now stale");

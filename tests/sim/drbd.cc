@@ -13,6 +13,8 @@ using enum MirrorDisk;
 // A direction is positive if the first of two ends is the source, and 0 if nothing is copied.
 constexpr int kByBitmap = 1;
 constexpr int kFull = 2;
+// UUID_NEW_BM_OFFSET, which each start of a resynchronization adds to the source's bitmap UUID.
+constexpr std::uint64_t kSyncOffset = 1ULL << 48;
 
 bool is_known_outdated(MirrorDisk disk) {
   return disk == inconsistent || disk == outdated;
@@ -20,6 +22,12 @@ bool is_known_outdated(MirrorDisk disk) {
 
 bool is_in_history(const DrbdUuids& uuids, std::uint64_t uuid) {
   return std::ranges::count(uuids.history, uuid) != 0;
+}
+
+// Returns whether the bitmap counts from that generation. DRBD also assumes so if a
+// resynchronization has begun since (rules 51 and 71), although its target may be a third copy.
+bool has_bitmap_for(const DrbdUuids& uuids, std::uint64_t uuid) {
+  return uuids.bitmap == uuid || (uuids.history[0] == uuid && uuids.bitmap == uuid + kSyncOffset);
 }
 
 // Returns the direction for two copies of one generation, or nullopt for a split brain.
@@ -40,9 +48,9 @@ std::optional<int> compare_generations(const DrbdEnd& a, const DrbdEnd& b) {
   if (ours.current == DrbdUuids::kJustCreated) return ours.current == theirs.current ? 0 : -kFull;
   if (theirs.current == DrbdUuids::kJustCreated) return kFull;
   if (ours.current == theirs.current) return compare_roles(a, b);
-  if (ours.current == theirs.bitmap) return -kByBitmap;
+  if (has_bitmap_for(theirs, ours.current)) return -kByBitmap;
   if (is_in_history(theirs, ours.current)) return -kFull;
-  if (theirs.current == ours.bitmap) return kByBitmap;
+  if (has_bitmap_for(ours, theirs.current)) return kByBitmap;
   if (is_in_history(ours, theirs.current)) return kFull;
   return std::nullopt;
 }
@@ -307,7 +315,9 @@ void SimDrbd::begin_resync(DrbdEnd& source, DrbdEnd& target, bool full) {
   DrbdMetadata& to = target.metadata();
   if (full) from.out_of_sync.set();
   to.out_of_sync = from.out_of_sync |= to.out_of_sync;
-  from.uuids.replace_bitmap(++last_id_);
+  const std::uint64_t previous = from.uuids.bitmap;
+  from.uuids.replace_bitmap(previous > DrbdUuids::kJustCreated ? previous + drbd::kSyncOffset
+                                                               : ++last_id_);
   to.uuids.current = from.uuids.bitmap;
   to.uuids.bitmap = 0;
   source.link = MirrorLink::sync_source;

@@ -249,12 +249,13 @@ void MirrorWorkload::command(const Target& target, Prng& prng) {
   command_mirror(cluster_, target.via, kind, target.name, target.end.id);
 }
 
-// Grows the mirror, or moves this copy of all mirrors of its VM.
+// Grows the mirror, or moves this copy of all mirrors of its VM, and may soon move it back.
 void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
   if (!cluster_.node(target.via).running()) return;
   const ClusterState& state = cluster_.node(target.via).state();
   if (!state.mirrors.contains(target.name)) return;
   ApplyConfiguration change{.base = state.config.version};
+  ApplyConfiguration undo;
   const auto& nodes = state.config.mirrors.at(target.name).nodes;
   const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700);
   for (const auto& [name, declared] : state.config.mirrors) {
@@ -264,11 +265,18 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
       if (given_up_.try_emplace(name, target.end.id).first->second != target.end.id) return;
       std::ranges::replace(mirror.nodes, name_of(target.end.id), name_of(target.via));
       attended_.insert(name);
+      undo.upsert.mirrors[name] = declared;
     } else {
       *mirror.size += kSimMirrorSize;
     }
   }
   cluster_.send(target.via, std::move(change));
+  if (!moves || prng.chance(500)) return;
+  later(between(prng, seconds(1), mirrors_.env.resync_time), [this, target, undo]() mutable {
+    if (!cluster_.node(target.via).running()) return;
+    undo.base = cluster_.node(target.via).state().config.version;
+    cluster_.send(target.via, std::move(undo));
+  });
 }
 
 void MirrorWorkload::quiet() {

@@ -13,6 +13,22 @@ from clusterlab.mirrors import MINOR, MIRROR, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
 
+def move_back(lab):
+    """A copy moves back before the new one is complete, and the former volume is not trusted."""
+    (home, old), new = lab.pair, lab.cluster.node("n3")
+    # The nodes exchange these settings when they connect.
+    home.shell(f"drbdsetup disk-options {MINOR} --c-plan-ahead=0 --resync-rate=80k")
+    lab.ctl("mirror", "move", MIRROR, old.name, new.name, "--yes")
+    lab.wait(lambda: (lab.mirror().get("resync") or {}).get("done", 0) > 1 << 20,
+             "the new copy has the blocks that the guest has written since the move")
+    lab.ctl("mirror", "move", MIRROR, new.name, old.name, "--yes")
+    home.shell(f"drbdsetup disk-options {MINOR} --resync-rate=40M")
+    lab.wait(lambda: "ro:Secondary/Unknown" in drbd.state(old, MINOR), "the former copy is up")
+    lab.wait_alarm("alarm_mirror_diverged", node=old.name)
+    lab.ctl("mirror", "resync", MIRROR, old.name, "--yes")
+    lab.wait(lambda: lab.mirror().get("verified"), "a verification follows the move")
+
+
 def move(lab):
     """A copy moves to the third host while the guest writes, and the VM fails over to it."""
     (home, old), new = lab.pair, lab.cluster.node("n3")
@@ -33,4 +49,4 @@ def move(lab):
 
 
 if __name__ == "__main__":
-    run_cases(move, node_count=3, qdevice=False)
+    run_cases(move_back, move, node_count=3, qdevice=False)

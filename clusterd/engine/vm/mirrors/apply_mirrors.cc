@@ -29,10 +29,15 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
     mirror.declared_at = mirror.verify_from = state.time;
     return change.enter(MirrorPhase::undecided);
   }
-  mirror.copies.erase(peer_of(mirror, kept));
-  mirror.copies.try_emplace(kept == first ? second : first);
+  const MirrorCopy dropped = mirror.copies.extract(peer_of(mirror, kept)).mapped();
+  const NodeId added = kept == first ? second : first;
+  mirror.copies.try_emplace(added);
   change.assign_roles(kept);
   change.keep_only(kept);
+  // M7: DRBD would send an earlier volume only the blocks that the unfinished copy still lacks.
+  const bool was_unfinished = dropped.state != CopyState::current && !dropped.stale_since;
+  if (was_unfinished) change.mark(added, CopyState::diverged);
+  verify_after(state, name, {});
 }
 
 void link_mirrors_of(ClusterState& state, const VmId& id, const VmState& vm) {
@@ -167,7 +172,8 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   if (auto used = use_blocker(state, name, peer)) return used;
   // Deltas and incremental backups must not continue from data that this copy may lack.
   const PlanState* plan = receiving_plan(state, mirror);
-  if (plan != nullptr && plan->vms.at(*mirror.vm).disks != DiskRole::diverged && copy.stale_since)
+  const bool may_be_old = copy.stale_since || copy.is_isolated();
+  if (plan != nullptr && plan->vms.at(*mirror.vm).disks != DiskRole::diverged && may_be_old)
     return notice::mirror_accept_replica(name, plan->site);
   if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
   entry.note = notice::mirror_copy_accepted(name, node, copy.stale_since);

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirrors.h"
 
@@ -25,6 +26,8 @@ void settle_resync(ClusterState& state, const std::string& name, Mirror& mirror)
   const CopyObservation* seen = last_observation(state, mirror, mirror.primary);
   if (seen == nullptr || !seen->facts.is_connected() || seen->facts.disk == MirrorDisk::diskless ||
       seen->facts.peer_disk == MirrorDisk::diskless) {
+    // M7: if the former disk is put back during a rebuild, DRBD resynchronizes too little of it.
+    if (2 * mirror.resync_bytes > reported_mirror_size(state, name)) verify_after(state, name, {});
     return end(TaskOutcome::failed, notice::mirror_resync_interrupted);
   }
   if (!seen->facts.is_syncing()) return;
@@ -47,9 +50,7 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
     record(state, kind, open.node, mirror.vm, std::move(result));
   };
   if (broken || !seen->facts.verified) {
-    const Duration every = state.config.mirrors.at(name).verify_every;
-    mirror.verify_from =
-        std::clamp(state.time + (kVerificationRetry - every), ClusterTime{}, state.time);
+    verify_after(state, name, kVerificationRetry);
     return end(TaskOutcome::failed, EventKind::storage,
                notice::mirror_verify_interrupted(name, copy_problem(state, name, open.node)));
   }
@@ -70,6 +71,12 @@ std::optional<Notice> verification_blocker(const ClusterState& state, const std:
   if (!is_redundant(state, mirror)) return notice::mirror_not_redundant(name);
   if (synced_member(state, mirror.primary) != nullptr) return std::nullopt;
   return notice::mirror_copy_unreported(name, node_name(state, mirror.primary));
+}
+
+void verify_after(ClusterState& state, const std::string& name, Duration delay) {
+  const Duration every = state.config.mirrors.at(name).verify_every;
+  state.mirrors.at(name).verify_from =
+      std::clamp(state.time + (delay - every), ClusterTime{}, state.time);
 }
 
 TaskId begin_verification(ClusterState& state, const std::string& name) {

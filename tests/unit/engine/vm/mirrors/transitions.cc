@@ -212,6 +212,11 @@ TEST_CASE("A stale copy of a mirror is not accepted below the recovery points of
   PlanMember& member = bench.state().sites.plans["all"].vms[bench.web];
   member.disks = DiskRole::replica;
   CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
+  // A volume that is left over from a move has no known age.
+  MirrorCopy& leftover = bench.state().mirrors.at("m").copies.at(n2);
+  leftover.state = CopyState::diverged;
+  leftover.stale_since.reset();
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
 }
 
 TEST_CASE("A new copy of a mirror waits for its source, and gets exactly the size of the device") {
