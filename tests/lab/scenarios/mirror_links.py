@@ -75,9 +75,10 @@ def link_and_disk(lab):
 
 def stale_generation(lab):
     """A disk with two mirrors fails while no daemon runs, and DRBD would trust the stale copies."""
+    declare_second(lab)
+    lab.migrate(lab.cluster.node(lab.mirror(SECOND)["primary"]))
     (home, other), boots = lab.pair, lab.records.boots()
     minors = {MIRROR: MINOR, SECOND: MINOR + 1}
-    declare_second(lab)
     lab.cut(drbd.STORAGE_LINK)
     lab.wait_alone(stale=other)
     write_second = f"dd if=/dev/zero of=/dev/drbd{minors[SECOND]} count=1 oflag=direct"
@@ -136,9 +137,7 @@ def all_links(lab):
 
 
 def declare_second(lab):
-    """Makes SECOND healthy. It is created with its primary on the VM's node."""
-    if not lab.mirror(SECOND):
-        lab.declare_mirror(SECOND, MINOR + 1, size=4 << 20, nodes=[node.name for node in lab.pair])
+    lab.declare_mirror(SECOND, MINOR + 1, size=4 << 20)
     lab.wait_state("healthy", SECOND)
 
 
