@@ -213,9 +213,9 @@ TEST_CASE("A stale copy of a mirror is not accepted below the recovery points of
   member.disks = DiskRole::replica;
   CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
   // A volume that is left over from a move has no known age.
-  MirrorCopy& leftover = bench.state().mirrors.at("m").copies.at(n2);
-  leftover.state = CopyState::diverged;
-  leftover.stale_since.reset();
+  MirrorCopy& former = bench.state().mirrors.at("m").copies.at(n2);
+  former.state = CopyState::diverged;
+  former.stale_since.reset();
   CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
 }
 
