@@ -89,6 +89,8 @@ std::string manual_repair(const ClusterState& state, VmId id, ClusterTime now) {
   for (const auto& [other, vm] : state.vms) {
     const auto to = other == id ? std::nullopt : manual_target(state, other, now);
     if (!to) continue;
+    // A VM that an operator has sent to a full node waits for that node, and goes nowhere else.
+    if (vm.migration.requested && vm.migration.requested->to) continue;
     // A VM that breaks no rule is not moved to a node that is a last resort for it.
     if (quarantined_until(state.nodes.at(*to), now) || avoids(vm, *to, now)) continue;
     ClusterState after = state;
