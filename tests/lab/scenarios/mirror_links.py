@@ -53,7 +53,7 @@ def local_disk(lab):
     declare_second(lab)
     home.data_disk.fail()
     lab.wait_alone(stale=home)
-    lab.wait_alarm("alarm_mirror_degraded", mirror=SECOND)
+    lab.wait_alarm("mirror_copy_stale", mirror=SECOND)
     home.data_disk.repair()
     for name in (MIRROR, SECOND):
         lab.wait_state("healthy", name)
@@ -116,7 +116,7 @@ def replaced_disk(lab):
     declare_second(lab)
     other.data_disk.fail()
     lab.wait_alone(stale=other)
-    lab.wait_alarm("alarm_mirror_degraded", mirror=SECOND)
+    lab.wait_alarm("mirror_copy_stale", mirror=SECOND)
     other.data_disk.replace()
     other.data_disk.repair()
     other.shell(f"dmsetup remove --retry /dev/mapper/{drbd.GROUP}-*;"
