@@ -160,7 +160,8 @@ Status LocalCopy::perform(MirrorAction action) {
     case MirrorAction::configure:
       return configure(settings);
     case MirrorAction::attach:
-      return has_disk(settings) ? ok_status() : attach();
+    case MirrorAction::attach_for_rebuild:
+      return has_disk(settings) ? ok_status() : attach(action != MirrorAction::attach);
     case MirrorAction::connect:
     case MirrorAction::connect_discarding:
       if (state.link != MirrorLink::standalone) return ok_status();
@@ -348,8 +349,8 @@ Status LocalCopy::configure(const Attributes& settings) const {
                            combined(required_net_settings(secret.value()), initial_net_settings()));
 }
 
-Status LocalCopy::attach() const {
-  if (Status prepared = volume_->prepare_attach(); !prepared) return prepared;
+Status LocalCopy::attach(bool for_rebuild) const {
+  if (Status prepared = volume_->prepare_attach(for_rebuild); !prepared) return prepared;
   const BackingDevices& devices = volume_->devices();
   Attributes request = combined(required_disk_settings(), initial_disk_settings());
   request[Attribute::data_device] = text_value(devices.data);

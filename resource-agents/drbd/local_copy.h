@@ -60,7 +60,7 @@ class LocalCopy {
   [[nodiscard]] Status check_backing(const Attributes& settings) const;
   [[nodiscard]] bool is_configured(const Attributes& settings) const;
   [[nodiscard]] Status configure(const Attributes& settings) const;
-  [[nodiscard]] Status attach() const;
+  [[nodiscard]] Status attach(bool for_rebuild) const;
   [[nodiscard]] Status connect(Attributes overrides) const;
   [[nodiscard]] Status promote(const MirrorFacts& state, bool force) const;
   [[nodiscard]] Status resize() const;

@@ -201,7 +201,7 @@ Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
   }
   // Unlike drbdmeta, this fails if the device is in use.
   if (Status erased = erase_superblock(devices_); !erased) return erased;
-  return run_drbdmeta("create-md");
+  return run_drbdmeta({"create-md", "--force"});
 }
 
 // The volume gets its name last, so it never exists with the metadata or data of a predecessor.
@@ -215,7 +215,7 @@ Status CopyVolume::create_metadata(std::uint64_t size) const {
   if (Status added = add_volume(devices_.metadata, metadata_size(size) + kVolumeHead); !added)
     return added;
   if (Status cleared = zero_range(devices_.metadata, 0, kVolumeHead); !cleared) return cleared;
-  return run_drbdmeta("create-md");
+  return run_drbdmeta({"create-md", "--force"});
 }
 
 // DRBD grows by itself when it connects two larger volumes. Zeroing after lvextend could therefore
@@ -272,8 +272,11 @@ Status CopyVolume::wipe() const {
   return found.value() == MirrorVolume::present ? erase_superblock(devices_) : ok_status();
 }
 
-Status CopyVolume::prepare_attach() const {
-  return run_drbdmeta("apply-al");
+Status CopyVolume::prepare_attach(bool for_rebuild) const {
+  const Status applied = run_drbdmeta({"apply-al"});
+  if (!applied || !for_rebuild) return applied;
+  // The ninth field of `drbdmeta show-gi` is the flag MDF_FULL_SYNC. Empty fields are kept.
+  return run_drbdmeta({"set-gi", "::::::::1", "--force"});
 }
 
 Result<std::set<std::string>> CopyVolume::list_volumes() const {
@@ -300,13 +303,13 @@ Status CopyVolume::add_volume(const std::string& path, std::uint64_t size) const
                          group_});
 }
 
-Status CopyVolume::run_drbdmeta(const std::string& command) const {
+Status CopyVolume::run_drbdmeta(const std::vector<std::string>& command) const {
   // With a minor, drbdmeta needs a lock in /var/lock, which any user can take. Only internal
   // metadata needs the minor, under which drbdmeta records its position for `check-resize`.
-  std::vector<std::string> whole{
-      "drbdmeta",        devices_.is_internal() ? std::to_string(minor_) : "-", "v08",
-      devices_.metadata, devices_.is_internal() ? "internal" : "flex-external", command};
-  if (command == "create-md") whole.emplace_back("--force");
+  std::vector<std::string> whole{"drbdmeta", devices_.is_internal() ? std::to_string(minor_) : "-",
+                                 "v08", devices_.metadata,
+                                 devices_.is_internal() ? "internal" : "flex-external"};
+  whole.insert(whole.end(), command.begin(), command.end());
   const auto ran = run_program(whole);
   return ran ? ok_status() : ran.error();
 }

@@ -49,8 +49,9 @@ class CopyVolume {
   [[nodiscard]] Status abandon_draft();
   // Erases the metadata. Fails if the device is in use.
   [[nodiscard]] Status wipe() const;
-  // Applies the activity log to the bitmap, which DRBD requires before each attachment.
-  [[nodiscard]] Status prepare_attach() const;
+  // Applies the activity log to the bitmap, which DRBD requires before each attachment. With
+  // `for_rebuild`, DRBD then marks every block as out of sync.
+  [[nodiscard]] Status prepare_attach(bool for_rebuild) const;
 
  private:
   struct Extension {
@@ -64,7 +65,7 @@ class CopyVolume {
   [[nodiscard]] Status create_data(std::uint64_t size, bool zeroed) const;
   [[nodiscard]] Status create_metadata(std::uint64_t size) const;
   [[nodiscard]] Status append_draft(std::uint64_t size) const;
-  [[nodiscard]] Status run_drbdmeta(const std::string& command) const;
+  [[nodiscard]] Status run_drbdmeta(const std::vector<std::string>& command) const;
 
   MirrorFiles files_;
   std::uint32_t minor_;

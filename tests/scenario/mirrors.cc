@@ -64,6 +64,7 @@ void Player::add_mirrors() {
   commands_["volume"] = [=, this](const Words& w) {
     const NodeId host = node(word(w, 2)).id();
     if (word(w, 3) == "replaced") return world().replace_disk(w[1], host);
+    if (w[3] == "put-back") return world().replace_disk(w[1], host, true);
     if (w[3] == "rots") return world().rot(w[1], host);
     world().set_failed(w[1], host, either(w[3], "fails", "returns"));
   };

@@ -346,10 +346,11 @@ void SimDrbd::copy_block(DrbdEnd& source, DrbdEnd& target) {
 
 // ---- commands ----------------------------------------------------------------------------------
 
-Status SimDrbd::attach(DrbdEnd& end) {
+Status SimDrbd::attach(DrbdEnd& end, bool marks_every_block) {
   if (end.has_disk()) return ok_status();
   if (!end.volume || end.volume->failed || !end.volume->metadata) return Error{"no metadata"};
   DrbdMetadata& metadata = end.metadata();
+  if (marks_every_block) metadata.out_of_sync.set();
   if (end.volume->capacity < end.size) return Error{"the disk is too small"};
   if (end.peer_disk != MirrorDisk::up_to_date && (end.primary || end.peer_primary) &&
       end.exposed != 0 && end.exposed != metadata.uuids.current) {

@@ -126,7 +126,7 @@ class SimDrbd {
   // ---- commands ----
   // Each succeeds if its result already holds, and fails without effect where DRBD does. Those that
   // involve the peer must wait until is_silent() is false.
-  Status attach(DrbdEnd& end);
+  Status attach(DrbdEnd& end, bool marks_every_block = false);
   Status connect(DrbdEnd& end, bool discards);
   Status promote(DrbdEnd& end, bool force);
   Status allow_two_primaries(DrbdEnd& end, bool allow);

@@ -111,8 +111,14 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
 
   void finish(const RunMirrorAction& request) {
     using enum MirrorAction;
-    static constexpr MirrorAction kNeedPeer[] = {
-        attach, promote, force_promote, allow_two_primaries, forbid_two_primaries, resize, verify};
+    static constexpr MirrorAction kNeedPeer[] = {attach,
+                                                 attach_for_rebuild,
+                                                 promote,
+                                                 force_promote,
+                                                 allow_two_primaries,
+                                                 forbid_two_primaries,
+                                                 resize,
+                                                 verify};
     const std::string& name = request.mirror;
     SimMirror& mirror = mirrors_.at(name);
     const bool is_silent = mirror.drbd.is_silent(mirror.drbd.ends.at(host_.id));
@@ -184,7 +190,8 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
         end.up = end.fencing = true;
         break;
       case attach:
-        return end.up ? drbd.attach(end) : is_down;
+      case attach_for_rebuild:
+        return end.up ? drbd.attach(end, action == attach_for_rebuild) : is_down;
       case connect:
       case connect_discarding:
         return end.up ? drbd.connect(end, action == connect_discarding) : is_down;

@@ -177,11 +177,16 @@ bool MirrorWorkload::may_lose(const Target& target) const {
          !target.end.write;
 }
 
-void MirrorWorkload::replace_disk(const Target& target, Prng&) {
+// The operator may put the former disk back, often before the new one is complete.
+void MirrorWorkload::replace_disk(const Target& target, Prng& prng) {
   if (!may_lose(target)) return;
   given_up_[target.name] = target.end.id;
   attended_.insert(target.name);
   mirrors_.replace_disk(target.name, target.end.id);
+  if (prng.chance(500)) return;
+  later(between(prng, seconds(1), 2 * mirrors_.env.resync_time), [this, target] {
+    if (may_lose(target)) mirrors_.replace_disk(target.name, target.end.id, true);
+  });
 }
 
 void MirrorWorkload::disturb_host(const Target& target, Prng& prng) {

@@ -224,10 +224,13 @@ void SimMirrors::rot(const std::string& name, NodeId host) {
   if (auto& volume = at(name).drbd.ends.at(host).volume) volume->altered.flip(kDrbdBlocks - 1);
 }
 
-void SimMirrors::replace_disk(const std::string& name, NodeId host) {
+void SimMirrors::replace_disk(const std::string& name, NodeId host, bool puts_back) {
   set_failed(name, host, true);
   at(name).checker.allow_discard(host);
-  at(name).drbd.ends.at(host).volume.reset();
+  std::optional<DrbdVolume>& volume = at(name).drbd.ends.at(host).volume;
+  std::swap(volume, at(name).removed[host]);
+  if (!puts_back) volume.reset();
+  if (volume) volume->failed = false;
   changed();
 }
 

@@ -35,6 +35,7 @@ struct SimMirror {
   std::string device;
   SimDrbd drbd;
   MirrorChecker checker{drbd};
+  std::map<NodeId, std::optional<DrbdVolume>> removed;  // from each host, by the last replacement
   std::map<NodeId, std::string> traced;  // the state of each end that is last in the trace
 };
 
@@ -67,7 +68,8 @@ class SimMirrors final : public WorldObserver {
   // A failed volume keeps its content and its metadata. Both do nothing if there is no volume.
   void set_failed(const std::string& name, NodeId host, bool failed);
   void rot(const std::string& name, NodeId host);
-  void replace_disk(const std::string& name, NodeId host);
+  // Installs an empty disk, or with `puts_back` the one that the last replacement has removed.
+  void replace_disk(const std::string& name, NodeId host, bool puts_back = false);
   // Runs `drbdadm primary`, and with `force` also writes. Returns whether DRBD has accepted that.
   bool promote_by_hand(const std::string& name, NodeId host, bool force);
   void disconnect_by_hand(const std::string& name, NodeId host);

@@ -106,6 +106,7 @@ enum class MirrorAction : std::uint8_t {
   // only if the addresses have changed.
   configure,
   attach,
+  attach_for_rebuild,  // first marks every block as out of sync, which changes no data
   connect,
   connect_discarding,  // this copy loses if DRBD finds a split brain
   disconnect,          // by force, which outdates neither copy
@@ -124,10 +125,10 @@ enum class MirrorAction : std::uint8_t {
 };
 constexpr auto yaml_values(MirrorAction) {
   return schema::values_up_to<MirrorAction::remove>(
-      "create", "create_zeroed", "configure", "attach", "connect", "connect_discarding",
-      "disconnect", "promote", "force_promote", "demote", "allow_two_primaries",
-      "forbid_two_primaries", "fail_io", "extend", "resize", "verify", "stop_verify", "wipe",
-      "remove");
+      "create", "create_zeroed", "configure", "attach", "attach_for_rebuild", "connect",
+      "connect_discarding", "disconnect", "promote", "force_promote", "demote",
+      "allow_two_primaries", "forbid_two_primaries", "fail_io", "extend", "resize", "verify",
+      "stop_verify", "wipe", "remove");
 }
 
 struct MirrorFailure {
@@ -164,6 +165,9 @@ struct MirrorCopy {
   CopyState state = CopyState::undecided;
   std::optional<ClusterTime> stale_since{};  // nullopt: it is current, or has never been
   bool expendable = false;  // it is stale, and may be overwritten even after a split brain (M6)
+  // The copy has not been current since it was declared, or since its node last had no volume. The
+  // peer's bitmap may then refer to another volume than the one that is attached next (M7).
+  bool needs_rebuild = true;
   // Set while the node is to have DRBD's primary role, to the revision that assigned the role.
   std::optional<OpId> claim{};
   BootId boot{};  // these two identify the daemon that has sent `observed`
@@ -175,7 +179,8 @@ struct MirrorCopy {
     return state == CopyState::diverged || state == CopyState::discarded;
   }
 
-  CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.claim, s.boot, s.reporter, s.observed);
+  CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.claim, s.boot,
+                  s.reporter, s.observed);
   friend bool operator==(const MirrorCopy&, const MirrorCopy&) = default;
 };
 

@@ -27,9 +27,10 @@ class DataDisk:
                 "-device", "virtio-blk-pci,drive=data,werror=report,addr=0x1f",
                 "-qmp", f"unix:{self._monitor},server=on,wait=off"]
 
-    def replace(self):
-        """Makes the disk empty. The host must be off, or the disk must have failed."""
+    def replace(self, content=b""):
+        """Leaves only `content` on the disk. The host must be off, or the disk must have failed."""
         with open(self._path, "wb") as file:
+            file.write(content)
             file.truncate(SIZE)
 
     def fail(self):

@@ -4,6 +4,7 @@ Corosync uses links a and b, migrations use link b, and DRBD uses link c. A test
 each of which begins and ends with a healthy mirror. CASES=REGEX selects some of them.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -177,6 +178,14 @@ class MirrorLab:
     def cut(self, *links):
         network.partition(self.cluster.topology, [["n1"], ["n2"]], links)
 
+    @contextlib.contextmanager
+    def slow_resync(self, source):
+        """Slows the resynchronizations down whose target connects to `source` within the block."""
+        # The nodes exchange these settings when they connect.
+        source.shell(f"drbdsetup disk-options {MINOR} --c-plan-ahead=0 --resync-rate=80k")
+        yield
+        source.shell(f"drbdsetup disk-options {MINOR} --resync-rate=40M")
+
     def prepare_migration(self):
         """Makes QEMU migrate in one pass, because its emulator can lose pages in later ones."""
         self.home.run(["virsh", "migrate-setmaxdowntime", self.vm, "2000000"])
@@ -234,6 +243,10 @@ class MirrorLab:
         self.scenario.measured("the guest writes after", self.wait_write())
         self.wait(lambda: self.copies().get(stale.name) == "stale", f"{stale.name} is stale")
         self.wait_write()
+
+    def wait_records_copied(self):
+        self.wait(lambda: (self.mirror().get("resync") or {}).get("done", 0) > 1 << 20,
+                  "the rebuild has passed the blocks with the guest's records")
 
     def wait_one_primary(self):
         home, minor = self.home, self.mirror()["device"].removeprefix("/dev/drbd")

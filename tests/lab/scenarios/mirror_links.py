@@ -114,16 +114,24 @@ def replaced_disk(lab):
     """The disk of the other host fails, and is replaced with an empty one."""
     (_, other), boots = lab.pair, lab.records.boots()
     declare_second(lab)
-    other.data_disk.fail()
-    lab.wait_alone(stale=other)
-    lab.wait_alarm("mirror_copy_stale", mirror=SECOND)
-    other.data_disk.replace()
-    other.data_disk.repair()
-    other.shell(f"dmsetup remove --retry /dev/mapper/{drbd.GROUP}-*;"
-                f" vgcreate {drbd.GROUP} {data_disk.DEVICE}")
+    exchange_disk(lab, other)
     for name in (MIRROR, SECOND):
         lab.wait_state("healthy", name)
     expect(lab.records.boots() == boots, "the guest has kept running")
+
+
+def former_disk(lab):
+    """A disk is put back while its replacement is being rebuilt, and receives every block."""
+    home, other = lab.pair
+    declare_second(lab)
+    with lab.slow_resync(home):
+        former = exchange_disk(lab, other)
+        lab.wait_records_copied()
+        lab.wait_state("healthy", SECOND)
+        exchange_disk(lab, other, former)
+    for name in (MIRROR, SECOND):
+        lab.wait_state("healthy", name)
+    expect(drbd.resyncs(other, MINOR)[-1] == SIZE, "the rebuild has begun again")
 
 
 def cluster_links(lab):
@@ -139,6 +147,22 @@ def all_links(lab):
 def declare_second(lab):
     lab.declare_mirror(SECOND, MINOR + 1, size=4 << 20)
     lab.wait_state("healthy", SECOND)
+
+
+def exchange_disk(lab, node, content=None):
+    """Fails the disk of the idle node, and installs one with `content` or with an empty volume
+    group. Returns the content of the failed disk."""
+    disk = node.data_disk
+    disk.fail()
+    lab.wait_alone(stale=node)
+    lab.wait_alarm("mirror_copy_stale", mirror=SECOND)
+    node.shell(f"dmsetup remove --retry /dev/mapper/{drbd.GROUP}-*")
+    former = disk.read(0, data_disk.SIZE)
+    disk.replace(content or b"")
+    disk.repair()
+    if not content:
+        node.shell(f"vgcreate {drbd.GROUP} {data_disk.DEVICE}")
+    return former
 
 
 def expect_held(lab):
@@ -160,4 +184,4 @@ def isolate(lab, links):
 
 if __name__ == "__main__":
     run_cases(storage_link, held_writes, local_disk, link_and_disk, stale_generation,
-              replaced_disk, cluster_links, all_links)
+              replaced_disk, former_disk, cluster_links, all_links)

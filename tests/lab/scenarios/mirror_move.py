@@ -16,13 +16,10 @@ from clusterlab.scenario import expect  # noqa: E402
 def move_back(lab):
     """A copy moves back before the new one is complete, and the former volume is not trusted."""
     (home, old), new = lab.pair, lab.cluster.node("n3")
-    # The nodes exchange these settings when they connect.
-    home.shell(f"drbdsetup disk-options {MINOR} --c-plan-ahead=0 --resync-rate=80k")
-    lab.ctl("mirror", "move", MIRROR, old.name, new.name, "--yes")
-    lab.wait(lambda: (lab.mirror().get("resync") or {}).get("done", 0) > 1 << 20,
-             "the new copy has the blocks that the guest has written since the move")
-    lab.ctl("mirror", "move", MIRROR, new.name, old.name, "--yes")
-    home.shell(f"drbdsetup disk-options {MINOR} --resync-rate=40M")
+    with lab.slow_resync(home):
+        lab.ctl("mirror", "move", MIRROR, old.name, new.name, "--yes")
+        lab.wait_records_copied()
+        lab.ctl("mirror", "move", MIRROR, new.name, old.name, "--yes")
     lab.wait(lambda: "ro:Secondary/Unknown" in drbd.state(old, MINOR), "the former copy is up")
     lab.wait_alarm("alarm_mirror_diverged", node=old.name)
     lab.ctl("mirror", "resync", MIRROR, old.name, "--yes")

@@ -34,9 +34,9 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
   mirror.copies.try_emplace(added);
   change.assign_roles(kept);
   change.keep_only(kept);
-  // M7: DRBD would send an earlier volume only the blocks that the unfinished copy still lacks.
-  const bool was_unfinished = dropped.state != CopyState::current && !dropped.stale_since;
-  if (was_unfinished) change.mark(added, CopyState::diverged);
+  // M7: an earlier volume may still be attached, and would receive only the blocks that the
+  // unfinished copy lacks.
+  if (dropped.needs_rebuild) change.mark(added, CopyState::diverged);
   verify_after(state, name, {});
 }
 

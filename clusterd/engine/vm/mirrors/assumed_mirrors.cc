@@ -16,7 +16,7 @@ void assume_healthy_mirrors(ClusterState& copy) {
       if (!copy.nodes.contains(node)) continue;
       const Member* member = member_of(copy, node);
       const bool primary = node == mirror.primary;
-      one = {.state = CopyState::current, .boot = copy.nodes.at(node).boot};
+      one = {.state = CopyState::current, .needs_rebuild = false, .boot = copy.nodes.at(node).boot};
       if (primary) one.claim = mirror.revision;
       if (member != nullptr) one.reporter = member->incarnation;
       one.observed = CopyObservation{mirror.revision,

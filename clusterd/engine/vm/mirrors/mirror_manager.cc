@@ -19,7 +19,8 @@ Duration longest_pause(MirrorAction action) {
   using enum MirrorAction;
   if (action == promote || action == demote || action == disconnect) return Duration(2000);
   const bool uses_disk = action == create || action == create_zeroed || action == attach ||
-                         action == extend || action == wipe || action == remove;
+                         action == attach_for_rebuild || action == extend || action == wipe ||
+                         action == remove;
   return Duration(uses_disk ? 60000 : 10000);
 }
 

@@ -78,7 +78,8 @@ class CopyPlanner {
     const bool ready = own_.primary
                            ? own_.peer_disk == MirrorDisk::up_to_date || has_lost_last_copy()
                            : own_.link == MirrorLink::standalone;
-    return step_if(ready, MirrorAction::attach);
+    return step_if(ready,
+                   is_being_rebuilt() ? MirrorAction::attach_for_rebuild : MirrorAction::attach);
   }
 
   [[nodiscard]] Step connection() const {
@@ -113,6 +114,9 @@ class CopyPlanner {
   [[nodiscard]] bool is_diskless() const { return own_.disk == MirrorDisk::diskless; }
   [[nodiscard]] bool is_up_to_date() const { return own_.disk == MirrorDisk::up_to_date; }
   [[nodiscard]] bool is_adopted() const { return !setup_.local.device.empty(); }
+  [[nodiscard]] bool is_being_rebuilt() const {
+    return copy_.state == CopyState::stale && copy_.needs_rebuild;
+  }
 
   // M4: such a node must not connect. If it has missed the end of a resynchronization, the stale
   // copy has its generation UUID, and DRBD would serve the guest from that copy. DRBD's
@@ -137,7 +141,7 @@ class CopyPlanner {
     if (own_.volume == MirrorVolume::unknown) return {};
     const bool is_new = mirror_.phase == MirrorPhase::creating;
     if (is_new && copy_.state == CopyState::current) return MirrorAction::create_zeroed;
-    if (copy_.state != CopyState::stale) return {};
+    if (!is_being_rebuilt()) return {};
     if (is_adopted() && (!copy_.expendable || own_.volume == MirrorVolume::absent)) return {};
     return step_if(is_usable(state_, mirror_, peer_), MirrorAction::create);
   }

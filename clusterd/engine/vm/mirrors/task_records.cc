@@ -5,7 +5,6 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
-#include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirrors.h"
 
@@ -26,8 +25,6 @@ void settle_resync(ClusterState& state, const std::string& name, Mirror& mirror)
   const CopyObservation* seen = last_observation(state, mirror, mirror.primary);
   if (seen == nullptr || !seen->facts.is_connected() || seen->facts.disk == MirrorDisk::diskless ||
       seen->facts.peer_disk == MirrorDisk::diskless) {
-    // M7: if the former disk is put back during a rebuild, DRBD resynchronizes too little of it.
-    if (2 * mirror.resync_bytes > reported_mirror_size(state, name)) verify_after(state, name, {});
     return end(TaskOutcome::failed, notice::mirror_resync_interrupted);
   }
   if (!seen->facts.is_syncing()) return;

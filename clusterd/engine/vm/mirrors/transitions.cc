@@ -27,7 +27,10 @@ void MirrorTransitions::follow_reports() {
     case MirrorPhase::rejoining:
       follow_lost_peer();
       follow_rejoin();
-      for (const auto& [node, copy] : mirror_.copies) follow_divergence(node);
+      for (const auto& [node, copy] : mirror_.copies) {
+        follow_divergence(node);
+        follow_lost_volume(node);
+      }
       return;
   }
 }
@@ -47,7 +50,7 @@ void MirrorTransitions::keep_only(NodeId node) {
   MirrorCopy& kept = mirror_.copies.at(node);
   kept.state = CopyState::current;
   kept.stale_since.reset();
-  kept.expendable = false;
+  kept.expendable = kept.needs_rebuild = false;
   const NodeId peer = peer_of(mirror_, node);
   MirrorCopy& other = mirror_.copies.at(peer);
   if (other.state == CopyState::current) {
@@ -96,7 +99,7 @@ void MirrorTransitions::keep_both() {
   for (auto& [node, copy] : mirror_.copies) {
     copy.state = CopyState::current;
     copy.stale_since.reset();
-    copy.expendable = false;
+    copy.expendable = copy.needs_rebuild = false;
   }
   record(state_, EventKind::storage, std::nullopt, mirror_.vm,
          notice::mirror_became_redundant(name_));
@@ -214,6 +217,16 @@ void MirrorTransitions::follow_divergence(NodeId node) {
   } else if (copy.state == CopyState::discarded && own->volume == MirrorVolume::no_metadata) {
     mark(node, CopyState::stale, true);
   }
+}
+
+// M7: the log records a rebuild before the node creates a volume for it.
+void MirrorTransitions::follow_lost_volume(NodeId node) {
+  const MirrorFacts* own = facts(node);
+  MirrorCopy& copy = mirror_.copies.at(node);
+  if (own == nullptr || copy.state != CopyState::stale || copy.needs_rebuild) return;
+  if (own->volume != MirrorVolume::absent && own->volume != MirrorVolume::no_metadata) return;
+  copy.needs_rebuild = true;
+  revise();
 }
 
 }  // namespace clusterd

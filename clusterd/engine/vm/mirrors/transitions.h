@@ -42,6 +42,7 @@ class MirrorTransitions {
   void follow_failed_disk(NodeId reporter);
   void follow_rejoin();
   void follow_divergence(NodeId node);
+  void follow_lost_volume(NodeId node);
 
   ClusterState& state_;
   const std::string& name_;

@@ -232,6 +232,24 @@ TEST_CASE("A new copy of a mirror waits for its source, and gets exactly the siz
   CHECK(mirror_setup(bench.state(), "m", n2).size == gib(1));
 }
 
+TEST_CASE("The log records the rebuild of a copy before it begins, and until it has ended") {
+  Alone bench;
+  const MirrorFacts absent{.volume = MirrorVolume::absent};
+  const MirrorFacts detached = secondary(diskless, unknown);
+  bench.report(n1, primary(up_to_date, outdated));
+  CHECK(bench.would(n2, MirrorAction::attach, detached));
+  CHECK_FALSE(bench.would(n2, MirrorAction::create, absent));
+  bench.report(n2, absent);
+  bench.report(n1, primary(up_to_date, outdated));
+  CHECK(bench.would(n2, MirrorAction::create, absent));
+  CHECK(bench.would(n2, MirrorAction::attach_for_rebuild, detached));
+  bench.report_equal();
+  bench.report_equal();
+  bench.report(n1, primary(up_to_date, unknown));
+  REQUIRE(bench.copy(n2) == CopyState::stale);
+  CHECK(bench.would(n2, MirrorAction::attach, detached));
+}
+
 TEST_CASE("A mirror without a VM keeps its primary for as long as that is connected") {
   Mirrored bench;
   bench.vm_state("web").definition.disks.clear();
