@@ -216,6 +216,7 @@ struct Mirror {
   std::optional<MirrorVerification> verification{};
   ClusterTime declared_at{};
   ClusterTime verify_from{};                 // `verify_every` counts from here
+  std::optional<ClusterTime> verify_by{};    // one is due then, regardless of `verify_every`
   std::optional<ClusterTime> verified_at{};  // the end of the last complete verification
   std::uint64_t mismatch = 0;  // the bytes in which it found the copies to differ, until repaired
 
@@ -225,7 +226,8 @@ struct Mirror {
   }
 
   CLUSTERD_FIELDS(s.copies, s.phase, s.primary, s.revision, s.vm, s.resync, s.resync_bytes,
-                  s.verification, s.declared_at, s.verify_from, s.verified_at, s.mismatch);
+                  s.verification, s.declared_at, s.verify_from, s.verify_by, s.verified_at,
+                  s.mismatch);
   friend bool operator==(const Mirror&, const Mirror&) = default;
 };
 

@@ -56,6 +56,7 @@ std::optional<Notice> cancel_verify(ClusterState& state, const Task& task, Cance
   Mirror& mirror = state.mirrors.at(task.subject);
   mirror.verification.reset();
   mirror.verify_from = state.time;  // otherwise the next one could be due at once
+  mirror.verify_by.reset();
   report_result(state, task.id, TaskOutcome::cancelled,
                 {notice::mirror_task_cancelled(task.subject)});
   return std::nullopt;

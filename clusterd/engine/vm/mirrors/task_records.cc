@@ -13,6 +13,15 @@ namespace {
 
 constexpr Duration kVerificationRetry = std::chrono::hours(6);
 
+// Returns when the next verification is due, or nullopt if none is planned.
+std::optional<ClusterTime> next_verification(const ClusterState& state, const std::string& name) {
+  const Mirror& mirror = state.mirrors.at(name);
+  const Duration every = state.config.mirrors.at(name).verify_every;
+  if (every == Duration(0)) return mirror.verify_by;
+  const ClusterTime scheduled = mirror.verify_from + every;
+  return std::min(scheduled, mirror.verify_by.value_or(scheduled));
+}
+
 void settle_resync(ClusterState& state, const std::string& name, Mirror& mirror) {
   const auto end = [&](TaskOutcome outcome, const auto& result) {
     if (mirror.resync) report_result(state, *mirror.resync, outcome, {result(name)});
@@ -47,11 +56,13 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
     record(state, kind, open.node, mirror.vm, std::move(result));
   };
   if (broken || !seen->facts.verified) {
-    verify_after(state, name, kVerificationRetry);
+    mirror.verify_from = state.time;
+    if (next_verification(state, name)) mirror.verify_by = state.time + kVerificationRetry;
     return end(TaskOutcome::failed, EventKind::storage,
                notice::mirror_verify_interrupted(name, copy_problem(state, name, open.node)));
   }
   mirror.verified_at = mirror.verify_from = state.time;
+  mirror.verify_by.reset();
   mirror.mismatch = seen->facts.out_of_sync;
   if (mirror.mismatch == 0) {
     return end(TaskOutcome::succeeded, EventKind::storage, notice::mirror_copies_identical(name));
@@ -68,12 +79,6 @@ std::optional<Notice> verification_blocker(const ClusterState& state, const std:
   if (!is_redundant(state, mirror)) return notice::mirror_not_redundant(name);
   if (synced_member(state, mirror.primary) != nullptr) return std::nullopt;
   return notice::mirror_copy_unreported(name, node_name(state, mirror.primary));
-}
-
-void verify_after(ClusterState& state, const std::string& name, Duration delay) {
-  const Duration every = state.config.mirrors.at(name).verify_every;
-  state.mirrors.at(name).verify_from =
-      std::clamp(state.time + (delay - every), ClusterTime{}, state.time);
 }
 
 TaskId begin_verification(ClusterState& state, const std::string& name) {
@@ -93,10 +98,9 @@ void settle_mirror_tasks(ClusterState& state) {
     settle_resync(state, name, mirror);
     if (mirror.verification) settle_verification(state, name, mirror);
     busy = busy || mirror.verification || mirror.resync;
-    const Duration every = state.config.mirrors.at(name).verify_every;
-    const ClusterTime due = mirror.verify_from + every;
-    if (every == Duration(0) || state.time < due || (next && next->first <= due)) continue;
-    if (!verification_blocker(state, name)) next.emplace(due, name);
+    const std::optional<ClusterTime> due = next_verification(state, name);
+    if (!due || state.time < *due || (next && next->first <= *due)) continue;
+    if (!verification_blocker(state, name)) next.emplace(*due, name);
   }
   if (next && !busy && may_start(state) && !state.shut_down)
     begin_verification(state, next->second);

@@ -12,10 +12,6 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> verification_blocker(const ClusterState& state,
                                                          const std::string& name);
 
-// Makes the next scheduled verification of the mirror, which must exist, due after `delay`, or
-// after `verify_every` if that is shorter.
-void verify_after(ClusterState& state, const std::string& name, Duration delay);
-
 // Opens a verification and returns its task. There must be no verification_blocker().
 TaskId begin_verification(ClusterState& state, const std::string& name);
 

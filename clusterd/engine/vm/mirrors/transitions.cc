@@ -2,7 +2,6 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/mirrors/task_records.h"
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
@@ -132,14 +131,14 @@ void MirrorTransitions::decide() {
                                   other->peer_disk == MirrorDisk::unknown &&
                                   (own->suspended || other->volume == MirrorVolume::absent);
       if (!own->primary || !(has_guest || peer_is_behind)) continue;
-      verify_after(state_, name_, {});
+      mirror_.verify_by = state_.time;
       assign_roles(node);
       return keep_only(node);
     }
     if (other == nullptr || !other->configured || other->permit || !other->is_connected()) continue;
     record(state_, EventKind::storage, std::nullopt, mirror_.vm,
            notice::mirror_volumes_reused(name_));
-    verify_after(state_, name_, {});
+    mirror_.verify_by = state_.time;
     assign_roles(own->peer_primary && !own->primary ? peer : node);
     return own->peer_disk == MirrorDisk::up_to_date ? keep_both() : keep_only(node);
   }
