@@ -126,11 +126,13 @@ Inspection LocalCopy::inspect() {
   if (has_disk(settings)) {
     examined_ = MirrorVolume::present;
     examine_at_ = {};
+    if (!probe_) probe_.emplace();
   } else if (Clock::now() >= examine_at_) {
     examined_ = volume_->examine();
     examine_at_ = Clock::now() + kRetryInterval;
   }
-  if (!probed_ && has_disk(settings)) found.problem = probed_.error().message;
+  if (!has_disk(settings)) probe_.reset();
+  if (probe_ && !probe_->status()) found.problem = probe_->status().error().message;
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
   if (found.volume == MirrorVolume::absent) return found;
@@ -207,28 +209,21 @@ Status LocalCopy::supervise() {
     handlers_ = check_handlers(files_);
     check_handlers_at_ = Clock::now() + (handlers_ ? kHandlerInterval : kRetryInterval);
   }
-  if (Clock::now() >= probe_at_) {
-    probed_ = probe_disk();
-    probe_at_ = Clock::now() + kRetryInterval;
-  }
-  return revive_handler();
+  const Status probed = probe_disk();
+  return probed ? revive_handler() : probed;
 }
 
 // DRBD notices a failed disk only when it uses it, so an idle copy would remain current (M4).
-Status LocalCopy::probe_disk() const {
+Status LocalCopy::probe_disk() {
+  const std::string& path = volume_->devices().metadata;
+  if (!probe_ || !probe_->poll(path, Clock::now())) return ok_status();
   const auto device = read_device();
   if (!device) return ok_status();  // inspect() reports this
-  const Attributes& settings = device.value().settings;
-  if (!has_disk(settings) || !is_configured(settings)) return ok_status();
-  const auto readable = volume_->is_readable();
-  if (!readable) return readable.error();
-  if (readable.value()) return ok_status();
-  // The only good copy stays attached, because the guest may still reach its data.
-  const auto after = read_device();
-  if (!after || after.value().state.peer_disk != MirrorDisk::up_to_date) {
-    return Error{"cannot read " + volume_->devices().metadata + ", so its disk may have failed"};
-  }
-  return force_detach(setup_.minor);
+  const auto& [settings, state] = device.value();
+  // The only good copy stays attached, because the guest may still reach its data. So does a device
+  // that may only have been renamed.
+  const bool may_detach = state.peer_disk == MirrorDisk::up_to_date && path_exists(path);
+  return may_detach && is_configured(settings) ? force_detach(setup_.minor) : ok_status();
 }
 
 // DRBD calls the handler whenever a primary gives up a connection, or an attempt to connect.

@@ -8,6 +8,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/mirror.h"
+#include "resource-agents/drbd/disk_probe.h"
 #include "resource-agents/drbd/mirror_files.h"
 #include "resource-agents/drbd/netlink.h"
 #include "resource-agents/drbd/volume.h"
@@ -53,7 +54,7 @@ class LocalCopy {
     MirrorFacts state{};
   };
 
-  [[nodiscard]] Status probe_disk() const;
+  [[nodiscard]] Status probe_disk();
   [[nodiscard]] Status revive_handler();
   [[nodiscard]] Status load_module();
   [[nodiscard]] Result<Device> read_device() const;
@@ -79,8 +80,7 @@ class LocalCopy {
   Clock::time_point load_at_;
   Status handlers_ = ok_status();
   Clock::time_point check_handlers_at_;
-  Status probed_ = ok_status();
-  Clock::time_point probe_at_;
+  std::optional<DiskProbe> probe_;  // of the attached disk
   std::optional<Clock::time_point> held_since_;
   bool is_stopping_ = false;  // the running verification will end early
 };

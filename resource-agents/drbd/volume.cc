@@ -36,21 +36,12 @@ std::string size_option(std::uint64_t bytes) {
   return fmt::format("--size={}k", (bytes + 1023) / 1024);
 }
 
-struct alignas(kSuperblock) Superblock : std::array<char, kSuperblock> {};
-
 struct OpenDevice {
   Descriptor fd;
   std::uint64_t size = 0;
 
   [[nodiscard]] off_t superblock(bool internal) const {
     return static_cast<off_t>(internal ? (size / kSuperblock - 1) * kSuperblock : 0);
-  }
-
-  // Returns false and sets errno if the read fails.
-  [[nodiscard]] bool read_superblock(bool internal, Superblock& block) const {
-    const ssize_t got = ::pread(fd.get(), block.data(), block.size(), superblock(internal));
-    if (got >= 0) errno = EIO;
-    return got == std::ssize(block);
   }
 };
 
@@ -108,10 +99,11 @@ Status erase_superblock(const BackingDevices& devices) {
 Result<MirrorVolume> read_superblock(const BackingDevices& devices) {
   const auto device = open_device(devices.metadata, O_RDONLY);
   if (!device) return device.error();
-  Superblock block{};
-  if (!device.value().read_superblock(devices.is_internal(), block)) {
-    const int cause = errno;
-    return system_error("cannot read " + devices.metadata, cause);
+  alignas(kSuperblock) std::array<char, kSuperblock> block{};
+  const ssize_t got = ::pread(device.value().fd.get(), block.data(), block.size(),
+                              device.value().superblock(devices.is_internal()));
+  if (got != std::ssize(block)) {
+    return system_error("cannot read " + devices.metadata, got < 0 ? errno : EIO);
   }
   const std::string_view magic(&block[60], 4);
   // DRBD_MD_MAGIC_08 and DRBD_MD_MAGIC_84_UNCLEAN, in struct meta_data_on_disk of drbd_main.c.
@@ -164,13 +156,6 @@ Result<MirrorVolume> CopyVolume::examine() const {
     }
   }
   return read_superblock(devices_);
-}
-
-Result<bool> CopyVolume::is_readable() const {
-  const auto device = open_device(devices_.metadata, O_RDONLY);
-  if (!device) return device.error();
-  Superblock block{};
-  return device.value().read_superblock(devices_.is_internal(), block);
 }
 
 Result<std::uint64_t> CopyVolume::capacity() const {

@@ -34,9 +34,6 @@ class CopyVolume {
   // Activates the logical volumes if needed, and checks for metadata. Fails instead of returning
   // `unknown`. The copy must not be attached.
   [[nodiscard]] Result<MirrorVolume> examine() const;
-  // Returns whether a block of the metadata can be read from the disk, also while the copy is
-  // attached. Fails if the device cannot be opened.
-  [[nodiscard]] Result<bool> is_readable() const;
   // Returns the bytes of data that the devices can hold. It does not read them.
   [[nodiscard]] Result<std::uint64_t> capacity() const;
 

@@ -8,7 +8,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import data_disk, drbd  # noqa: E402
+from clusterlab import data_disk, drbd, notices  # noqa: E402
 from clusterlab.mirrors import MINOR, MIRROR, SIZE, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.sector_guest import WRITER  # noqa: E402
@@ -58,6 +58,22 @@ def local_disk(lab):
     for name in (MIRROR, SECOND):
         lab.wait_state("healthy", name)
     expect(lab.home is home and lab.records.boots() == boots, "the guest has kept running")
+
+
+def hung_disk(lab):
+    """A volume of an idle mirror hangs, which a restarted daemon reports too."""
+    _, other = lab.pair
+    declare_second(lab)
+    volume = f"{drbd.GROUP}-clusterd_{SECOND}+meta"
+    other.shell(f"dmsetup suspend {volume}")
+    lab.wait_alarm("mirror_node_problem", mirror=SECOND, node=other.name)
+    other.shell("systemctl stop clusterd")
+    lab.wait(lambda: not notices.find(lab.status()["alarms"], "mirror_node_problem"),
+             "the report has expired")
+    other.shell("systemctl start clusterd")
+    lab.wait_alarm("mirror_node_problem", mirror=SECOND, node=other.name)
+    other.shell(f"dmsetup resume {volume}")
+    lab.wait_state("healthy", SECOND)
 
 
 def link_and_disk(lab):
@@ -183,5 +199,5 @@ def isolate(lab, links):
 
 
 if __name__ == "__main__":
-    run_cases(storage_link, held_writes, local_disk, link_and_disk, stale_generation,
+    run_cases(storage_link, held_writes, local_disk, hung_disk, link_and_disk, stale_generation,
               replaced_disk, former_disk, cluster_links, all_links)

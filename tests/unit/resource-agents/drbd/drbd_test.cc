@@ -1,4 +1,6 @@
 // The parts of the DRBD adapter that need no kernel module. The lab tests cover the rest.
+#include <sys/stat.h>
+
 #include <filesystem>
 #include <fstream>
 
@@ -129,6 +131,29 @@ TEST_CASE("drbd: an error of drbdadm is not quoted, because it may contain a sec
   const Status installed = install_resource_file({folder.path, "m"}, {1, 7789, 0, end, end});
   REQUIRE_FALSE(installed.ok());
   CHECK(installed.error().message.find("hidden") == std::string::npos);
+}
+
+TEST_CASE("A disk probe reports a read that hangs, without waiting for it or calling it failed") {
+  const test::TemporaryFolder folder;
+  const std::string device = folder.path + "/fifo";  // it cannot be opened without a writer
+  REQUIRE(::mkfifo(device.c_str(), 0600) == 0);
+  DiskProbe probe;
+  const DiskProbe::Clock::time_point start;
+  for (const int seconds : {0, 29, 30, 600}) {
+    CHECK_FALSE(probe.poll(device, start + std::chrono::seconds(seconds)));
+    CHECK(probe.status().ok() == (seconds < 30));
+  }
+}
+
+TEST_CASE("A disk probe reports each failed read once, and keeps its error") {
+  const test::TemporaryFolder folder;
+  DiskProbe probe;
+  bool has_failed = false;
+  for (int round = 0; round < 10000 && !has_failed; ++round)
+    has_failed = probe.poll(folder.path, {});
+  CHECK(has_failed);
+  CHECK_FALSE(probe.poll(folder.path, {}));
+  CHECK_FALSE(probe.status().ok());
 }
 
 }  // namespace drbd_test
