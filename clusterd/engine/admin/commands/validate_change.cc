@@ -249,7 +249,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_renames(state, result.next));
   append(recheck(result.next, purpose == Purpose::offer ? Purpose::replica : purpose));
   append(check_disks(state, result.next));
-  append(check_outdated_disks(state, change));
+  append(check_outdated_disks(state, change, purpose));
   append(check_resources_in_use(state, result.next));
   append(check_mirror_changes(state, result.next));
   append(check_repositories_in_use(state, result.next));

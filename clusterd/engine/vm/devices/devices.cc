@@ -52,6 +52,19 @@ const FormerDisk* first_outdated(const ClusterState& state, const VmId& id,
   return nullptr;
 }
 
+// Returns whether `after` declares each outdated disk as `before` does, and not its successor. The
+// recorded switches then stay in force.
+bool keeps_switches(const ClusterState& state, const DomainFacts& before,
+                    const DomainFacts& after) {
+  return before.uuid == after.uuid &&
+         std::ranges::all_of(after.signatures, [&](const auto& device) {
+           const FormerDisk* outdated = find_outdated(state, after.uuid, device.second.source);
+           return !device.second.written || outdated == nullptr ||
+                  (is_same_device(find_device(before.signatures, device.first), &device.second) &&
+                   !writes_disk(after.signatures, outdated->successor));
+         });
+}
+
 }  // namespace
 
 bool writes_disk(const Signatures& devices, const std::string& disk) {
@@ -136,7 +149,7 @@ std::optional<Notice> disk_blocker(const ClusterState& state, const VmId& id, co
 }
 
 std::vector<Finding> check_outdated_disks(const ClusterState& state,
-                                          const ChangeConfiguration& change) {
+                                          const ChangeConfiguration& change, Purpose purpose) {
   std::vector<Finding> findings;
   for (const std::string& name : change.force_vms) {
     if (change.upsert.vms.contains(name) && !change.delete_vms.contains(name)) continue;
@@ -146,8 +159,10 @@ std::vector<Finding> check_outdated_disks(const ClusterState& state,
     const std::string path = "vms." + name + ".domain";
     const VmId id = declaration.domain.uuid;
     const auto stored = state.config.vms.find(name);
-    const bool unchanged =
-        stored != state.config.vms.end() && stored->second.domain.xml == declaration.domain.xml;
+    const bool unchanged = stored != state.config.vms.end() &&
+                           (stored->second.domain.xml == declaration.domain.xml ||
+                            (purpose == Purpose::offer &&
+                             keeps_switches(state, stored->second.domain, declaration.domain)));
     const FormerDisk* outdated = first_outdated(state, id, declaration.domain.signatures);
     if (outdated == nullptr) continue;
     if (change.force_vms.contains(name)) {

@@ -37,8 +37,10 @@ namespace clusterd {
                                                  const VmState& vm);
 
 // Returns an error for each VM that `change` would return to an outdated disk without being forced,
-// and a warning for each VM whose recorded changes it leaves in force or discards.
+// and a warning for each VM whose recorded changes it leaves in force or discards. An offer may
+// change the rest of such a VM, because the home site cannot name this site's current disk.
 [[nodiscard]] std::vector<Finding> check_outdated_disks(const ClusterState& state,
-                                                        const ChangeConfiguration& change);
+                                                        const ChangeConfiguration& change,
+                                                        Purpose purpose);
 
 }  // namespace clusterd

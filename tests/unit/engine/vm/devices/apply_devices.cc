@@ -233,7 +233,7 @@ TEST_CASE_METHOD(DeviceBench, "devices: a disk whose XML cannot be recorded bloc
 TEST_CASE_METHOD(DeviceBench, "devices: a change cannot both force and delete a VM") {
   ChangeConfiguration change = declaring({{"disk/vda", "/san/base"}});
   change.force_vms = change.delete_vms = {"web"};
-  CHECK(check_outdated_disks(state(), change).size() == 1);
+  CHECK(check_outdated_disks(state(), change, Purpose::apply).size() == 1);
 }
 
 TEST_CASE_METHOD(DeviceBench, "devices: two VMs do not write one attached disk") {
