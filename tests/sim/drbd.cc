@@ -72,7 +72,7 @@ Result<int> negotiate(DrbdEnd& a, DrbdEnd& b, bool a_is_attaching) {
   }
   if (!direction) {
     if (related) a.split_brain = b.split_brain = true;
-    return Error{related ? "split brain" : "unrelated data"};
+    return Error{related ? "split brain" : kUnrelatedData};
   }
   if (*direction == 0) return 0;
   if ((*direction > 0 ? a : b).disk == inconsistent) return Error{"the source is inconsistent"};

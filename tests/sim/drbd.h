@@ -24,6 +24,9 @@ inline constexpr std::size_t kDrbdWrittenBlocks = 8;  // only a full resynchroni
 using DrbdContent = std::array<std::int64_t, kDrbdBlocks>;
 using DrbdBits = std::bitset<kDrbdBlocks>;
 
+// Why DRBD refuses two disks that have no generation in common.
+inline constexpr const char* kUnrelatedData = "unrelated data";
+
 // The generation UUIDs. 0 is an empty slot.
 struct DrbdUuids {
   static constexpr std::uint64_t kJustCreated = 1;

@@ -302,6 +302,11 @@ void MirrorWorkload::unblock() {
       const DrbdEnd& end = drbd.ends.at(id);
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
       if (is_overtaken(end, peer)) attended_.insert(name);
+      // DRBD no longer recognizes a disk that is put back late, so the operator removes it again.
+      const bool is_refused = end.primary && !end.has_disk() && drbd.readable(end) != nullptr &&
+                              copy.observed && copy.observed->failure &&
+                              copy.observed->failure->detail == kUnrelatedData;
+      if (is_refused && mirrors_.at(name).removed.contains(id)) mirrors_.replace_disk(name, id);
       // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
       if (!end.primary || !end.awaits_data) continue;
       const bool can_reconnect =
