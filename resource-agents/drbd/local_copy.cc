@@ -168,7 +168,10 @@ Status LocalCopy::perform(MirrorAction action) {
     case MirrorAction::connect_discarding:
       if (state.link != MirrorLink::standalone) return ok_status();
       if (Status removed = remove_file(files_.split_brain()); !removed) return removed;
-      return connect({{Attribute::discard_my_data, binary_value(action != MirrorAction::connect)}});
+      if (action == MirrorAction::connect) return connect({});
+      if (!state.primary) return connect({{Attribute::discard_my_data, binary_value(true)}});
+      if (Status detached = force_detach(setup_.minor); !detached) return detached;
+      return connect({});
     case MirrorAction::disconnect:
       return force_disconnect(settings);
     case MirrorAction::promote:

@@ -193,8 +193,10 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
       case attach_for_rebuild:
         return end.up ? drbd.attach(end, action == attach_for_rebuild) : is_down;
       case connect:
+        return end.up ? drbd.connect(end, false) : is_down;
       case connect_discarding:
-        return end.up ? drbd.connect(end, action == connect_discarding) : is_down;
+        if (end.primary && end.link == MirrorLink::standalone) drbd.detach(end);
+        return end.up ? drbd.connect(end, !end.primary) : is_down;
       case disconnect:
         drbd.disconnect(end, true);
         break;

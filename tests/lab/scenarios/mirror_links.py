@@ -89,6 +89,27 @@ def link_and_disk(lab):
     lab.wait_write()
 
 
+def returned_disk(lab):
+    """The guest's disk fails and returns during a cut, so the peer does not learn of that."""
+    home, boots = lab.home, lab.records.boots()
+    resyncs = len(drbd.resyncs(home, MINOR))
+    lab.cut(drbd.STORAGE_LINK)
+    home.data_disk.fail()
+    home.shell(f"drbdsetup detach {MINOR} --force")
+    lab.wait(lambda: lab.copies().get(home.name) == "stale", f"{home.name} is stale")
+    lab.wait(lambda: "Primary/Unknown" in drbd.state(home, MINOR), "DRBD has lost its peer")
+    home.shell("systemctl stop clusterd")
+    home.data_disk.repair()
+    # The daemon reaches this state if it attaches the disk before DRBD has detected the cut.
+    home.shell(f"drbdadm disconnect --force {MIRROR}; drbdadm attach {MIRROR}")
+    expect("ds:Consistent" in drbd.state(home, MINOR), "the disk is attached")
+    lab.cluster.heal()
+    home.shell("systemctl start clusterd")
+    lab.wait_state("healthy")
+    expect(len(drbd.resyncs(home, MINOR)) > resyncs, "the disk was resynchronized")
+    expect(lab.records.boots() == boots, "the guest has kept running")
+
+
 def stale_generation(lab):
     """A disk with two mirrors fails while no daemon runs, and DRBD would trust the stale copies."""
     declare_second(lab)
@@ -199,5 +220,5 @@ def isolate(lab, links):
 
 
 if __name__ == "__main__":
-    run_cases(storage_link, held_writes, local_disk, hung_disk, link_and_disk, stale_generation,
-              replaced_disk, former_disk, cluster_links, all_links)
+    run_cases(storage_link, held_writes, local_disk, hung_disk, link_and_disk, returned_disk,
+              stale_generation, replaced_disk, former_disk, cluster_links, all_links)

@@ -84,6 +84,9 @@ class CopyPlanner {
 
   [[nodiscard]] Step connection() const {
     if (own_.link != MirrorLink::standalone || !own_.configured || !may_connect()) return {};
+    // M4: the peer may not know that this disk had failed, and DRBD would then copy nothing to it.
+    const bool has_returned = own_.primary && own_.disk == MirrorDisk::consistent;
+    if (has_returned && copy_.state == CopyState::stale) return MirrorAction::connect_discarding;
     const bool wins = copy_.state == CopyState::current && !is_current(mirror_, peer_);
     if (!own_.split_brain || wins || (copy_.claim && own_.primary)) return MirrorAction::connect;
     if (copy_.expendable) return MirrorAction::connect_discarding;
