@@ -220,8 +220,12 @@ void SimMirrors::set_failed(const std::string& name, NodeId host, bool failed) {
   changed();
 }
 
+// A second defect must not undo the first, or give both copies the same wrong data.
 void SimMirrors::rot(const std::string& name, NodeId host) {
-  if (auto& volume = at(name).drbd.ends.at(host).volume) volume->altered.flip(kDrbdBlocks - 1);
+  for (const auto& [id, end] : at(name).drbd.ends) {
+    if (end.volume && end.volume->altered.test(kDrbdBlocks - 1)) return;
+  }
+  if (auto& volume = at(name).drbd.ends.at(host).volume) volume->altered.set(kDrbdBlocks - 1);
 }
 
 void SimMirrors::replace_disk(const std::string& name, NodeId host, bool puts_back) {
