@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/site_link.h"
 #include "tests/sim/site_replication.h"
@@ -94,9 +95,11 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
       if (request.kind == SiteOpKind::failback || !request.confirm_down.empty())
         own.released = true;
       if (request.confirm_down.empty() && !request.use_old_disks) continue;
-      std::set<SimVersion>& current = truth_.current[vm];
-      if (!own.replica) current.insert(own.content);
-      for (const SimRecoveryPoint& point : own.journal) current.insert(point.content);
+      std::set<SimVersion> accepted;
+      if (!own.replica) accepted.insert(own.content);
+      for (const SimRecoveryPoint& point : own.journal) accepted.insert(point.content);
+      if (resumes_old && is_disputed(node.state(), request.plan)) truth_.preferred[vm] = accepted;
+      truth_.current[vm].merge(accepted);
     }
   }
   return cluster_.send(via, request);
@@ -162,7 +165,9 @@ void SimSite::write(NodeId node, VmId vm) {
   own.storage = node;
   own.content = new_number();
   own.expendable = false;
-  if (!superseded_) truth_.current[vm] = {own.content};
+  if (superseded_) return;
+  truth_.current[vm] = truth_.preferred[vm];
+  truth_.current[vm].insert(own.content);
 }
 
 void SimSite::claim_replica(NodeId node, VmId vm) {
@@ -251,6 +256,7 @@ void SimSite::on_active(const SimHost& host, VmId vm) {
   if (!superseded_ && !is_current(vm, own.content)) {
     fail("D9", subject + " without its last write, and no operator has accepted that");
   }
+  truth_.preferred.erase(vm);
   write(host.id, vm);
 }
 

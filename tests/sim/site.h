@@ -79,6 +79,9 @@ struct SimSiteTruth {
   std::uint64_t last_number = 0;  // of versions and recovery points
   // The versions from which each VM may boot: its last write, and what an operator has accepted.
   std::map<VmId, std::set<SimVersion>> current;
+  // The versions that an operator has chosen in a dispute. They stay current until the VM next
+  // starts, although the other site's guest may write until it is destroyed (P3).
+  std::map<VmId, std::set<SimVersion>> preferred;
 };
 
 class SimSite final : public WorldObserver {
