@@ -108,7 +108,7 @@ enum class MirrorAction : std::uint8_t {
   attach,
   attach_for_rebuild,  // first marks every block as out of sync, which changes no data
   connect,
-  connect_discarding,  // this copy loses if DRBD finds a split brain
+  connect_discarding,  // this copy loses a split brain; a primary detaches its disk instead
   disconnect,          // by force, which outdates neither copy
   promote,
   force_promote,  // also declares the local data up to date
