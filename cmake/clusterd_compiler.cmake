@@ -67,13 +67,8 @@ endif()
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # ccache skips files that use a precompiled header unless it has this sloppiness setting. The base
-  # directory lets different checkouts share cached objects.
   set(CMAKE_CXX_COMPILER_LAUNCHER
-    ${CMAKE_COMMAND} -E env
-    "CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime"
-    CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_INODECACHE=1
-    ${CCACHE})
+    ${CMAKE_CURRENT_LIST_DIR}/compile_cached ${CMAKE_SOURCE_DIR} ${CCACHE})
   if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     target_compile_options(clusterd_options INTERFACE -fpch-preprocess)
   else()

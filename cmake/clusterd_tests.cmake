@@ -161,9 +161,10 @@ function(clusterd_packaging_tests)
     ${CMAKE_BINARY_DIR})
   add_test(NAME packaging.cmake_install COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/cmake_install
     ${CMAKE_BINARY_DIR})
+  add_test(NAME packaging.compiler_cache COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/compiler_cache)
   # The first run on a machine creates the clean Debian system.
-  set_tests_properties(packaging.manuals packaging.packages packaging.cmake_install PROPERTIES
-    LABELS packaging TIMEOUT 1200)
+  set_tests_properties(packaging.manuals packaging.packages packaging.cmake_install
+    packaging.compiler_cache PROPERTIES LABELS packaging TIMEOUT 1200)
   foreach(release bookworm trixie)
     add_test(NAME packaging.${release}
       COMMAND ${CMAKE_SOURCE_DIR}/tests/packaging/release ${release})
