@@ -186,6 +186,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl mirror resync {mirror} {node}"},
     {"alarm_mirror_differing", warning, "MirrorDegraded",
      "Only after you have chosen the copy to overwrite", "clusterctl mirror resync {mirror} NODE"},
+    {"alarm_mirror_uncompared", warning, "MirrorDegraded", "Unless a verification is running",
+     "clusterctl mirror verify {mirror}"},
     {"alarm_mirror_unverified", warning, "MirrorDegraded", "Verify the copies now",
      "clusterctl mirror verify {mirror}"},
     // Backups.

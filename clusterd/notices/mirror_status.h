@@ -44,6 +44,10 @@ CLUSTERD_NOTICE(alarm_mirror_problem, (mirror, vm, node, reason),
 CLUSTERD_NOTICE(alarm_mirror_differing, (mirror, vm, bytes),
                 "The copies of mirror {mirror}{vm:? of %} differ in {bytes}. Overwrite one of them "
                 "with `clusterctl mirror resync {mirror} NODE`");
+CLUSTERD_NOTICE(alarm_mirror_uncompared, (mirror, vm),
+                "The copies of mirror {mirror}{vm:? of %} may differ, because the history of a "
+                "copy is unknown. Unless a verification is running, run "
+                "`clusterctl mirror verify {mirror}`");
 CLUSTERD_NOTICE(alarm_mirror_unverified, (mirror, vm, age),
                 "No verification of mirror {mirror}{vm:? of %} has completed for {age}. Run "
                 "`clusterctl mirror verify {mirror}`");

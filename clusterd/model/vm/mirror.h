@@ -219,6 +219,8 @@ struct Mirror {
   std::optional<ClusterTime> verify_by{};    // one is due then, regardless of `verify_every`
   std::optional<ClusterTime> verified_at{};  // the end of the last complete verification
   std::uint64_t mismatch = 0;  // the bytes in which it found the copies to differ, until repaired
+  // The log does not know the history of a copy, and no verification has completed since (M7).
+  bool needs_comparison = false;
 
   // Returns whether the primary has yet to declare its copy up to date.
   [[nodiscard]] bool awaits_forced_promotion() const {
@@ -227,7 +229,7 @@ struct Mirror {
 
   CLUSTERD_FIELDS(s.copies, s.phase, s.primary, s.revision, s.vm, s.resync, s.resync_bytes,
                   s.verification, s.declared_at, s.verify_from, s.verify_by, s.verified_at,
-                  s.mismatch);
+                  s.mismatch, s.needs_comparison);
   friend bool operator==(const Mirror&, const Mirror&) = default;
 };
 

@@ -8,7 +8,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import drbd  # noqa: E402
+from clusterlab import drbd, notices  # noqa: E402
 from clusterlab.mirrors import MINOR, MIRROR, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
@@ -24,6 +24,8 @@ def move_back(lab):
     lab.wait_alarm("alarm_mirror_diverged", node=old.name)
     lab.ctl("mirror", "resync", MIRROR, old.name, "--yes")
     lab.wait(lambda: lab.mirror().get("verified"), "a verification follows the move")
+    lab.wait(lambda: not notices.find(lab.status()["alarms"], "alarm_mirror_uncompared"),
+             "the verification ends the alarm")
 
 
 def move(lab):

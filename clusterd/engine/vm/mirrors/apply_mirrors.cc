@@ -37,7 +37,7 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
   // M7: an earlier volume may still be attached, and would receive only the blocks that the
   // unfinished copy lacks.
   if (dropped.needs_rebuild) change.mark(added, CopyState::diverged);
-  mirror.verify_by = state.time;
+  change.require_comparison();
 }
 
 void link_mirrors_of(ClusterState& state, const VmId& id, const VmState& vm) {

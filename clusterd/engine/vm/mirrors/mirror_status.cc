@@ -280,12 +280,14 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
     case MirrorCondition::resyncing:
       add(notice::alarm_mirror_degraded, mirror.reason);
       break;
-    // The remedies of these two alarms need both copies.
+    // The remedies of these alarms need both copies.
     case MirrorCondition::differing:
       add(notice::alarm_mirror_differing, Bytes{mirror.differing});
       break;
     case MirrorCondition::healthy:
-      if (const auto age = overdue_verification(state, mirror.name, now)) {
+      if (state.mirrors.at(mirror.name).needs_comparison) {
+        add(notice::alarm_mirror_uncompared);
+      } else if (const auto age = overdue_verification(state, mirror.name, now)) {
         add(notice::alarm_mirror_unverified, *age);
       }
       break;

@@ -63,6 +63,7 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
   }
   mirror.verified_at = mirror.verify_from = state.time;
   mirror.verify_by.reset();
+  mirror.needs_comparison = false;
   mirror.mismatch = seen->facts.out_of_sync;
   if (mirror.mismatch == 0) {
     return end(TaskOutcome::succeeded, EventKind::storage, notice::mirror_copies_identical(name));

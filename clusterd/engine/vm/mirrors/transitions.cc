@@ -74,6 +74,11 @@ void MirrorTransitions::distrust() {
   enter(MirrorPhase::undecided);
 }
 
+void MirrorTransitions::require_comparison() {
+  mirror_.needs_comparison = true;
+  mirror_.verify_by = state_.time;
+}
+
 void MirrorTransitions::mark(NodeId node, CopyState next, bool expendable) {
   mirror_.copies.at(node).state = next;
   mirror_.copies.at(node).expendable = expendable;
@@ -131,14 +136,14 @@ void MirrorTransitions::decide() {
                                   other->peer_disk == MirrorDisk::unknown &&
                                   (own->suspended || other->volume == MirrorVolume::absent);
       if (!own->primary || !(has_guest || peer_is_behind)) continue;
-      mirror_.verify_by = state_.time;
+      require_comparison();
       assign_roles(node);
       return keep_only(node);
     }
     if (other == nullptr || !other->configured || other->permit || !other->is_connected()) continue;
     record(state_, EventKind::storage, std::nullopt, mirror_.vm,
            notice::mirror_volumes_reused(name_));
-    mirror_.verify_by = state_.time;
+    require_comparison();
     assign_roles(own->peer_primary && !own->primary ? peer : node);
     return own->peer_disk == MirrorDisk::up_to_date ? keep_both() : keep_only(node);
   }

@@ -28,6 +28,8 @@ class MirrorTransitions {
   void keep_only(NodeId node);
   // Makes the copies undecided, because the log may lack entries about them (R10).
   void distrust();
+  // Makes a verification due, and raises an alarm until one completes (M7).
+  void require_comparison();
   // Changes the state of a copy that is not current and does not become so.
   void mark(NodeId node, CopyState next, bool expendable = false);
   void enter(MirrorPhase phase);

@@ -8,6 +8,7 @@
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/vm/mirrors/transitions.h"
 #include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
 #include "clusterd/notices/status.h"
@@ -308,6 +309,26 @@ TEST_CASE_METHOD(MirrorStatusBench, "mirror status: only a complete verification
   begin_verification();
   end_verification(true, 0);
   CHECK(shown().verified == now());
+  CHECK(alarms().empty());
+}
+
+TEST_CASE_METHOD(MirrorStatusBench, "mirror status: copies of unknown history must be compared") {
+  begin_verification();
+  end_verification(true, 0);
+  const std::string name = "m";
+  MirrorTransitions(state(), name).distrust();
+  report();
+  verifying = mirror().verification.value().task;
+  CHECK(raises(notice::alarm_mirror_uncompared));
+  SECTION("after a cancelled verification") {
+    must(CancelTaskEntry{*verifying});
+  }
+  SECTION("after an interrupted one") {
+    end_verification(false, 0);
+  }
+  CHECK(alarms() == "uncompared");
+  begin_verification();
+  end_verification(true, 0);
   CHECK(alarms().empty());
 }
 
