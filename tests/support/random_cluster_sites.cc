@@ -53,7 +53,7 @@ void RandomCluster::add_plan(const VmDeclaration& vm) {
                                   .after_start = {{kPlanVm, {"/bin/true"}}},
                                   .test_every = Duration(1000),
                                   .received = true};
-  state_.sites.credentials["south"] = {"ca", "cert", Ciphertext("key")};
+  state_.sites.credentials["south"] = {.own = {"ca", "cert", Ciphertext("key")}};
   state_.sites.records.offers[kPlan] = {"south", {Digest(1), true}};
   update_plans(state_);
 }

@@ -104,7 +104,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a change at home is offered, and a late offe
 
 TEST_CASE_METHOD(TwoSites, "offers: a VM whose data the home site may lack is not removed") {
   receive();
-  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  cluster.state().sites.credentials["north"] = {.own = {"ca", "cert", Ciphertext("key")}};
   const auto report_home_disks = [&](DiskRole disks) {
     SiteView view;
     view.life = Digest(state().position.index.value);
@@ -157,7 +157,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a change that spoils guarded points needs co
 TEST_CASE_METHOD(TwoSites, "offers: a forged claim during a failover keeps guarded points") {
   receive();
   cluster.state().config.sites.at("north").min_point_age = std::chrono::hours(1);
-  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  cluster.state().sites.credentials["north"] = {.own = {"ca", "cert", Ciphertext("key")}};
   PlanState& plan = cluster.state().sites.plans.at("shop");
   plan.generation = PlanGeneration(1);
   plan.vms.at(kDb).disks = DiskRole::activating;
@@ -178,7 +178,7 @@ TEST_CASE_METHOD(TwoSites, "offers: a forged handover activates no guarded point
   north.min_point_age = std::chrono::hours(1);
   const bool consents = GENERATE(false, true);
   if (consents) north.allow_point_loss = {"shop"};
-  cluster.state().sites.credentials["north"] = {"ca", "cert", Ciphertext("key")};
+  cluster.state().sites.credentials["north"] = {.own = {"ca", "cert", Ciphertext("key")}};
   // A cold start has followed a failover, which was cancelled or is still open.
   const DiskRole disks = GENERATE(DiskRole::replica, DiskRole::activating);
   PlanState& plan = cluster.state().sites.plans.at("shop");
