@@ -158,6 +158,10 @@ Status LocalCopy::perform(MirrorAction action) {
     case MirrorAction::create_zeroed:
       examine_at_ = {};
       if (has_disk(settings)) return ok_status();
+      // The folder of this file does not exist before the first `configure`.
+      if (path_exists(files_.split_brain())) {
+        if (Status removed = remove_file(files_.split_brain()); !removed) return removed;
+      }
       return volume_->create(setup_.size, action == MirrorAction::create_zeroed);
     case MirrorAction::configure:
       return configure(settings);

@@ -181,6 +181,8 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     switch (action) {
       case create:
       case create_zeroed:
+        if (!end.has_disk()) end.split_brain = false;
+        [[fallthrough]];
       case extend:
         return allocate(end, setup, action);
       case configure:

@@ -74,8 +74,8 @@ struct MirrorFacts {
   // The resource is up, and whatever is attached or connected has the settings of the MirrorSetup.
   bool configured = false;
   bool two_primaries = false;  // the kernel allows them; DRBD copies this setting to the peer
-  // DRBD has refused the last connection because of a split brain. The actions
-  // that connect, and `wipe`, clear it.
+  // DRBD has refused the last connection because of a split brain. The actions that connect or
+  // create, and `wipe`, clear it.
   bool split_brain = false;
   bool verified = false;          // the last verification has compared the last block
   std::uint64_t capacity = 0;     // the bytes of data that the local volume can hold

@@ -74,15 +74,24 @@ def back_up_and_restore(lab):
 
 def promoted_by_hand(lab):
     """A stale copy is promoted by hand and changed. It is kept until the operator discards it."""
-    _, other = lab.pair
-    lab.cut(drbd.STORAGE_LINK)
-    lab.wait_alone(stale=other)
-    other.shell(f"""systemctl stop clusterd
-        drbdsetup primary {MINOR} --force; drbdsetup resume-io {MINOR}
-        echo manual | dd of=/dev/drbd{MINOR} bs={BLOCK} seek={SIZE // BLOCK - 1} conv=fsync
-        systemctl start clusterd""")
+    other = write_to_stale_copy(lab)
+    other.shell("systemctl start clusterd")
     lab.cluster.heal()
     discard(lab, other, lambda content: b"manual" in content)
+
+
+def replaced_after_split_brain(lab):
+    """The volumes of a copy with a split brain are removed, and the copy is rebuilt by itself."""
+    other = write_to_stale_copy(lab)
+    other.shell(f"udevadm settle; drbdsetup secondary {MINOR}")
+    lab.cluster.heal()
+    lab.wait(lambda: f"{MIRROR}.split-brain" in other.shell("ls /run/clusterd/mirrors"),
+             "DRBD reports the split brain")
+    other.shell("systemctl start clusterd")
+    lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=other.name)
+    other.shell(f"""systemctl stop clusterd
+        drbdsetup down {MIRROR}; lvremove --yes {drbd.GROUP}
+        systemctl start clusterd""")
 
 
 def accept(lab):
@@ -111,6 +120,17 @@ def accept(lab):
     discard(lab, home, lambda content: content == newer)
 
 
+def write_to_stale_copy(lab):
+    """Cuts the link, stops the idle node's daemon, and writes to its copy. Returns that node."""
+    _, other = lab.pair
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    other.shell(f"""systemctl stop clusterd
+        drbdsetup primary {MINOR} --force; drbdsetup resume-io {MINOR}
+        echo manual | dd of=/dev/drbd{MINOR} bs={BLOCK} seek={SIZE // BLOCK - 1} conv=fsync""")
+    return other
+
+
 def discard(lab, node, is_kept):
     lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=node.name)
     lab.wait(lambda: "cs:StandAlone" in drbd.state(node, MINOR), "the copy is isolated")
@@ -122,4 +142,5 @@ def discard(lab, node, is_kept):
 
 
 if __name__ == "__main__":
-    run_cases(doctor, verify, grow, back_up_and_restore, promoted_by_hand, accept)
+    run_cases(doctor, verify, grow, back_up_and_restore, promoted_by_hand,
+              replaced_after_split_brain, accept)

@@ -208,7 +208,8 @@ void MirrorTransitions::follow_divergence(NodeId node) {
   if (own == nullptr || copy.state == CopyState::current) return;
   if (copy.state == CopyState::stale) {
     const bool diverged = own->writes_alone() || (own->split_brain && !copy.expendable);
-    if (!diverged || copy.claim) return;
+    // A node reports the split brain of a former volume until it creates a new one.
+    if (!diverged || copy.claim || own->volume == MirrorVolume::absent) return;
     // DRBD may begin a generation on a former primary whose writes it has never released.
     if (own->suspended && !own->primary && own->disk == MirrorDisk::up_to_date) {
       return mark(node, CopyState::stale, true);
