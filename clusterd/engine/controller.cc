@@ -319,13 +319,14 @@ class Controller::Impl final : public StepContext, public Components {
 
   void on_entry(const LogEntry& entry) {
     const Body& body = entry.message.body;
+    // Outside an installed view, or in another epoch, an entry is void: it is dropped (R2, R4).
+    const bool is_void = views.epoch() != entry.message.epoch;
     if (entry.message.incarnation == self().incarnation) {
-      // If the entry turns out to be void (see below), it is proposed again in the next round.
-      proposal_delivered(body);
+      // A void entry is proposed again. The repetition of a command may already be in flight.
+      if (!is_void || !command_id(body)) proposal_delivered(body);
       reporter.mark_dirty();
     }
-    // Outside an installed view, or in another epoch, an entry is void: it is dropped (R2, R4).
-    if (views.epoch() != entry.message.epoch) return;
+    if (is_void) return;
     if (const auto* fenced = std::get_if<NotifyFenced>(&body)) cleanup.on(*this, *fenced);
     if (follows_log()) {
       apply_entry(entry);

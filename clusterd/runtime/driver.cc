@@ -263,13 +263,7 @@ void Driver::end_turn() {
   };
 }
 
-// The controller repeats a proposal every few seconds. Copies of a change that takes longer to send
-// would fill the log, and then the outbox.
 void Driver::execute(const Multicast& effect) {
-  if (const auto* change = std::get_if<ChangeConfiguration>(&effect.message.body)) {
-    if (!outbox_.has_large_message()) queued_changes_.clear();
-    if (!queued_changes_.insert(change->command).second) return;
-  }
   send(effect.message);
 }
 

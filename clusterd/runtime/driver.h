@@ -11,7 +11,6 @@
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <set>
 #include <string>
 #include <variant>
 #include <vector>
@@ -265,7 +264,6 @@ class Driver final : public GroupListener, public EventSink {
   // If it is set, run_pending() returns, and its next call begins with it. The stages of a large
   // configuration change or checkpoint thus have a turn of the main loop each.
   std::function<void()> next_turn_;
-  std::set<std::uint64_t> queued_changes_;  // the commands that may still be in the outbox
   bool exited_ = false;
   DriverCounters counters_;
 };

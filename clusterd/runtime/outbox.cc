@@ -40,10 +40,6 @@ bool Outbox::has_snapshot() const {
   return std::ranges::find(large_, Content::snapshot, &Large::content) != large_.end();
 }
 
-bool Outbox::has_large_message() const {
-  return std::ranges::find(large_, Content::other, &Large::content) != large_.end();
-}
-
 void Outbox::pump() {
   while (!blocked_ && !small_.empty()) {
     if (!try_send(small_.front())) return;

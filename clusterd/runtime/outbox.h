@@ -39,9 +39,8 @@ class Outbox {
 
   [[nodiscard]] bool empty() const { return small_.empty() && large_.empty(); }
   [[nodiscard]] std::size_t waiting() const { return small_.size() + large_.size(); }
-  // Return whether fragments of a snapshot, or of another message, are waiting.
+  // Returns whether fragments of a snapshot are waiting.
   [[nodiscard]] bool has_snapshot() const;
-  [[nodiscard]] bool has_large_message() const;
 
  private:
   struct Large {

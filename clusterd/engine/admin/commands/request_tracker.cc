@@ -433,9 +433,12 @@ void RequestTracker::on_state_replaced(StepContext& context) {
   for (auto next = commands_.begin(); next != commands_.end();) {
     const auto& [id, command] = *next++;
     const auto* accepted = std::get_if<Accepted>(&command.phase);
-    if (std::holds_alternative<Proposing>(command.phase) || (accepted && accepted->durable)) {
-      continue;
-    }
+    // R4: the new state may already contain a command that was sent. A configuration change names
+    // its base version, so the log would reject it the second time.
+    const auto* proposing = std::get_if<Proposing>(&command.phase);
+    const bool may_repeat = std::holds_alternative<ChangeConfiguration>(command.body);
+    if (proposing && (!proposing->sent || may_repeat)) continue;
+    if (accepted && accepted->durable) continue;
     finish(context, id, {ReplyCode::unknown, {notice::request_result_unknown()}});
   }
 }
@@ -547,7 +550,8 @@ void RequestTracker::reconcile(StepContext& context) {
       } else if (id < first_waiting || proposing.sent || is_urgent(command.body)) {
         if (holds_back(context, command)) continue;
         proposing.sent = true;
-        context.propose(command.body);
+        // R4: a repetition after a timeout could be applied too, and undo a later command.
+        if (!context.is_unsettled(command.body)) context.propose(command.body);
       }
     }
   }

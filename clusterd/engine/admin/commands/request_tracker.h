@@ -77,7 +77,7 @@ class RequestTracker {
   void on_applied(StepContext& context, const Body& body, const std::optional<Notice>& rejection,
                   const std::optional<Notice>& note, std::optional<TaskId> task = {});
   // Call this before a snapshot replaces the replica. The snapshot may lack entries that only this
-  // node had applied, so their clients receive ReplyCode::unknown.
+  // node had applied, or include some that it has only sent. Their clients get ReplyCode::unknown.
   void on_state_replaced(StepContext& context);
 
   // Proposes pending commands and replies to finished ones. Call it once no input is queued.

@@ -51,7 +51,7 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
   auto& jobs = state.backups.jobs;
   std::size_t queued = 0;
   for (const auto& [id, job] : jobs) {
-    // The sender repeats an entry whose delivery is late.
+    // A command has at most one job.
     if (job.requested && job.command == body.command) {
       entry.task = TaskId{id};
       return std::nullopt;

@@ -58,6 +58,13 @@ class ProposingNode final : public FakeContext {
     step();
     return applied.rejection;
   }
+  // Receives the state from another node in a new view, without its own entries in flight.
+  void rejoin() {
+    outbox.clear();
+    forget_proposals();
+    tracker_.on_state_replaced(*this);
+    step();
+  }
   // Applies all entries, including retries, and returns their number.
   int deliver_all() {
     int count = 0;
@@ -222,6 +229,14 @@ TEST_CASE_METHOD(Proposers, "proposals: a command is evaluated again after a vie
   first.forget_proposals();
   first.step();
   CHECK(first.deliver() == notice::command_vm_admission);
+}
+
+TEST_CASE_METHOD(Proposers, "proposals: a command is not repeated after a state transfer") {
+  first.request(VmCommand{"on-n1", VmCommandKind::stop});
+  REQUIRE_FALSE(apply_as_is(first.outbox.at(0).body));
+  first.rejoin();
+  CHECK(first.outbox.empty());
+  CHECK(first.reply.value().code == ReplyCode::unknown);
 }
 
 TEST_CASE_METHOD(Proposers, "proposals: a duplicate of an admitted entry is not admitted again") {
