@@ -6,7 +6,7 @@ namespace clusterd {
 static void describe(JsonObject& out, const MirrorCopyReport& copy) {
   out("node", copy.node);
   out("state", copy.state, "As the cluster has recorded it.");
-  out("stale_since", copy.stale_since, "Null if the copy is current, or has never been.");
+  out("stale_since", copy.stale_since, "Null if the copy is current, or its age is unknown.");
   out("usable", copy.usable, "The copy is current, and DRBD reports it as up to date now.");
   out("role", or_null(copy.role), "DRBD's role. Null without a current report.");
   out("disk", or_null(copy.disk), "DRBD's disk state. Null without a current report.");

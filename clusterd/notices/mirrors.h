@@ -45,6 +45,10 @@ CLUSTERD_NOTICE(mirror_volume_missing, (mirror, node),
 CLUSTERD_NOTICE(mirror_metadata_missing, (mirror, node),
                 "the volume of {mirror} on {node} has no DRBD metadata. To overwrite it with the "
                 "other copy, run `clusterctl mirror resync {mirror} {node}`");
+CLUSTERD_NOTICE(mirror_volume_exchanged, (mirror, node),
+                "the volume of {mirror} on {node} is not the one that the mirror has last used. "
+                "Put the right disk back, or run the VM on the other copy and then `clusterctl "
+                "mirror resync {mirror} {node}`");
 CLUSTERD_NOTICE(mirror_volume_too_small, (mirror, node, capacity, size),
                 "the volume of {mirror} on {node} holds {capacity}, but the mirror needs {size}. "
                 "Enlarge the volume");
@@ -58,14 +62,14 @@ CLUSTERD_NOTICE(mirror_split_brain, (mirror),
 CLUSTERD_NOTICE(
     mirror_copy_diverged, (mirror, node),
     "the copy of {mirror} on {node} stays disconnected, because it may have writes of its own or "
-    "is left over from a move. Discard it with `clusterctl mirror resync {mirror} {node}`. Only if "
+    "is on a former volume. Discard it with `clusterctl mirror resync {mirror} {node}`. Only if "
     "it has the better data, stop the VM and run `clusterctl mirror accept {mirror} {node}`");
 
 // History events and the results of tasks.
 CLUSTERD_NOTICE(mirror_became_stale, (mirror, node), "The copy of {mirror} on {node} is now stale");
 CLUSTERD_NOTICE(mirror_became_diverged, (mirror, node),
-                "The copy of {mirror} on {node} has diverged, after a split brain or a manual "
-                "promotion");
+                "The copy of {mirror} on {node} has diverged, after a split brain, a manual "
+                "promotion or an exchange of its disk");
 CLUSTERD_NOTICE(mirror_volumes_reused, (mirror),
                 "The mirror {mirror} continues with the data of its existing volumes");
 CLUSTERD_NOTICE(mirror_became_redundant, (mirror), "Both copies of {mirror} are current");

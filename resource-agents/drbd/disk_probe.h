@@ -21,6 +21,8 @@ class DiskProbe {
 
   // Returns an error if the last read has failed, is overdue or could not be started.
   [[nodiscard]] const Status& status() const { return status_; }
+  // Returns whether the last read has succeeded, and no other one is running.
+  [[nodiscard]] bool is_readable() const { return began_ && !reader_ && status_.ok(); }
 
  private:
   std::optional<ChildProcess> reader_;

@@ -27,6 +27,7 @@ enum class Verification { none, running, stopping, complete };
 struct WatchedCopy {
   std::optional<WatchMirror> request;
   std::optional<MirrorAction> action;  // that has not begun
+  std::optional<VolumeId> expected;    // by that action
   std::optional<Status> result;        // that has not been posted
   std::optional<Inspection> inspection;
   std::optional<MirrorObserved> posted;
@@ -67,6 +68,7 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
   }
   if (inspection.setup.local == setup.local) {
     facts.volume = inspection.volume;
+    facts.volume_id = inspection.volume_id;
     facts.capacity = inspection.capacity;
     facts.problem = inspection.problem;
   }
@@ -107,10 +109,11 @@ struct DrbdMirrors::Shared : std::enable_shared_from_this<Shared> {
     while (sink != nullptr) {
       copy.has_work = false;
       const auto action = std::exchange(copy.action, std::nullopt);
+      const auto expected = copy.expected;
       const auto request = copy.request;
       lock.unlock();
       if (request) local.use(request->setup);
-      const Status result = action    ? local.perform(*action)
+      const Status result = action    ? local.perform(*action, expected)
                             : request ? local.supervise()
                                       : ok_status();
       const bool is_removed = action == MirrorAction::remove && result;
@@ -225,6 +228,7 @@ void DrbdMirrors::run(const RunMirrorAction& request) {
   WatchedCopy& copy = shared_->touch(request.mirror);
   CLUSTERD_ASSERT(!copy.action && (copy.request || request.action == MirrorAction::remove));
   copy.action = request.action;
+  copy.expected = request.volume_id;
   if (request.action == MirrorAction::verify) copy.verification = Verification::none;
   if (request.action == MirrorAction::stop_verify) copy.verification = Verification::stopping;
 }

@@ -109,6 +109,7 @@ void LocalCopy::use(const MirrorSetup& setup) {
   if (!volume_ || setup.local != setup_.local || setup.minor != setup_.minor) {
     volume_.emplace(files_, setup);
     examine_at_ = {};
+    probe_.reset();
   }
   setup_ = setup;
 }
@@ -123,15 +124,11 @@ Inspection LocalCopy::inspect() {
       .is_usable = true,
       .configured = is_configured(settings),
       .two_primaries = has_settings(settings, {{Attribute::two_primaries, binary_value(true)}})};
-  if (has_disk(settings)) {
-    examined_ = MirrorVolume::present;
-    examine_at_ = {};
-    if (!probe_) probe_.emplace();
-  } else if (Clock::now() >= examine_at_) {
-    examined_ = volume_->examine();
-    examine_at_ = Clock::now() + kRetryInterval;
+  if (const Status read = examine_volume(has_disk(settings)); !read) {
+    found.problem = read.error().message;
   }
-  if (!has_disk(settings)) probe_.reset();
+  // A wrong declaration names another device than the attached one.
+  if (check_backing(settings)) found.volume_id = volume_id_;
   if (probe_ && !probe_->status()) found.problem = probe_->status().error().message;
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
@@ -147,7 +144,34 @@ Inspection LocalCopy::inspect() {
   return found;
 }
 
-Status LocalCopy::perform(MirrorAction action) {
+// Updates `examined_` and `volume_id_`, and fails if the latter cannot be read.
+Status LocalCopy::examine_volume(bool is_attached) {
+  if (is_attached) {
+    examined_ = MirrorVolume::present;
+    examine_at_ = {};
+    // attach() creates the probe, so another program or an earlier daemon has attached this disk.
+    if (!probe_) {
+      volume_id_.reset();
+      probe_.emplace();
+    }
+    // This thread must not wait for a disk that hangs.
+    if (!probe_->is_readable()) return ok_status();
+  } else {
+    probe_.reset();
+    if (Clock::now() >= examine_at_) {
+      examined_ = volume_->examine();
+      examine_at_ = Clock::now() + kRetryInterval;
+      volume_id_.reset();
+    }
+  }
+  if (volume_id_ || !examined_ || examined_.value() != MirrorVolume::present) return ok_status();
+  const auto id = volume_->identify();
+  if (!id) return id.error();
+  volume_id_ = id.value();
+  return ok_status();
+}
+
+Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected) {
   const auto device = action == MirrorAction::remove ? Device{} : read_device();
   if (!device) return device.error();
   const auto& [settings, state] = device.value();
@@ -167,7 +191,7 @@ Status LocalCopy::perform(MirrorAction action) {
       return configure(settings);
     case MirrorAction::attach:
     case MirrorAction::attach_for_rebuild:
-      return has_disk(settings) ? ok_status() : attach(action != MirrorAction::attach);
+      return has_disk(settings) ? ok_status() : attach(action != MirrorAction::attach, expected);
     case MirrorAction::connect:
     case MirrorAction::connect_discarding:
       if (state.link != MirrorLink::standalone) return ok_status();
@@ -351,7 +375,11 @@ Status LocalCopy::configure(const Attributes& settings) const {
                            combined(required_net_settings(secret.value()), initial_net_settings()));
 }
 
-Status LocalCopy::attach(bool for_rebuild) const {
+Status LocalCopy::attach(bool for_rebuild, std::optional<VolumeId> expected) {
+  const auto id = volume_->identify();
+  if (!id) return id.error();
+  volume_id_ = id.value();
+  if (volume_id_ != expected) return Error{"the disk has just been exchanged"};
   if (Status prepared = volume_->prepare_attach(for_rebuild); !prepared) return prepared;
   const BackingDevices& devices = volume_->devices();
   Attributes request = combined(required_disk_settings(), initial_disk_settings());
@@ -359,6 +387,7 @@ Status LocalCopy::attach(bool for_rebuild) const {
   request[Attribute::metadata_device] = text_value(devices.metadata);
   request[Attribute::metadata_index] =
       binary_value(devices.is_internal() ? kInternalMetadata : kExternalMetadata);
+  probe_.emplace();
   return call_kernel(Operation::attach, setup_.minor, request);
 }
 

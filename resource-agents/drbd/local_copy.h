@@ -22,6 +22,7 @@ struct Inspection {
   bool configured = false;
   bool two_primaries = false;
   MirrorVolume volume = MirrorVolume::unknown;
+  std::optional<VolumeId> volume_id{};
   std::uint64_t capacity = 0;
   std::string problem{};
 
@@ -39,8 +40,9 @@ class LocalCopy {
   // Loads the module if needed. A failure is reported in Inspection::problem.
   [[nodiscard]] Inspection inspect();
 
-  // Succeeds if the result of the action holds already. Never changes another resource.
-  [[nodiscard]] Status perform(MirrorAction action);
+  // Succeeds if the result of the action holds already. Never changes another resource, and
+  // attaches no other volume than `expected`.
+  [[nodiscard]] Status perform(MirrorAction action, std::optional<VolumeId> expected = {});
 
   // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
   // been held despite the permit. Detaches a disk that has failed while it was idle. Call this
@@ -54,6 +56,7 @@ class LocalCopy {
     MirrorFacts state{};
   };
 
+  [[nodiscard]] Status examine_volume(bool is_attached);
   [[nodiscard]] Status probe_disk();
   [[nodiscard]] Status revive_handler();
   [[nodiscard]] Status load_module();
@@ -61,7 +64,7 @@ class LocalCopy {
   [[nodiscard]] Status check_backing(const Attributes& settings) const;
   [[nodiscard]] bool is_configured(const Attributes& settings) const;
   [[nodiscard]] Status configure(const Attributes& settings) const;
-  [[nodiscard]] Status attach(bool for_rebuild) const;
+  [[nodiscard]] Status attach(bool for_rebuild, std::optional<VolumeId> expected);
   [[nodiscard]] Status connect(Attributes overrides) const;
   [[nodiscard]] Status promote(const MirrorFacts& state, bool force) const;
   [[nodiscard]] Status resize() const;
@@ -75,6 +78,7 @@ class LocalCopy {
   std::optional<CopyVolume> volume_;
   // These results need a program or a read of the disk, so they are kept for a while.
   Result<MirrorVolume> examined_ = MirrorVolume::unknown;
+  std::optional<VolumeId> volume_id_;
   Clock::time_point examine_at_;
   Status loaded_ = ok_status();
   Clock::time_point load_at_;

@@ -1,5 +1,6 @@
 #include "resource-agents/drbd/volume.h"
 
+#include <endian.h>
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <linux/fs.h>
@@ -8,7 +9,9 @@
 #include <algorithm>
 #include <array>
 #include <chrono>
+#include <cstring>
 #include <mutex>
+#include <random>
 #include <sstream>
 
 #include "clusterd/base/units.h"
@@ -96,7 +99,9 @@ Status erase_superblock(const BackingDevices& devices) {
   return zero_range(devices.metadata, offset, offset + kSuperblock);
 }
 
-Result<MirrorVolume> read_superblock(const BackingDevices& devices) {
+// Returns the device UUID, or nullopt if there is no metadata. The layout is that of struct
+// meta_data_on_disk in drbd_main.c.
+Result<std::optional<VolumeId>> read_superblock(const BackingDevices& devices) {
   const auto device = open_device(devices.metadata, O_RDONLY);
   if (!device) return device.error();
   alignas(kSuperblock) std::array<char, kSuperblock> block{};
@@ -106,12 +111,16 @@ Result<MirrorVolume> read_superblock(const BackingDevices& devices) {
     return system_error("cannot read " + devices.metadata, got < 0 ? errno : EIO);
   }
   const std::string_view magic(&block[60], 4);
-  // DRBD_MD_MAGIC_08 and DRBD_MD_MAGIC_84_UNCLEAN, in struct meta_data_on_disk of drbd_main.c.
-  if (magic == "\x83\x74\x02\x6b" || magic == "\x83\x74\x02\x6c") return MirrorVolume::present;
+  // DRBD_MD_MAGIC_08 and DRBD_MD_MAGIC_84_UNCLEAN.
+  if (magic == "\x83\x74\x02\x6b" || magic == "\x83\x74\x02\x6c") {
+    std::uint64_t uuid = 0;
+    std::memcpy(&uuid, &block[40], sizeof uuid);
+    return std::optional(VolumeId(be64toh(uuid)));
+  }
   if (magic == "\x83\x74\x02\x6d") {
     return Error{devices.metadata + " has the metadata of DRBD 9. Convert it with drbdmeta"};
   }
-  return MirrorVolume::no_metadata;
+  return std::optional<VolumeId>();
 }
 
 // Returns the values of a column of lvs that has one path in each row, without LVM's warnings.
@@ -155,7 +164,16 @@ Result<MirrorVolume> CopyVolume::examine() const {
         return on.error();
     }
   }
-  return read_superblock(devices_);
+  const auto id = read_superblock(devices_);
+  if (!id) return id.error();
+  return id.value() ? MirrorVolume::present : MirrorVolume::no_metadata;
+}
+
+Result<VolumeId> CopyVolume::identify() const {
+  const auto id = read_superblock(devices_);
+  if (!id) return id.error();
+  if (!id.value()) return Error{devices_.metadata + " has no DRBD metadata"};
+  return *id.value();
 }
 
 Result<std::uint64_t> CopyVolume::capacity() const {
@@ -186,7 +204,7 @@ Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
   }
   // Unlike drbdmeta, this fails if the device is in use.
   if (Status erased = erase_superblock(devices_); !erased) return erased;
-  return run_drbdmeta({"create-md", "--force"});
+  return write_metadata();
 }
 
 // The volume gets its name last, so it never exists with the metadata or data of a predecessor.
@@ -200,7 +218,15 @@ Status CopyVolume::create_metadata(std::uint64_t size) const {
   if (Status added = add_volume(devices_.metadata, metadata_size(size) + kVolumeHead); !added)
     return added;
   if (Status cleared = zero_range(devices_.metadata, 0, kVolumeHead); !cleared) return cleared;
-  return run_drbdmeta({"create-md", "--force"});
+  return write_metadata();
+}
+
+// Unlike drbdadm, drbdmeta leaves the device UUID at 0.
+Status CopyVolume::write_metadata() const {
+  if (Status created = run_drbdmeta({"create-md", "--force"}); !created) return created;
+  std::random_device random;
+  const std::uint64_t uuid = std::uniform_int_distribution<std::uint64_t>(1)(random);
+  return run_drbdmeta({"write-dev-uuid", fmt::format("{:016X}", uuid), "--force"});
 }
 
 // DRBD grows by itself when it connects two larger volumes. Zeroing after lvextend could therefore

@@ -34,6 +34,8 @@ class CopyVolume {
   // Activates the logical volumes if needed, and checks for metadata. Fails instead of returning
   // `unknown`. The copy must not be attached.
   [[nodiscard]] Result<MirrorVolume> examine() const;
+  // Reads the device UUID, also of an attached copy. Fails if there is no readable metadata.
+  [[nodiscard]] Result<VolumeId> identify() const;
   // Returns the bytes of data that the devices can hold. It does not read them.
   [[nodiscard]] Result<std::uint64_t> capacity() const;
 
@@ -61,6 +63,7 @@ class CopyVolume {
   [[nodiscard]] Status add_volume(const std::string& path, std::uint64_t size) const;
   [[nodiscard]] Status create_data(std::uint64_t size, bool zeroed) const;
   [[nodiscard]] Status create_metadata(std::uint64_t size) const;
+  [[nodiscard]] Status write_metadata() const;
   [[nodiscard]] Status append_draft(std::uint64_t size) const;
   [[nodiscard]] Status run_drbdmeta(const std::vector<std::string>& command) const;
 

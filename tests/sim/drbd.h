@@ -39,6 +39,7 @@ struct DrbdUuids {
 };
 
 struct DrbdMetadata {
+  VolumeId id{};
   DrbdUuids uuids;
   MirrorDisk disk = MirrorDisk::inconsistent;  // at most `consistent`
   bool peer_outdated = false;
@@ -122,6 +123,7 @@ class SimDrbd {
   std::map<NodeId, DrbdEnd> ends;  // one for each host
   DrbdContent acknowledged{};      // the last write to each block that its writer saw succeed
   std::size_t copied = 0;          // blocks, by the last resynchronization
+  std::uint64_t created = 0;       // how often metadata was created, which is the last VolumeId
 
   // Lets timeouts, handlers, connections and resynchronizations proceed.
   void advance();

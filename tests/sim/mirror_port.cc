@@ -83,6 +83,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
                    : end.volume->failed   ? MirrorVolume::unknown
                    : end.volume->metadata ? MirrorVolume::present
                                           : MirrorVolume::no_metadata;
+    if (facts.volume == MirrorVolume::present) facts.volume_id = end.metadata().id;
     facts.disk = end.disk;
     facts.peer_disk = end.peer_disk;
     facts.link = end.link;
@@ -127,7 +128,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     }
     const Status status = prng_.chance(mirrors_.faults.actions)
                               ? Error{"injected fault"}
-                              : execute(mirror, setups_[name], request.action);
+                              : execute(mirror, setups_[name], request);
     MirrorObserved ended{name, 0, read(name), true};
     if (!status.ok()) ended.error = status.error().message;
     mirrors_.env.sim.trace.log([&] {
@@ -144,7 +145,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     mirrors_.changed();
   }
 
-  Status allocate(DrbdEnd& end, const MirrorSetup& setup, MirrorAction action) {
+  Status allocate(SimDrbd& drbd, DrbdEnd& end, const MirrorSetup& setup, MirrorAction action) {
     if (end.volume && end.volume->failed) return Error{"I/O error"};
     const bool extends = action == MirrorAction::extend;
     const bool zeroes = action == MirrorAction::create_zeroed;
@@ -157,8 +158,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
       end.volume->capacity = setup.size;
     }
     if (extends || end.volume->metadata) return ok_status();
-
-    end.volume->metadata.emplace();
+    end.volume->metadata.emplace().id = VolumeId(++drbd.created);
     return ok_status();
   }
 
@@ -173,8 +173,9 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     return ok_status();
   }
 
-  Status execute(SimMirror& mirror, const MirrorSetup& setup, MirrorAction action) {
+  Status execute(SimMirror& mirror, const MirrorSetup& setup, const RunMirrorAction& request) {
     using enum MirrorAction;
+    const MirrorAction action = request.action;
     SimDrbd& drbd = mirror.drbd;
     DrbdEnd& end = drbd.ends.at(host_.id);
     const Status is_down = Error{"the resource is down"};
@@ -184,7 +185,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
         if (!end.has_disk()) end.split_brain = false;
         [[fallthrough]];
       case extend:
-        return allocate(end, setup, action);
+        return allocate(drbd, end, setup, action);
       case configure:
         if (lacks_module(end)) return Error{"no module"};
         if (end.peer != setup.peer.id) drbd.disconnect(end, true);
@@ -193,6 +194,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
         break;
       case attach:
       case attach_for_rebuild:
+        if (read(request.mirror).volume_id != request.volume_id) return Error{"another volume"};
         return end.up ? drbd.attach(end, action == attach_for_rebuild) : is_down;
       case connect:
         return end.up ? drbd.connect(end, false) : is_down;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/notices/mirrors.h"
 #include "tests/sim/mirrors.h"
 
 namespace clusterd::sim {
@@ -177,15 +178,20 @@ bool MirrorWorkload::may_lose(const Target& target) const {
          !target.end.write;
 }
 
-// The operator may put the former disk back, often before the new one is complete.
+// The operator may put the former disk back, before or after the new one is complete, and perhaps
+// while the hosts are off.
 void MirrorWorkload::replace_disk(const Target& target, Prng& prng) {
   if (!may_lose(target)) return;
   given_up_[target.name] = target.end.id;
   attended_.insert(target.name);
+  // A short cut keeps DRBD from beginning a generation that the former disk lacks.
+  if (prng.chance(300)) cut_link(target, prng);
   mirrors_.replace_disk(target.name, target.end.id);
   if (prng.chance(500)) return;
-  later(between(prng, seconds(1), 2 * mirrors_.env.resync_time), [this, target] {
-    if (may_lose(target)) mirrors_.replace_disk(target.name, target.end.id, true);
+  later(between(prng, seconds(1), 2 * mirrors_.env.resync_time), [this, target, prng]() mutable {
+    if (!may_lose(target)) return;
+    if (prng.chance(300)) cut_power(target, prng);
+    mirrors_.replace_disk(target.name, target.end.id, true);
   });
 }
 
@@ -302,11 +308,16 @@ void MirrorWorkload::unblock() {
       const DrbdEnd& end = drbd.ends.at(id);
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
       if (is_overtaken(end, peer)) attended_.insert(name);
-      // DRBD no longer recognizes a disk that is put back late, so the operator removes it again.
-      const bool is_refused = end.primary && !end.has_disk() && drbd.readable(end) != nullptr &&
-                              copy.observed && copy.observed->failure &&
-                              copy.observed->failure->detail == kUnrelatedData;
-      if (is_refused && mirrors_.at(name).removed.contains(id)) mirrors_.replace_disk(name, id);
+      // The operator removes a disk again that was put back and is refused.
+      const bool is_unrelated = end.primary && drbd.readable(end) != nullptr && copy.observed &&
+                                copy.observed->failure &&
+                                copy.observed->failure->detail == kUnrelatedData;
+      const bool is_refused =
+          is_unrelated || copy_problem(state, name, id) == notice::mirror_volume_exchanged;
+      if (is_refused && !end.has_disk() && is_sound(drbd, peer) &&
+          mirrors_.at(name).removed.contains(id)) {
+        mirrors_.replace_disk(name, id);
+      }
       // Only a reset ends the held I/O of a primary that DRBD connects to neither copy.
       if (!end.primary || !end.awaits_data) continue;
       const bool can_reconnect =

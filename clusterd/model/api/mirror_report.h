@@ -39,7 +39,7 @@ constexpr auto yaml_values(MirrorCondition) {
 struct MirrorCopyReport {
   std::string node;
   CopyState state = CopyState::undecided;
-  std::optional<ClusterTime> stale_since{};  // nullopt also if the copy has never been current
+  std::optional<ClusterTime> stale_since{};  // nullopt also if the age of the copy is unknown
   bool usable = false;                       // both the log and DRBD allow a start from it
   // "primary" or "secondary", and the names of a MirrorDisk and a MirrorLink. They are empty,
   // and `usable` is false, unless the node's report is current.

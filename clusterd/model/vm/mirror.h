@@ -1,4 +1,4 @@
-// Mirrored disks (protocol rules M1 to M7): state, log entries, events and requests. A mirror is a
+// Mirrored disks (protocol rules M1 to M8): state, log entries, events and requests. A mirror is a
 // DRBD resource with one volume, of which two nodes each have a copy.
 #pragma once
 
@@ -58,6 +58,9 @@ constexpr auto yaml_values(MirrorLink) {
                                                        "verifying", "sync_source", "sync_target");
 }
 
+// The device UUID in DRBD's metadata. It is drawn when the metadata is created, and never changes.
+using VolumeId = StrongId<struct VolumeIdTag>;
+
 // The longest explanation of a failure, in bytes.
 inline constexpr std::size_t kMirrorProblemLimit = 256;
 
@@ -77,12 +80,13 @@ struct MirrorFacts {
   // DRBD has refused the last connection because of a split brain. The actions that connect or
   // create, and `wipe`, clear it.
   bool split_brain = false;
-  bool verified = false;          // the last verification has compared the last block
-  std::uint64_t capacity = 0;     // the bytes of data that the local volume can hold
-  std::uint64_t size = 0;         // of the DRBD device, in bytes
-  std::uint64_t out_of_sync = 0;  // bytes
-  std::uint64_t unverified = 0;   // the bytes that a running verification has yet to compare
-  DisplayText problem{};          // why the node cannot use DRBD or its volume; empty: it can
+  bool verified = false;                // the last verification has compared the last block
+  std::uint64_t capacity = 0;           // the bytes of data that the local volume can hold
+  std::uint64_t size = 0;               // of the DRBD device, in bytes
+  std::uint64_t out_of_sync = 0;        // bytes
+  std::uint64_t unverified = 0;         // the bytes that a running verification has yet to compare
+  DisplayText problem{};                // why the node cannot use DRBD or its volume; empty: it can
+  std::optional<VolumeId> volume_id{};  // nullopt: the metadata has not been read
 
   [[nodiscard]] bool is_connected() const { return link >= MirrorLink::connected; }
   [[nodiscard]] bool is_syncing() const { return link >= MirrorLink::sync_source; }
@@ -94,7 +98,7 @@ struct MirrorFacts {
 
   CLUSTERD_FIELDS(s.volume, s.disk, s.peer_disk, s.link, s.primary, s.peer_primary, s.suspended,
                   s.permit, s.configured, s.two_primaries, s.split_brain, s.verified, s.capacity,
-                  s.size, s.out_of_sync, s.unverified, s.problem);
+                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id);
   friend bool operator==(const MirrorFacts&, const MirrorFacts&) = default;
 };
 
@@ -163,11 +167,12 @@ constexpr auto yaml_values(CopyState) {
 
 struct MirrorCopy {
   CopyState state = CopyState::undecided;
-  std::optional<ClusterTime> stale_since{};  // nullopt: it is current, or has never been
+  std::optional<ClusterTime> stale_since{};  // nullopt: it is current, or its age is unknown
   bool expendable = false;  // it is stale, and may be overwritten even after a split brain (M6)
-  // The copy has not been current since it was declared, or since its node last had no volume. The
-  // peer's bitmap may then refer to another volume than the one that is attached next (M7).
+  // The copy has not been current since it was declared, or since its node last had no volume.
   bool needs_rebuild = true;
+  // The volume to which `state` refers (M8). It is nullopt until the node has attached one.
+  std::optional<VolumeId> volume_id{};
   // Set while the node is to have DRBD's primary role, to the revision that assigned the role.
   std::optional<OpId> claim{};
   BootId boot{};  // these two identify the daemon that has sent `observed`
@@ -178,9 +183,14 @@ struct MirrorCopy {
   [[nodiscard]] bool is_isolated() const {
     return state == CopyState::diverged || state == CopyState::discarded;
   }
+  // Returns whether a rebuild has yet to attach its volume. The peer's bitmap may then refer to
+  // another volume than the one that is attached next (M7).
+  [[nodiscard]] bool awaits_volume() const {
+    return state == CopyState::stale && needs_rebuild && !volume_id;
+  }
 
-  CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.claim, s.boot,
-                  s.reporter, s.observed);
+  CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.volume_id, s.claim,
+                  s.boot, s.reporter, s.observed);
   friend bool operator==(const MirrorCopy&, const MirrorCopy&) = default;
 };
 
@@ -304,7 +314,8 @@ struct WatchMirror {
 struct RunMirrorAction {
   std::string mirror;
   MirrorAction action = MirrorAction::configure;
-  CLUSTERD_FIELDS(s.mirror, s.action);
+  std::optional<VolumeId> volume_id{};  // an action that attaches fails if it finds another one
+  CLUSTERD_FIELDS(s.mirror, s.action, s.volume_id);
 };
 
 struct MirrorObserved {

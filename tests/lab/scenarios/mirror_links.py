@@ -158,7 +158,7 @@ def replaced_disk(lab):
 
 
 def former_disk(lab):
-    """A disk is put back while its replacement is being rebuilt, and receives every block."""
+    """A disk is put back while its replacement is being rebuilt, and is kept isolated."""
     home, other = lab.pair
     declare_second(lab)
     with lab.slow_resync(home):
@@ -167,6 +167,8 @@ def former_disk(lab):
         lab.wait_state("healthy", SECOND)
         exchange_disk(lab, other, former)
     for name in (MIRROR, SECOND):
+        lab.wait_alarm("alarm_mirror_diverged", mirror=name, node=other.name)
+        lab.ctl("mirror", "resync", name, other.name, "--yes")
         lab.wait_state("healthy", name)
     expect(drbd.resyncs(other, MINOR)[-1] == SIZE, "the rebuild has begun again")
 

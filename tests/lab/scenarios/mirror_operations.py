@@ -94,6 +94,18 @@ def replaced_after_split_brain(lab):
         systemctl start clusterd""")
 
 
+def attached_by_hand(lab):
+    """Another volume is attached while the daemon is down, and is isolated."""
+    _, other = lab.pair
+    other.shell(f"""systemctl stop clusterd; drbdadm detach {MIRROR}; drbdadm apply-al {MIRROR}
+        drbdmeta {MINOR} v08 /dev/{drbd.GROUP}/{lab.volume_name}+meta flex-external write-dev-uuid 1
+        drbdadm attach {MIRROR}; systemctl start clusterd""")
+    lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=other.name)
+    lab.wait(lambda: "cs:StandAlone" in drbd.state(other, MINOR), "the copy is isolated")
+    lab.wait_write()
+    lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
+
+
 def accept(lab):
     """Only a stale copy is left. The VM waits until the operator accepts it."""
     home, other = lab.pair
@@ -143,4 +155,4 @@ def discard(lab, node, is_kept):
 
 if __name__ == "__main__":
     run_cases(doctor, verify, grow, back_up_and_restore, promoted_by_hand,
-              replaced_after_split_brain, accept)
+              replaced_after_split_brain, attached_by_hand, accept)

@@ -8,11 +8,13 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import bare_guest, drbd  # noqa: E402
+from clusterlab import bare_guest, data_disk, drbd  # noqa: E402
 from clusterlab.mirrors import MINOR, MIRROR, SIZE, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.sector_guest import RECORDS_END  # noqa: E402
 from clusterlab.wait import holds_for  # noqa: E402
+
+DEVICE_UUID = 40  # its offset in DRBD's metadata
 
 
 def secondary(lab):
@@ -67,6 +69,37 @@ def resync_source(lab):
     expect(lab.volume(other).read().startswith(data, RECORDS_END), "the data has arrived")
 
 
+def rebuild_target(lab):
+    """The target of a rebuild loses power, and still receives every block."""
+    home, other = lab.pair
+    lab.volume(other).write(SIZE - 512, b"corrupt")
+    with lab.slow_resync(home):
+        lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
+        lab.wait_records_copied()
+        other.power_cut()
+        lab.wait_dead(other)
+    lab.boot(other)
+
+
+def exchanged_disk(lab):
+    """Both hosts lose power, and the VM's host boots with another disk of the same generation."""
+    home, other = lab.pair
+    metadata = drbd.Volume(home, f"{lab.volume_name}+meta")
+    former = home.data_disk.read(0, data_disk.SIZE)
+    lab.wait_write()
+    home.power_cut()
+    other.power_cut()
+    home.data_disk.replace(former)
+    metadata.write(DEVICE_UUID, os.urandom(8))
+    home.boot()
+    lab.boot(other)
+    lab.wait_alarm("mirror_volume_exchanged", mirror=MIRROR, node=home.name)
+    expect_waiting(lab)
+    lab.ctl("mirror", "accept", MIRROR, other.name, "--yes")
+    lab.wait_write()
+    lab.ctl("mirror", "resync", MIRROR, home.name, "--yes")
+
+
 def expect_waiting(lab):
     pulses = lab.records.pulses()
     lab.wait_alarm("alarm_mirror_unavailable", mirror=MIRROR)
@@ -75,4 +108,4 @@ def expect_waiting(lab):
 
 
 if __name__ == "__main__":
-    run_cases(secondary, primary, both, resync_source)
+    run_cases(secondary, primary, both, resync_source, rebuild_target, exchanged_disk)

@@ -144,6 +144,7 @@ bool offers_current_copy(const ClusterState& state, const Mirror& mirror, NodeId
   const CopyObservation* seen = last_observation(state, mirror, node);
   if (seen == nullptr || !is_current(mirror, node)) return false;
   const MirrorFacts& facts = seen->facts;
+  if (is_exchanged(mirror, node, facts)) return false;
   const bool detached = facts.disk == MirrorDisk::diskless || facts.disk == MirrorDisk::unknown;
   return is_usable(state, mirror, node) || (detached && facts.volume == MirrorVolume::present &&
                                             facts.problem.empty() && !seen->failure);
@@ -199,7 +200,7 @@ std::optional<Notice> discard_copy(ApplyContext& entry, const std::string& name,
   MirrorTransitions change(state, name);
   const MirrorFacts* facts = fresh_facts(state, mirror, id);
   if (facts != nullptr && facts->volume == MirrorVolume::no_metadata && !is_current(mirror, id)) {
-    change.mark(id, CopyState::stale, true);  // a replaced disk, even below a running guest
+    change.begin_rebuild(id, true);  // a replaced disk, even below a running guest
   } else {
     if (auto used = use_blocker(state, name, id)) return used;
     change.assign_roles(peer);
@@ -226,6 +227,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body) {
   copy.boot = host->boot;
   copy.reporter = entry.message.incarnation;
   copy.observed = body.observed;
+  MirrorTransitions(state, body.mirror).follow_attached_volume(host->node, body.observed.facts);
   return std::nullopt;
 }
 

@@ -45,7 +45,7 @@ void run_first_due(StepContext& context, const std::string& name, LocalMirror& l
     }
     if (!attempts.error && context.now() > attempts.next + longest_pause(action)) attempts = {};
     local.running = action;
-    return context.emit(RunMirrorAction{name, action});
+    return context.emit(RunMirrorAction{name, action, local.seen.facts.volume_id});
   }
 }
 

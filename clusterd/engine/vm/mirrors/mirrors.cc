@@ -46,6 +46,7 @@ std::optional<Notice> volume_problem(const ClusterState& state, const std::strin
       if (replaceable && (!adopted || copy.expendable)) break;
       return notice::mirror_metadata_missing(name, node);
     case MirrorVolume::present:
+      if (is_exchanged(mirror, id, facts)) return notice::mirror_volume_exchanged(name, node);
       if (facts.disk == MirrorDisk::diskless && facts.primary) {
         return notice::mirror_disk_failed(name, node);
       }
@@ -103,6 +104,18 @@ const MirrorFacts* fresh_facts(const ClusterState& state, const Mirror& mirror, 
   const Member* member = synced_member(state, node);
   if (seen == nullptr || member == nullptr || seen->revision != mirror.revision) return nullptr;
   return member->incarnation == mirror.copies.at(node).reporter ? &seen->facts : nullptr;
+}
+
+bool is_exchanged(const Mirror& mirror, NodeId node, const MirrorFacts& facts) {
+  // A mirror that is being created has no data yet, and its first volume may be created again.
+  if (mirror.phase == MirrorPhase::creating) return false;
+  const std::optional<VolumeId>& recorded = mirror.copies.at(node).volume_id;
+  return recorded && facts.volume_id && facts.volume_id != recorded;
+}
+
+bool has_skipped_rebuild(const Mirror& mirror, NodeId node, const MirrorFacts& facts) {
+  return mirror.copies.at(node).needs_rebuild && facts.link == MirrorLink::connected &&
+         facts.out_of_sync != 0;
 }
 
 const VmState* vm_of(const ClusterState& state, const Mirror& mirror) {

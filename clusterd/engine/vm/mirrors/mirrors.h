@@ -33,6 +33,13 @@ inline constexpr Duration kPromotionTimeout{60000};
 [[nodiscard]] const MirrorFacts* fresh_facts(const ClusterState& state, const Mirror& mirror,
                                              NodeId node);
 
+// Returns whether the node's facts show another volume than the one that the log records (M8).
+[[nodiscard]] bool is_exchanged(const Mirror& mirror, NodeId node, const MirrorFacts& facts);
+
+// Returns whether the node's facts show that DRBD has connected a copy without rebuilding it. It
+// does so if a former volume has the generation of the current copy (M7).
+[[nodiscard]] bool has_skipped_rebuild(const Mirror& mirror, NodeId node, const MirrorFacts& facts);
+
 // Returns the mirror's VM, or nullptr.
 [[nodiscard]] const VmState* vm_of(const ClusterState& state, const Mirror& mirror);
 

@@ -31,8 +31,10 @@ class CopyPlanner {
     if (both_are_targets()) return MirrorAction::disconnect;
     if (!own_.is_connected() || mirror_.primary != self_ || !copy_.claim) return {};
     // M3: DRBD copies the marked blocks only in a new generation, which a disconnection begins.
+    const bool has_marks = own_.out_of_sync != 0 ||
+                           (other_ != nullptr && has_skipped_rebuild(mirror_, peer_, *other_));
     const bool skipped_resync = own_.primary && own_.permit && own_.link == MirrorLink::connected &&
-                                own_.peer_disk == MirrorDisk::up_to_date && own_.out_of_sync != 0;
+                                own_.peer_disk == MirrorDisk::up_to_date && has_marks;
     // DRBD would notice a dead peer only after its timeout. A peer without a daemon is not demoted,
     // but its writes are held without the connection.
     const auto peer = state_.nodes.find(peer_);
@@ -74,12 +76,14 @@ class CopyPlanner {
     if (!is_diskless()) return {};
     if (own_.volume != MirrorVolume::present) return creation();
     if (!own_.configured || awaits_stale_record()) return {};
+    // M8: another volume is attached only in isolation, so that an operator can accept it.
+    if (is_exchanged(mirror_, self_, own_) && (!copy_.is_isolated() || own_.primary)) return {};
     // Only the peer has a record of the writes that the disk of a primary has missed.
     const bool ready = own_.primary
                            ? own_.peer_disk == MirrorDisk::up_to_date || has_lost_last_copy()
                            : own_.link == MirrorLink::standalone;
     return step_if(ready,
-                   is_being_rebuilt() ? MirrorAction::attach_for_rebuild : MirrorAction::attach);
+                   copy_.awaits_volume() ? MirrorAction::attach_for_rebuild : MirrorAction::attach);
   }
 
   [[nodiscard]] Step connection() const {
@@ -117,9 +121,6 @@ class CopyPlanner {
   [[nodiscard]] bool is_diskless() const { return own_.disk == MirrorDisk::diskless; }
   [[nodiscard]] bool is_up_to_date() const { return own_.disk == MirrorDisk::up_to_date; }
   [[nodiscard]] bool is_adopted() const { return !setup_.local.device.empty(); }
-  [[nodiscard]] bool is_being_rebuilt() const {
-    return copy_.state == CopyState::stale && copy_.needs_rebuild;
-  }
 
   // M4: such a node must not connect. If it has missed the end of a resynchronization, the stale
   // copy has its generation UUID, and DRBD would serve the guest from that copy. DRBD's
@@ -144,7 +145,7 @@ class CopyPlanner {
     if (own_.volume == MirrorVolume::unknown) return {};
     const bool is_new = mirror_.phase == MirrorPhase::creating;
     if (is_new && copy_.state == CopyState::current) return MirrorAction::create_zeroed;
-    if (!is_being_rebuilt()) return {};
+    if (!copy_.awaits_volume()) return {};
     if (is_adopted() && (!copy_.expendable || own_.volume == MirrorVolume::absent)) return {};
     return step_if(is_usable(state_, mirror_, peer_), MirrorAction::create);
   }
@@ -210,6 +211,8 @@ std::vector<MirrorAction> next_actions(const ClusterState& state, const Mirror& 
                                        const MirrorSetup& setup, const CopyObservation& local) {
   const MirrorFacts& facts = local.facts;
   if (facts.disk == MirrorDisk::unknown) return {};
+  // M8: the log must first learn that another volume is attached.
+  if (facts.disk != MirrorDisk::diskless && is_exchanged(mirror, setup.local.id, facts)) return {};
   const CopyPlanner copy(state, mirror, setup, facts);
   if (mirror.copies.at(setup.local.id).state == CopyState::discarded) {
     if (const auto release = copy.release()) return {*release};

@@ -34,6 +34,21 @@ void MirrorTransitions::follow_reports() {
   }
 }
 
+void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& seen) {
+  if (seen.disk <= MirrorDisk::diskless || !seen.volume_id) return;
+  MirrorCopy& copy = mirror_.copies.at(node);
+  if (is_exchanged(mirror_, node, seen)) {
+    copy.stale_since.reset();
+    require_comparison();
+    // Another program has attached the volume. A primary may already have given it to a guest.
+    if (!copy.is_isolated() && !seen.primary) {
+      if (copy.state == CopyState::current) distrust();
+      isolate(node);
+    }
+  }
+  copy.volume_id = seen.volume_id;
+}
+
 void MirrorTransitions::assign_roles(NodeId primary, bool both) {
   if (mirror_.primary != primary) revise();
   mirror_.primary = primary;
@@ -82,7 +97,14 @@ void MirrorTransitions::require_comparison() {
 void MirrorTransitions::mark(NodeId node, CopyState next, bool expendable) {
   mirror_.copies.at(node).state = next;
   mirror_.copies.at(node).expendable = expendable;
-  revise();
+  // M3: the primary may not yet have noticed what has happened to the copy.
+  enter(mirror_.phase == MirrorPhase::rejoining ? MirrorPhase::alone : mirror_.phase);
+}
+
+void MirrorTransitions::begin_rebuild(NodeId node, bool expendable) {
+  mirror_.copies.at(node).needs_rebuild = true;
+  mirror_.copies.at(node).volume_id.reset();
+  mark(node, CopyState::stale, expendable);
 }
 
 void MirrorTransitions::enter(MirrorPhase phase) {
@@ -110,6 +132,12 @@ void MirrorTransitions::keep_both() {
   enter(MirrorPhase::mirrored);
 }
 
+void MirrorTransitions::isolate(NodeId node) {
+  record(state_, EventKind::alarm, node, mirror_.vm,
+         notice::mirror_became_diverged(name_, node_name(state_, node)));
+  mark(node, CopyState::diverged);
+}
+
 // M7: a mirror is new only if neither node has a volume. Otherwise DRBD compares the copies.
 void MirrorTransitions::decide() {
   NodeId first = mirror_.primary;
@@ -119,11 +147,12 @@ void MirrorTransitions::decide() {
     const MirrorFacts* own = facts(node);
     const MirrorFacts* other = facts(peer);
     if (own == nullptr || mirror_.copies.at(node).is_isolated()) continue;
+    if (is_exchanged(mirror_, node, *own) && !own->primary) return isolate(node);
     const bool is_new = own->volume == MirrorVolume::absent && other != nullptr &&
                         other->volume == MirrorVolume::absent;
     if (is_new && state_.config.mirrors.at(name_).existing.empty()) {
       assign_roles(node);
-      mark(peer, CopyState::stale);
+      begin_rebuild(peer, false);
       keep_only(node);
       return enter(MirrorPhase::creating);
     }
@@ -198,7 +227,8 @@ void MirrorTransitions::follow_rejoin() {
                          own->configured && !other->permit &&
                          other->disk == MirrorDisk::up_to_date && !other->is_syncing();
   const CopyState logged = mirror_.copies.at(peer).state;
-  if (confirmed && logged != CopyState::discarded && are_equal()) enter(MirrorPhase::rejoining);
+  if (!confirmed || logged == CopyState::discarded) return;
+  if (are_equal() && !has_skipped_rebuild(mirror_, peer, *other)) enter(MirrorPhase::rejoining);
 }
 
 // M6: a stale copy with writes of its own is isolated until its data is gone.
@@ -207,31 +237,33 @@ void MirrorTransitions::follow_divergence(NodeId node) {
   const MirrorCopy& copy = mirror_.copies.at(node);
   if (own == nullptr || copy.state == CopyState::current) return;
   if (copy.state == CopyState::stale) {
+    // M8: a primary first keeps its guest running on the other copy, and is then demoted.
+    if (is_exchanged(mirror_, node, *own)) {
+      if (!own->primary) isolate(node);
+      return;
+    }
     const bool diverged = own->writes_alone() || (own->split_brain && !copy.expendable);
     // A node reports the split brain of a former volume until it creates a new one.
     if (!diverged || copy.claim || own->volume == MirrorVolume::absent) return;
     // DRBD may begin a generation on a former primary whose writes it has never released.
-    if (own->suspended && !own->primary && own->disk == MirrorDisk::up_to_date) {
+    if (own->suspended && !own->primary && own->disk >= MirrorDisk::consistent) {
       return mark(node, CopyState::stale, true);
     }
-    record(state_, EventKind::alarm, node, mirror_.vm,
-           notice::mirror_became_diverged(name_, node_name(state_, node)));
-    mark(node, CopyState::diverged);
+    isolate(node);
   } else if (own->volume == MirrorVolume::absent) {
-    mark(node, CopyState::stale);
+    begin_rebuild(node, false);
   } else if (copy.state == CopyState::discarded && own->volume == MirrorVolume::no_metadata) {
-    mark(node, CopyState::stale, true);
+    begin_rebuild(node, true);
   }
 }
 
 // M7: the log records a rebuild before the node creates a volume for it.
 void MirrorTransitions::follow_lost_volume(NodeId node) {
   const MirrorFacts* own = facts(node);
-  MirrorCopy& copy = mirror_.copies.at(node);
-  if (own == nullptr || copy.state != CopyState::stale || copy.needs_rebuild) return;
+  const MirrorCopy& copy = mirror_.copies.at(node);
+  if (own == nullptr || copy.state != CopyState::stale || copy.awaits_volume()) return;
   if (own->volume != MirrorVolume::absent && own->volume != MirrorVolume::no_metadata) return;
-  copy.needs_rebuild = true;
-  revise();
+  begin_rebuild(node, copy.expendable);
 }
 
 }  // namespace clusterd

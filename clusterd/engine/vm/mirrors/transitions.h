@@ -22,6 +22,8 @@ class MirrorTransitions {
 
   // Makes the change that the fresh reports of the two nodes justify, if there is one.
   void follow_reports();
+  // Records the volume that the facts show as attached, if any. They need not be fresh (M8).
+  void follow_attached_volume(NodeId node, const MirrorFacts& seen);
   // Assigns the primary role to `primary`, and with `both` also to its peer.
   void assign_roles(NodeId primary, bool both = false);
   // Makes the node's copy the only current one, and lets the primary run alone.
@@ -32,6 +34,8 @@ class MirrorTransitions {
   void require_comparison();
   // Changes the state of a copy that is not current and does not become so.
   void mark(NodeId node, CopyState next, bool expendable = false);
+  // Marks a copy as stale whose node has lost the volume or its metadata (M7).
+  void begin_rebuild(NodeId node, bool expendable);
   void enter(MirrorPhase phase);
 
  private:
@@ -39,6 +43,7 @@ class MirrorTransitions {
   [[nodiscard]] bool are_equal() const;
   void revise();
   void keep_both();
+  void isolate(NodeId node);
   void decide();
   void follow_lost_peer();
   void follow_failed_disk(NodeId reporter);

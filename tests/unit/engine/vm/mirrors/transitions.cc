@@ -1,4 +1,4 @@
-// The rules by which the log decides which copies of a mirror are current (M1 to M7). The tests
+// The rules by which the log decides which copies of a mirror are current (M1 to M8). The tests
 // deliver reports in orders that the scenarios can produce only by chance.
 
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
@@ -29,6 +29,11 @@ MirrorFacts primary(MirrorDisk disk = up_to_date, MirrorDisk peer = up_to_date) 
   MirrorFacts facts = secondary(disk, peer);
   facts.primary = true;
   facts.suspended = peer == unknown;
+  return facts;
+}
+
+MirrorFacts on_volume(std::uint64_t id, MirrorFacts facts) {
+  facts.volume_id = VolumeId(id);
   return facts;
 }
 
@@ -248,6 +253,75 @@ TEST_CASE("The log records the rebuild of a copy before it begins, and until it 
   bench.report(n1, primary(up_to_date, unknown));
   REQUIRE(bench.copy(n2) == CopyState::stale);
   CHECK(bench.would(n2, MirrorAction::attach, detached));
+}
+
+TEST_CASE("A copy whose volume changes while it rejoins does not become current") {
+  Alone bench;
+  bench.report(n1, primary());
+  bench.report(n2, on_volume(1, secondary()));
+  REQUIRE(bench.mirror().phase == MirrorPhase::rejoining);
+  const bool is_empty = GENERATE(false, true);
+  bench.report(n2, is_empty ? MirrorFacts{.volume = MirrorVolume::absent}
+                            : on_volume(2, secondary(diskless, unknown)));
+  bench.report(n1, primary());
+  CHECK(bench.copy(n2) == (is_empty ? CopyState::stale : CopyState::diverged));
+}
+
+TEST_CASE("A volume that another program has attached is isolated, and has no known age") {
+  Alone bench;
+  bench.state().mirrors.at("m").needs_comparison = false;
+  for (const std::uint64_t id : {1U, 1U, 2U}) {
+    bench.report(n2, on_volume(id, secondary(consistent, unknown)));
+    CHECK(bench.mirror().needs_comparison == (id == 2));
+    CHECK(bench.mirror().copies.at(n2).stale_since.has_value() == (id == 1));
+    CHECK(bench.copy(n2) == (id == 1 ? CopyState::stale : CopyState::diverged));
+  }
+}
+
+TEST_CASE("A guest continues alone if another volume is attached in place of its second copy") {
+  Mirrored bench;
+  bench.report(n2, on_volume(1, secondary()));
+  bench.report(n1, primary());
+  const MirrorFacts unconnected = secondary(up_to_date, unknown);
+  CHECK(bench.would(n2, MirrorAction::connect, on_volume(1, unconnected)));
+  CHECK_FALSE(bench.would(n2, MirrorAction::connect, on_volume(2, unconnected)));
+  bench.report(n2, on_volume(2, secondary()));
+  CHECK(bench.copy(n2) == CopyState::diverged);
+  bench.report(n1, primary(up_to_date, unknown));
+  CHECK(deserves_permit(bench.mirror(), n1));
+}
+
+TEST_CASE("An undecided copy attaches another volume only in isolation") {
+  Declared bench;
+  bench.report(n2, on_volume(1, secondary(consistent, unknown)));
+  const MirrorFacts exchanged = on_volume(2, secondary(diskless, unknown));
+  CHECK_FALSE(bench.would(n2, MirrorAction::attach, exchanged));
+  bench.report(n2, exchanged);
+  CHECK(bench.copy(n2) == CopyState::diverged);
+  CHECK(bench.would(n2, MirrorAction::attach, exchanged));
+}
+
+TEST_CASE("A primary reconnects if DRBD has skipped the rebuild of its peer") {
+  Alone bench;
+  bench.report(n2, {.volume = MirrorVolume::absent});
+  MirrorFacts marked = secondary();
+  marked.out_of_sync = gib(1);
+  MirrorFacts permitted = primary();
+  permitted.permit = true;
+  bench.report(n2, marked);
+  bench.report(n1, permitted);
+  CHECK(bench.mirror().phase == MirrorPhase::alone);
+  CHECK(bench.would(n1, MirrorAction::disconnect, permitted));
+}
+
+TEST_CASE("A former primary loses a split brain only while DRBD holds its I/O") {
+  Alone bench;
+  MirrorFacts former = secondary(GENERATE(up_to_date, consistent), unknown);
+  former.split_brain = true;
+  former.suspended = GENERATE(false, true);
+  bench.report(n2, former);
+  bench.report(n1, primary(up_to_date, outdated));
+  CHECK(bench.would(n2, MirrorAction::connect_discarding, former) == former.suspended);
 }
 
 TEST_CASE("A mirror without a VM keeps its primary for as long as that is connected") {
