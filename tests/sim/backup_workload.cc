@@ -53,7 +53,8 @@ BackupPolicy draw_policy(Prng& prng) {
 }
 
 // A drained node takes only the backups of its own guests. The operator therefore undrains the
-// nodes when another job has no node. A test may also lack memory, and is not required to run.
+// nodes when another job has no node, or a restore waits. A test may also lack memory, and is not
+// required to run.
 void undrain_for_jobs(SimCluster& cluster) {
   const SimNode* best = cluster.authority();
   if (best == nullptr) return;
@@ -66,8 +67,11 @@ void undrain_for_jobs(SimCluster& cluster) {
   const bool lacks_node = std::ranges::any_of(waiting, [](const auto& job) {
     return job.first.kind != BackupJobKind::test && job.second == notice::backup_no_node;
   });
+  const bool restore_waits = std::ranges::any_of(state.vms, [](const auto& vm) {
+    return vm.second.disks.restore && vm.second.disks.restore->waiting;
+  });
   for (const auto& [id, node] : state.nodes) {
-    if (!lacks_node || !node.maintenance) continue;
+    if (!(lacks_node || restore_waits) || !node.maintenance) continue;
     cluster.send(best->id(), NodeCommand{name_of(id), NodeCommandKind::undrain, false});
   }
 }
