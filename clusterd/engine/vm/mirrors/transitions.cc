@@ -5,6 +5,15 @@
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
+namespace {
+
+// DRBD shows that a copy has run alone only while its metadata is attached.
+bool has_no_newer_data(const MirrorFacts& facts) {
+  const bool is_known = facts.disk > MirrorDisk::diskless || facts.volume == MirrorVolume::absent;
+  return is_known && !facts.primary && facts.peer_disk == MirrorDisk::unknown;
+}
+
+}  // namespace
 
 // After one change, no facts are fresh, so the later steps do nothing.
 void MirrorTransitions::follow_reports() {
@@ -161,8 +170,7 @@ void MirrorTransitions::decide() {
       const VmState* vm = vm_of(state_, mirror_);
       const bool has_guest = vm != nullptr && active_on(*vm).value_or(NodeBoot{}).node == node;
       // Without a declared guest, the peer must show that it has never run alone.
-      const bool peer_is_behind = other != nullptr && !other->primary &&
-                                  other->peer_disk == MirrorDisk::unknown &&
+      const bool peer_is_behind = other != nullptr && has_no_newer_data(*other) &&
                                   (own->suspended || other->volume == MirrorVolume::absent);
       if (!own->primary || !(has_guest || peer_is_behind)) continue;
       require_comparison();

@@ -90,6 +90,17 @@ TEST_CASE("A mirror is created only if neither node has a volume") {
   CHECK(bench.mirror().phase == MirrorPhase::creating);
 }
 
+TEST_CASE("An idle primary that is undecided waits until its peer has attached its disk") {
+  Declared bench;
+  bench.vm_state("web").holders.clear();
+  bench.report(n1, primary(up_to_date, unknown));
+  bench.report(n2, secondary(diskless, unknown));
+  CHECK(bench.mirror().phase == MirrorPhase::undecided);
+  const bool has_run_alone = GENERATE(false, true);
+  bench.report(n2, secondary(up_to_date, has_run_alone ? outdated : unknown));
+  CHECK(is_current(bench.mirror(), n1) != has_run_alone);
+}
+
 TEST_CASE("Only the primary of a mirror continues alone, and only in a committed view") {
   Mirrored bench;
   bench.report(n2, secondary(up_to_date, unknown));
