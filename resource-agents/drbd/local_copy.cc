@@ -20,6 +20,7 @@ namespace {
 constexpr std::chrono::seconds kRetryInterval{10};
 constexpr std::chrono::seconds kModuleInterval{30};
 constexpr std::chrono::seconds kHandlerInterval{60};
+constexpr std::chrono::seconds kFirstProbeTimeout{5};
 constexpr std::uint64_t kStopDistance = 128 << 20;
 constexpr int kExternalMetadata = -2;  // DRBD_MD_INDEX_FLEX_EXT in linux/drbd.h
 constexpr int kInternalMetadata = -3;  // DRBD_MD_INDEX_FLEX_INT
@@ -153,6 +154,11 @@ Status LocalCopy::examine_volume(bool is_attached) {
     if (!probe_) {
       volume_id_.reset();
       probe_.emplace();
+      // The first facts must identify it, or the engine would use it unchecked (M8).
+      const auto deadline = Clock::now() + kFirstProbeTimeout;
+      while (!probe_->is_readable() && probe_->status() && Clock::now() < deadline) {
+        if (Status probed = probe_disk(); !probed) return probed;
+      }
     }
     // This thread must not wait for a disk that hangs.
     if (!probe_->is_readable()) return ok_status();

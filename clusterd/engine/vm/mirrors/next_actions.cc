@@ -27,7 +27,7 @@ class CopyPlanner {
     if (copy_.state == CopyState::diverged) return MirrorAction::disconnect;
     // M4: a connection to a node without a disk would make any copy up to date.
     if (is_diskless() && !own_.primary && !awaits_stale_record()) return MirrorAction::disconnect;
-    if (has_lost_last_copy() && !own_.is_connected()) return MirrorAction::disconnect;
+    if (may_have_lost_last_copy() && !own_.is_connected()) return MirrorAction::disconnect;
     if (both_are_targets()) return MirrorAction::disconnect;
     if (!own_.is_connected() || mirror_.primary != self_ || !copy_.claim) return {};
     // M3: DRBD copies the marked blocks only in a new generation, which a disconnection begins.
@@ -122,11 +122,15 @@ class CopyPlanner {
   [[nodiscard]] bool is_up_to_date() const { return own_.disk == MirrorDisk::up_to_date; }
   [[nodiscard]] bool is_adopted() const { return !setup_.local.device.empty(); }
 
+  [[nodiscard]] bool has_lost_last_copy() const {
+    return is_diskless() && is_current(mirror_, self_) && !is_current(mirror_, peer_);
+  }
+
   // M4: such a node must not connect. If it has missed the end of a resynchronization, the stale
   // copy has its generation UUID, and DRBD would serve the guest from that copy. DRBD's
   // handler has already disconnected it, unless that has failed.
-  [[nodiscard]] bool has_lost_last_copy() const {
-    return is_diskless() && is_current(mirror_, self_) && !is_current(mirror_, peer_);
+  [[nodiscard]] bool may_have_lost_last_copy() const {
+    return has_lost_last_copy() || (is_diskless() && copy_.state == CopyState::undecided);
   }
 
   // If a primary attaches its disk just as it connects, the two nodes can compare different
@@ -168,7 +172,7 @@ class CopyPlanner {
     if (copy_.is_isolated() || mirror_.copies.at(peer_).is_isolated()) return false;
     // M4: a guest that runs on the peer's copy does not depend on the peer's daemon.
     if (own_.primary && copy_.claim && copy_.state == CopyState::stale) return true;
-    if (other_ == nullptr || has_lost_last_copy()) return false;
+    if (other_ == nullptr || may_have_lost_last_copy()) return false;
     if (own_.primary) return copy_.claim || mirror_.phase == MirrorPhase::undecided;
     if (is_diskless() || (other_->disk == MirrorDisk::diskless && !other_->primary)) return false;
     switch (mirror_.phase) {

@@ -5,15 +5,6 @@
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
-namespace {
-
-// DRBD shows that a copy has run alone only while its metadata is attached.
-bool has_no_newer_data(const MirrorFacts& facts) {
-  const bool is_known = facts.disk > MirrorDisk::diskless || facts.volume == MirrorVolume::absent;
-  return is_known && !facts.primary && facts.peer_disk == MirrorDisk::unknown;
-}
-
-}  // namespace
 
 // After one change, no facts are fresh, so the later steps do nothing.
 void MirrorTransitions::follow_reports() {
@@ -147,6 +138,25 @@ void MirrorTransitions::isolate(NodeId node) {
   mark(node, CopyState::diverged);
 }
 
+// Returns whether an undecided, unconnected primary with fresh facts has every write (M7).
+bool MirrorTransitions::is_newest(NodeId node) const {
+  const NodeId peer = peer_of(mirror_, node);
+  const MirrorFacts& own = *facts(node);
+  const MirrorFacts* other = facts(peer);
+  const VmState* vm = vm_of(state_, mirror_);
+  if (vm != nullptr && active_on(*vm).value_or(NodeBoot{}).node == node) {
+    if (own.writes_alone()) return true;
+    // The guest may be the idle side of a migration.
+    return other != nullptr ? other->peer_disk != MirrorDisk::outdated
+                            : !is_in_use_on(state_, mirror_, peer);
+  }
+  if (other == nullptr || other->primary || mirror_.copies.at(peer).is_isolated()) return false;
+  // DRBD shows that a copy has run alone only while its metadata is attached.
+  return other->peer_disk == MirrorDisk::unknown &&
+         (other->volume == MirrorVolume::absent ||
+          (own.suspended && other->disk > MirrorDisk::diskless));
+}
+
 // M7: a mirror is new only if neither node has a volume. Otherwise DRBD compares the copies.
 void MirrorTransitions::decide() {
   NodeId first = mirror_.primary;
@@ -167,17 +177,13 @@ void MirrorTransitions::decide() {
     }
     if (!own->configured || own->permit || own->disk != MirrorDisk::up_to_date) continue;
     if (!own->is_connected()) {
-      const VmState* vm = vm_of(state_, mirror_);
-      const bool has_guest = vm != nullptr && active_on(*vm).value_or(NodeBoot{}).node == node;
-      // Without a declared guest, the peer must show that it has never run alone.
-      const bool peer_is_behind = other != nullptr && has_no_newer_data(*other) &&
-                                  (own->suspended || other->volume == MirrorVolume::absent);
-      if (!own->primary || !(has_guest || peer_is_behind)) continue;
+      if (!own->primary || !is_newest(node)) continue;
       require_comparison();
       assign_roles(node);
       return keep_only(node);
     }
     if (other == nullptr || !other->configured || other->permit || !other->is_connected()) continue;
+    if (mirror_.copies.at(peer).is_isolated()) continue;
     record(state_, EventKind::storage, std::nullopt, mirror_.vm,
            notice::mirror_volumes_reused(name_));
     require_comparison();
@@ -234,8 +240,7 @@ void MirrorTransitions::follow_rejoin() {
   const bool confirmed = other != nullptr && other->is_connected() && other->configured &&
                          own->configured && !other->permit &&
                          other->disk == MirrorDisk::up_to_date && !other->is_syncing();
-  const CopyState logged = mirror_.copies.at(peer).state;
-  if (!confirmed || logged == CopyState::discarded) return;
+  if (!confirmed || mirror_.copies.at(peer).is_isolated()) return;
   if (are_equal() && !has_skipped_rebuild(mirror_, peer, *other)) enter(MirrorPhase::rejoining);
 }
 

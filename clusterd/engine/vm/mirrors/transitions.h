@@ -41,6 +41,7 @@ class MirrorTransitions {
  private:
   [[nodiscard]] const MirrorFacts* facts(NodeId node) const;
   [[nodiscard]] bool are_equal() const;
+  [[nodiscard]] bool is_newest(NodeId node) const;
   void revise();
   void keep_both();
   void isolate(NodeId node);

@@ -101,6 +101,20 @@ TEST_CASE("An idle primary that is undecided waits until its peer has attached i
   CHECK(is_current(bench.mirror(), n1) != has_run_alone);
 }
 
+TEST_CASE("A held guest does not make an undecided copy current if the peer writes alone") {
+  Declared bench;
+  bench.report(n2, primary(up_to_date, outdated));
+  bench.report(n1, primary(up_to_date, unknown));
+  CHECK_FALSE(is_current(bench.mirror(), n1));
+}
+
+TEST_CASE("An undecided primary without a disk does not connect") {
+  Declared bench;
+  bench.report(n2, secondary(up_to_date, unknown));
+  CHECK(bench.would(n1, MirrorAction::connect, primary(up_to_date, outdated)));
+  CHECK_FALSE(bench.would(n1, MirrorAction::connect, primary(diskless, outdated)));
+}
+
 TEST_CASE("Only the primary of a mirror continues alone, and only in a committed view") {
   Mirrored bench;
   bench.report(n2, secondary(up_to_date, unknown));
@@ -297,8 +311,10 @@ TEST_CASE("A guest continues alone if another volume is attached in place of its
   CHECK(bench.would(n2, MirrorAction::connect, on_volume(1, unconnected)));
   CHECK_FALSE(bench.would(n2, MirrorAction::connect, on_volume(2, unconnected)));
   bench.report(n2, on_volume(2, secondary()));
+  bench.report_equal();  // the disconnection takes a moment
   CHECK(bench.copy(n2) == CopyState::diverged);
   bench.report(n1, primary(up_to_date, unknown));
+  bench.report_equal();
   CHECK(deserves_permit(bench.mirror(), n1));
 }
 
