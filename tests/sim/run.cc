@@ -262,7 +262,7 @@ bool converges(SimCluster& cluster, Workload& workload, BackupWorkload& backups,
     backups.unblock();
     mirrors.unblock();
     accept_shared_storage(cluster);
-    if (disarmed) cluster.run_for(seconds(5));  // settle() would return before the command arrives
+    cluster.run_for(seconds(5));  // settle() could return before these commands arrive
   }
   return cluster.unsettled().empty();
 }
