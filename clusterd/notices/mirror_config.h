@@ -57,6 +57,9 @@ CLUSTERD_NOTICE(config_mirror_holder_needs_copy, (vm, node, mirror),
 CLUSTERD_NOTICE(config_mirror_copy_open, (mirror, node),
                 "a backup job or the replication from another site uses {mirror} on {node}. Wait "
                 "for the job, or drain the node");
+CLUSTERD_NOTICE(config_mirror_has_overlays, (vm, node),
+                "the instant restore of {vm} needs the copy on {node} to merge its overlays. Wait "
+                "for the restore, or repeat it with --discard-writes if {node} will not return");
 CLUSTERD_NOTICE(
     config_mirror_backing_omitted, (vm, overlay, device),
     "the disk {overlay} of {vm} is an overlay on {device}, but the domain XML does not "

@@ -128,6 +128,11 @@ class MirrorChangeChecker {
         (has_job_on(state_, mirror, dropped) || receives_replica_on(state_, mirror, dropped))) {
       return error(key, notice::config_mirror_copy_open(name, from));
     }
+    // The overlays of a block device may exist only on the node that has created them.
+    const VmState* vm = vm_of(state_, mirror);
+    if (vm != nullptr && vm->disks.restore && vm->disks.restore->overlay_node == dropped) {
+      return error(key, notice::config_mirror_has_overlays(vm->name, from));
+    }
     const auto& nodes = next_.mirrors.at(name).nodes;
     const std::string& to = nodes[nodes[0] == next_name(node_name(state_, kept)) ? 1 : 0];
     // An outdated file must not move the copy back to the host that it was rescued from.

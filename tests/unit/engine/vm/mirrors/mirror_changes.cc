@@ -198,6 +198,12 @@ TEST_CASE_METHOD(MirroredVm, "mirror changes: a move never gives up the current 
     job.run.emplace().executor.node = first;
     CHECK(finds(notice::config_mirror_copy_open));
   }
+  SECTION("an interrupted instant restore has its overlays on the removed node") {
+    builder.vm_state("a").holders.clear();
+    edited().nodes = {"n2", "n3"};
+    builder.vm_state("a").disks.restore.emplace().overlay_node = first;
+    CHECK(finds(notice::config_mirror_has_overlays));
+  }
   SECTION("both nodes change") {
     builder.node("n4");
     edited().nodes = {"n2", "n4"};
