@@ -192,10 +192,7 @@ std::optional<Notice> discard_copy(ApplyContext& entry, const std::string& name,
   ClusterState& state = entry.state;
   const Mirror& mirror = state.mirrors.at(name);
   const NodeId peer = peer_of(mirror, id);
-  std::optional<Notice> reason = unusable_copy(state, name, peer);
-  if (!reason && synced_member(state, peer) == nullptr) {
-    reason = notice::mirror_copy_unreported(name, node_name(state, peer));
-  }
+  const std::optional<Notice> reason = unusable_source(state, name, peer);
   if (reason) return notice::mirror_no_source(name, *reason);
   MirrorTransitions change(state, name);
   const MirrorFacts* facts = fresh_facts(state, mirror, id);

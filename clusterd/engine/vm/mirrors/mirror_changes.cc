@@ -9,7 +9,6 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/model/config/mirror_queries.h"
-#include "clusterd/notices/core.h"
 #include "clusterd/notices/mirror_config.h"
 
 namespace clusterd {
@@ -115,14 +114,11 @@ class MirrorChangeChecker {
     const std::string key = name + ".nodes";
     const std::string from = node_name(state_, dropped);
     const NodeId kept = peer_of(mirror, dropped);
-    if (const auto reason = unusable_copy(state_, name, kept)) {
+    if (const auto reason = unusable_source(state_, name, kept)) {
       return error(key, notice::config_mirror_move_unsafe(from, *reason));
     }
-    // The last report of a node that has just failed still calls its copy up to date.
-    if (synced_member(state_, kept) == nullptr) {
-      const Notice absent = notice::node_not_synced(node_name(state_, kept));
-      return error(key, notice::config_mirror_move_unsafe(from, absent));
-    }
+    // The dropped copy would stay connected, and have the only data if the other disk then failed.
+    if (auto blocker = view_blocker(state_)) return error(key, std::move(*blocker));
     // DRBD would hold the I/O of a program that has the device open there.
     if (mirror.primary == dropped && synced_member(state_, dropped) != nullptr &&
         (has_job_on(state_, mirror, dropped) || receives_replica_on(state_, mirror, dropped))) {

@@ -203,6 +203,15 @@ std::optional<Notice> unusable_copy(const ClusterState& state, const std::string
   return notice::mirror_copy_not_up_to_date(name, node, yaml_value(seen->facts.disk));
 }
 
+std::optional<Notice> unusable_source(const ClusterState& state, const std::string& name,
+                                      NodeId id) {
+  if (auto reason = unusable_copy(state, name, id)) return reason;
+  const Member* member = synced_member(state, id);
+  const Incarnation reporter = state.mirrors.at(name).copies.at(id).reporter;
+  if (member != nullptr && member->incarnation == reporter) return std::nullopt;
+  return notice::mirror_copy_unreported(name, node_name(state, id));
+}
+
 std::optional<Notice> copy_problem(const ClusterState& state, const std::string& name, NodeId id) {
   const Mirror* mirror = find_mirror(state, name);
   if (mirror == nullptr || !mirror->copies.contains(id)) return std::nullopt;

@@ -72,6 +72,10 @@ inline constexpr Duration kPromotionTimeout{60000};
 // Returns why is_usable() does not hold, or nullopt.
 [[nodiscard]] std::optional<Notice> unusable_copy(const ClusterState& state,
                                                   const std::string& name, NodeId node);
+// Returns why the other copy must not be given up in favor of this node's. Unlike unusable_copy(),
+// it requires a report from the daemon that is synced now, because a disk can fail unobserved.
+[[nodiscard]] std::optional<Notice> unusable_source(const ClusterState& state,
+                                                    const std::string& name, NodeId id);
 
 // Returns what an operator must repair about the node's copy, or nullopt: a missing module, a
 // failed disk or action, a volume that is too small, a manual promotion or a split brain.

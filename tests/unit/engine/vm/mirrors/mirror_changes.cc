@@ -176,6 +176,14 @@ TEST_CASE_METHOD(MirroredVm, "mirror changes: a move never gives up the current 
     builder.lose("n1");
     CHECK(finds(notice::config_mirror_move_unsafe));
   }
+  SECTION("the daemon of the remaining node has restarted, and has not reported yet") {
+    ++state.view.members.at(first).incarnation.value;
+    CHECK(finds(notice::config_mirror_move_unsafe));
+  }
+  SECTION("too few daemons are running to carry out the move") {
+    state.view.authority = Authority::restricted;
+    CHECK_FALSE(is_accepted());
+  }
   SECTION("an outdated file names a dead node") {
     builder.record_death("n2");
     CHECK(finds(notice::config_mirror_target_absent));
