@@ -151,7 +151,10 @@ void SimBackups::read_block(Serial serial, SimJob& job) {
 }
 
 void SimBackups::seal(const SealPoint& request) {
-  if (const auto serial = find(request.job)) next(*serial, moment(), &SimBackups::store_point);
+  const auto serial = find(request.job);
+  if (!serial) return;
+  world_.jobs.at(*serial).sealing = true;
+  next(*serial, moment(), &SimBackups::store_point);
 }
 
 // The daemon may die between the seal and the removal of the old bitmap.

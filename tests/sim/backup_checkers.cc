@@ -164,7 +164,7 @@ void Checkers::on_capture_orphaned(const SimHost& host, VmId vm) {
 void Checkers::check_capture_cancelled(const SimHost& host, VmId vm, const char* action) {
   for (const auto& [serial, job] : env_.world.backups.jobs) {
     const bool captures = job.request.kind == BackupJobKind::backup && job.request.vm.id == vm;
-    if (!captures || job.host != host.id || job.cancelled || job.orphaned) continue;
+    if (!captures || job.host != host.id || job.cancelled || job.orphaned || job.sealing) continue;
     fail("D7",
          fmt::format("{} {} {} without ending its backup", name_of(host.id), action, name_of(vm)));
   }

@@ -53,7 +53,7 @@ struct SimPoint {
   SimContent content{};
   std::uint64_t firmware = 0;
   SimTime taken{0};
-  ClusterTime time{};  // as in its request
+  ClusterTime time{};         // as in its request
   std::uint64_t version = 0;  // with two sites: the SimVersion that was read
   bool was_current = false;   // the VM might have booted from that version
   ClusterTime order{};        // the cluster time of its job
@@ -83,6 +83,7 @@ struct SimJob {
   SimTime began{0};
   SimTime block_time{0};
   bool cancelled = false;
+  bool sealing = false;   // it has read a stopped VM, and no longer uses its disks
   bool orphaned = false;  // its daemon has ended
   BackupResult result;
   bool owes_thaw = false;  // GuestThawed has not been posted yet

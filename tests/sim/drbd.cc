@@ -286,6 +286,7 @@ void SimDrbd::shake_hands(DrbdEnd& a, DrbdEnd& b) {
     trace(*end, "completes its held writes, because its peer has rebooted");
     if (end->write && end->write->on_local_disk) complete_write(*end, nullptr);
     begin_generation(*end);
+    if (end->has_disk()) end->released = end->metadata().uuids.current;
     peer->disk = MirrorDisk::up_to_date;
     for (DrbdEnd* side : {end, peer}) lose_connection(*side, MirrorLink::connecting);
     return;

@@ -82,7 +82,8 @@ struct DrbdDevice {
   bool owes_generation = false;  // a new one begins when I/O resumes without the peer
   bool two_primaries = false;
   bool discards = false;
-  std::uint64_t exposed = 0;  // the generation that its users have seen
+  std::uint64_t exposed = 0;   // the generation that its users have seen
+  std::uint64_t released = 0;  // the generation that began because the peer had rebooted
   std::uint64_t size = 0;
   std::uint64_t connection = 0;      // equal on both ends of one connection
   std::optional<SimTime> times_out;  // set while the peer is silent
@@ -102,6 +103,7 @@ struct DrbdEnd : DrbdDevice {
   std::optional<DrbdVolume> volume;
   bool permit = false;  // these two are the handlers' files on tmpfs
   bool split_brain = false;
+  std::uint64_t released_in_earlier_boot = 0;  // known only to the simulated operator
 
   // Both require a volume with metadata.
   [[nodiscard]] DrbdMetadata& metadata() { return volume.value().metadata.value(); }

@@ -307,7 +307,10 @@ void MirrorWorkload::unblock() {
     for (const auto& [id, copy] : mirror.copies) {
       const DrbdEnd& end = drbd.ends.at(id);
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
-      if (is_overtaken(end, peer)) attended_.insert(name);
+      // M6: after a reboot, nothing shows that this generation has no writes of its own.
+      const bool lacks_evidence = end.split_brain && end.has_disk() &&
+                                  end.metadata().uuids.current == end.released_in_earlier_boot;
+      if (lacks_evidence || is_overtaken(end, peer)) attended_.insert(name);
       // The operator removes a disk again that was put back and is refused.
       const bool is_unrelated = end.primary && drbd.readable(end) != nullptr && copy.observed &&
                                 copy.observed->failure &&

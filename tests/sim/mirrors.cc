@@ -290,6 +290,7 @@ void SimMirrors::on_power(const SimHost& host) {
   if (host.powered) return;
   for (auto& [name, mirror] : all) {
     DrbdEnd& end = mirror.drbd.ends.at(host.id);
+    if (end.released != 0) end.released_in_earlier_boot = end.released;
     static_cast<DrbdDevice&>(end) = {};
     end.permit = end.split_brain = false;
   }
