@@ -63,6 +63,10 @@ class CorosyncLink final : private GroupListener {
     driver_.on_quorum(quorum);
     wake_();
   }
+  void on_stalled() override {
+    driver_.on_stalled();
+    wake_();
+  }
   void on_silent(const FlatSet<NodeId>& nodes) override {
     driver_.on_silent(nodes);
     wake_();

@@ -69,7 +69,7 @@ class Controller::Impl final : public StepContext, public Components {
   // Timeouts are evaluated, and decisions made, only after all waiting inputs were processed (R14).
   void on(const InputsDrained&) {
     acks.on_drained(*this);
-    views.on_drained(*this);
+    views.on_awake(*this);
     if (std::exchange(quiet, true) && now() < deadline()) return watchdog.renew(*this);
     reset_deadline(now() + views.max_idle_time(state()));
     reconcile();
@@ -238,6 +238,9 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const QuorumChanged& event) {
     if (views.on(*this, event)) coordinator.invalidate_plan();
   }
+
+  void on(const InputsPending&) { views.on_awake(*this); }
+  void on(const GroupStalled&) { views.on_group_stalled(); }
 
   void on(const MessageRejected& event) {
     log(notice::group_message_rejected(node_name(state(), event.sender), event.reason));

@@ -32,6 +32,23 @@ struct InputsDrained {
   }
 };
 
+// The daemon is running, but InputsDrained must wait because the group has more to deliver. A ring
+// change causes that for as long as Corosync waits for the vote of a quorum device.
+struct InputsPending {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
+// Corosync has not responded for so long that a ring may have formed without this node.
+struct GroupStalled {
+  template <class Self, class F>
+  static void fields(Self&, F&& f) {
+    f();
+  }
+};
+
 // The snapshot that a SnapshotBarrier announced has been received and decoded.
 struct SnapshotArrived {
   std::uint64_t mark = 0;
@@ -70,6 +87,6 @@ using Event = std::variant<
     ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
     GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
     CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated,
-    GuestAddressesChanged, ReconfigurationEnded, MirrorObserved>;
+    GuestAddressesChanged, ReconfigurationEnded, MirrorObserved, InputsPending, GroupStalled>;
 
 }  // namespace clusterd

@@ -18,6 +18,8 @@ class GroupListener {
   // All links to these nodes are down; an empty set means that every node is reachable. This is
   // only a hint: it depends on the transport, and is not ordered with respect to views.
   virtual void on_silent(const FlatSet<NodeId>& nodes) = 0;
+  // Corosync responds again after a stall. This precedes the view of any ring that formed since.
+  virtual void on_stalled() = 0;
   virtual void on_message(GroupMember sender, std::string_view bytes) = 0;
   // The connection to Corosync has ended. The daemon then considers itself alone and without
   // quorum.

@@ -23,6 +23,8 @@ constexpr std::size_t kInputsPerRound = 4096;
 // A message of this size declares about kManyVms VMs.
 constexpr std::size_t kLargeMessage = 2 * 1024 * 1024;
 constexpr std::size_t kManyVms = 1000;
+// Well below the gap between two steps that ViewProtocol takes for a suspension.
+constexpr Duration kPendingInterval{250};
 
 std::string log_text(const Notice& line) {
   return fmt::format("{} [{}]", render(line), line.code());
@@ -53,6 +55,9 @@ void Driver::on_quorum(const QuorumChanged& quorum) {
 }
 void Driver::on_silent(const FlatSet<NodeId>& nodes) {
   group_inputs_.push(PeersSilent{nodes});
+}
+void Driver::on_stalled() {
+  group_inputs_.push(GroupStalled{});
 }
 void Driver::on_message(GroupMember sender, std::string_view bytes) {
   group_inputs_.push(Packet{sender, std::string(bytes)});
@@ -85,12 +90,18 @@ Instant Driver::next_deadline() const {
 void Driver::run_pending(Instant now) {
   now_ = std::max(now_, now);
   if (next_turn_ && !exited_) std::exchange(next_turn_, nullptr)();
+  bool sockets_empty = true;
   for (int round = 0; round < kRounds && !exited_ && !next_turn_; ++round) {
-    const bool sockets_empty = !callbacks_.poll || callbacks_.poll();
+    sockets_empty = !callbacks_.poll || callbacks_.poll();
     drain();
     if (exited_ || !sockets_empty || !idle()) continue;
     step(InputsDrained{});
     if (idle()) break;
+  }
+  // The controller's deadline does not advance meanwhile, so run_pending() remains due.
+  if (!sockets_empty && idle() && now_ - pending_reported_at_ >= kPendingInterval) {
+    pending_reported_at_ = now_;
+    step(InputsPending{});
   }
   if (exited_) return;
   outbox_.pump();

@@ -118,6 +118,7 @@ class Driver final : public GroupListener, public EventSink {
   void on_view(const ViewChanged& view) override;
   void on_quorum(const QuorumChanged& quorum) override;
   void on_silent(const FlatSet<NodeId>& nodes) override;
+  void on_stalled() override;
   void on_message(GroupMember sender, std::string_view bytes) override;
   void on_lost(const std::string& reason) override;
   void on_writable() override;
@@ -142,8 +143,8 @@ class Driver final : public GroupListener, public EventSink {
   struct JobEnded {
     std::function<void()> finish;
   };
-  using GroupInput =
-      std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent, JobEnded>;
+  using GroupInput = std::variant<ViewChanged, QuorumChanged, Packet, Writable, Lost, PeersSilent,
+                                  GroupStalled, JobEnded>;
   // A periodic snapshot that is being encoded.
   struct Compaction {
     std::vector<std::string> records;  // appended after the state was copied
@@ -156,6 +157,7 @@ class Driver final : public GroupListener, public EventSink {
   void handle(Packet& packet);
   void handle(Writable&);
   void handle(PeersSilent& silent);
+  void handle(GroupStalled& stalled) { step(stalled); }
   void handle(Lost& lost);
   void handle(JobEnded& job) { job.finish(); }
   void handle_posted(Event& event);
@@ -259,6 +261,7 @@ class Driver final : public GroupListener, public EventSink {
   ViewChanged last_view_;
   std::uint64_t views_ = 0;  // counts the membership changes
   Instant progress_reported_at_;
+  Instant pending_reported_at_;
   // The log record of the message that is being delivered; empty at other times.
   std::string record_;
   // If it is set, run_pending() returns, and its next call begins with it. The stages of a large

@@ -72,6 +72,7 @@ class Probe final : public GroupListener {
   void on_silent(const FlatSet<NodeId>& hosts) override {
     print("silent", "\"hosts\":" + listed(hosts));
   }
+  void on_stalled() override { print("stalled", ""); }
   void on_message(GroupMember sender, std::string_view bytes) override {
     print("message", "\"from\":" + std::to_string(sender.node.value) +
                          ",\"size\":" + std::to_string(bytes.size()) +

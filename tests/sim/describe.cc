@@ -280,6 +280,8 @@ class Describer {
     return "from " + node(e.sender.node) + ": " + std::visit(*this, e.message.body);
   }
   std::string operator()(const InputsDrained&) const { return "inputs drained"; }
+  std::string operator()(const InputsPending&) const { return "inputs pending"; }
+  std::string operator()(const GroupStalled&) const { return "Corosync has stalled"; }
   std::string operator()(const StoreSynced& e) const {
     return e.ok ? fmt::format("durable up to {}", e.upto.value)
                 : "the store failed" + because(e.problem);

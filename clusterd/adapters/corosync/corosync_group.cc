@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <utility>
 
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
@@ -21,6 +22,9 @@ constexpr Duration kLongestSendPause{200};
 constexpr Duration kVotesAfterFailure{100};
 constexpr Duration kVotesWithDevice{1'000};
 constexpr Duration kVotesWithoutDevice{10'000};
+// A slower reading of the votes is a stall of Corosync. With a quorum device, this reveals every
+// stall above 2 s. Corosync needs 2.2 token timeouts to form a ring without this node.
+constexpr Duration kStalledReading{1'000};
 // Bytes of messages that may wait for the quorum status of their ring. Corosync delivers nothing
 // during a ring change, so this is reached only if one of its services hangs.
 constexpr std::size_t kMaxHeld = 64 * 1024 * 1024;
@@ -262,11 +266,15 @@ void CorosyncGroup::read_votes() {
   reading_votes_ = true;
   votes_stale_ = false;
   worker_.submit([this, connection = connection_]() -> Worker::Completion {
+    const auto began = std::chrono::steady_clock::now();
     auto result = connection->read_votes();
+    const bool stalled = std::chrono::steady_clock::now() - began > kStalledReading;
     // The result is discarded if the connection has been replaced. The reference is weak so that
     // the connection's destructor, which blocks, never runs on the main loop.
-    return [this, weak = std::weak_ptr<Connection>(connection), result] {
-      if (connection_ && connection_ == weak.lock()) votes_read(result);
+    return [this, weak = std::weak_ptr<Connection>(connection), result, stalled] {
+      if (!connection_ || connection_ != weak.lock()) return;
+      if (stalled) listener_.on_stalled();
+      votes_read(result);
     };
   });
 }

@@ -28,11 +28,12 @@ bool replaces_live_machine(const NodeState& node, const NodeIdentity& self) {
 // ---- Events ----
 
 void ViewProtocol::on(StepContext& context, const ViewChanged& event, StoreCondition store) {
-  const bool suspended = was_suspended_ || context.now() - last_drained_ > kSuspensionThreshold;
-  if (!event.quorum.quorate || (view_ && !continues_quorum(*view_, event, suspended))) {
+  on_awake(context);
+  if (!event.quorum.quorate || (view_ && !continues_quorum(*view_, event, was_suspended_))) {
     continuously_quorate_ = false;
   }
-  was_suspended_ = false;
+  // This membership may be older than the suspension, which then concerns the next one.
+  if (!continuously_quorate_) was_suspended_ = false;
   view_ = event;
   open_view(context, store);
 }
@@ -105,6 +106,8 @@ std::optional<Notice> ViewProtocol::check(NodeId sender, const InstallView& inst
 // Chooses this daemon's phase at the first valid InstallView of a membership.
 void ViewProtocol::enter_view(StepContext& context, NodeId sender, const InstallView& install) {
   const NodeIdentity& self = context.self();
+  // The ring has carried messages since the membership arrived, with no time for a suspension.
+  if (context.now() - opened_at_ <= kSuspensionThreshold) was_suspended_ = false;
   if (!install.bootstrap) opened_by_ = hellos_.at(sender).hello;
   const auto own = install.members.find(self.node);
   const bool synced = own != install.members.end() && own->second.phase == MemberPhase::synced &&
@@ -168,9 +171,9 @@ void ViewProtocol::on_applied(StepContext& context, bool diverged) {
   }
 }
 
-void ViewProtocol::on_drained(StepContext& context) {
-  was_suspended_ = was_suspended_ || context.now() - last_drained_ > kSuspensionThreshold;
-  last_drained_ = context.now();
+void ViewProtocol::on_awake(const StepContext& context) {
+  was_suspended_ = was_suspended_ || context.now() - last_awake_ > kSuspensionThreshold;
+  last_awake_ = context.now();
 }
 
 // With the votes of a quorum device, a minority of the nodes can stay quorate. Such nodes must know

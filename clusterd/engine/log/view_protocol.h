@@ -23,7 +23,7 @@ class ViewProtocol {
   ViewProtocol() = default;
   // `has_protected_vms` is whether the libvirt hook guarded any VM when the daemon started.
   ViewProtocol(Instant started, bool has_protected_vms)
-      : has_protected_vms_(has_protected_vms), last_drained_(started) {}
+      : has_protected_vms_(has_protected_vms), last_awake_(started) {}
 
   // ---- Events. `store` is the condition of the local store, which each Hello reports. ----
 
@@ -47,8 +47,10 @@ class ViewProtocol {
                                                         const SnapshotArrived& event);
   // Call this after each entry was applied. Ends the daemon if the entry demoted it.
   void on_applied(StepContext& context, bool diverged);
-  // Call this whenever the inputs are drained, so that a suspension of this node is noticed.
-  void on_drained(StepContext& context);
+  // Call this at least every max_idle_time(). A much longer gap is a suspension of this node.
+  void on_awake(const StepContext& context);
+  // A stall of Corosync alone counts as a suspension too.
+  void on_group_stalled() { was_suspended_ = true; }
 
   // Sends what is due: a Hello, an InstallView, or a joiner's Synced. `bootstrap_name` is the name
   // of the cluster that a local client wants to create, or nullptr.
@@ -73,7 +75,7 @@ class ViewProtocol {
   static void fields(Self& s, F&& f) {
     f(s.view_, s.opened_at_, s.phase_, s.epoch_, s.opened_by_, s.hellos_, s.foreign_nodes_,
       s.hello_sent_at_, s.hello_delivered_, s.has_protected_vms_, s.continuously_quorate_,
-      s.last_drained_, s.was_suspended_);
+      s.last_awake_, s.was_suspended_);
   }
 
  private:
@@ -124,8 +126,8 @@ class ViewProtocol {
   bool hello_delivered_ = false;
   bool has_protected_vms_ = false;
   bool continuously_quorate_ = false;  // see Hello
-  Instant last_drained_;
-  bool was_suspended_ = false;  // since the last membership; a ring may have formed meanwhile
+  Instant last_awake_;
+  bool was_suspended_ = false;  // since the last installed view; a ring may have formed meanwhile
 };
 
 }  // namespace clusterd

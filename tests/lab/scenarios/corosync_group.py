@@ -9,6 +9,7 @@ messages, and that the adapter reconnects after Corosync has died.
 
 import json
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -26,6 +27,7 @@ BURST_BYTES = 1000
 # knet multiplies the pong timeout of a new link by ten and reduces it with each pong
 # (KNET_LINK_PONG_TIMEOUT_BACKOFF in libknet). It does not report when that phase has ended.
 LINK_WARM_UP = 6.0
+VOTES_INTERVAL = 10.0  # kVotesWithoutDevice in the adapter
 
 
 class Probe:
@@ -93,6 +95,7 @@ def body(scenario):
     power_cut_in_a_burst(scenario, probes)
     partition_and_heal(scenario, probes)
     frozen_node_rejoins(scenario, probes)
+    corosync_stalls(scenario, probes)
     corosync_dies(scenario, probes)
 
 
@@ -220,6 +223,20 @@ def frozen_node_rejoins(scenario, probes):
     wait_all(scenario, {"n2": probes["n2"]}, {}, "full view again")
 
 
+def corosync_stalls(scenario, probes):
+    scenario.step("only the Corosync of n3 freezes, which n3 reports before its next view")
+    node, mark = probes["n3"].node, marks(probes)
+    node.kill_service("corosync", signal.SIGSTOP)
+    probes["n1"].wait_view([1, 2], [1, 2], True, DEADLINE, mark["n1"])
+    holds_for(lambda: all(each["event"] != "stalled" for each in probes["n1"].events[mark["n1"]:]),
+              VOTES_INTERVAL, "a ring change is not a stall")
+    mark = marks(probes)
+    node.kill_service("corosync", signal.SIGCONT)
+    wait_all(scenario, probes, mark, "full view again")
+    kinds = [event["event"] for event in probes["n3"].events[mark["n3"]:]]
+    expect("stalled" in kinds[:kinds.index("view")], f"the events of n3: {kinds}")
+
+
 def corosync_dies(scenario, probes):
     scenario.step("kill -9 of corosync on n3")
     node = probes["n3"].node
@@ -238,4 +255,5 @@ def corosync_dies(scenario, probes):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, guests=False, hold_clusterd=True)
+    # LINK_WARM_UP depends on knet's ping interval, which Corosync derives from the token.
+    run(body, node_count=3, token_ms=1000, guests=False, hold_clusterd=True)

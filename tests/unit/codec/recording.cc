@@ -28,6 +28,8 @@ std::vector<Event> sample_events() {
       ViewChanged{{n2}, {NodeId(2), NodeId(3)}, quorum},
       QuorumChanged{quorum},
       InputsDrained{},
+      InputsPending{},
+      GroupStalled{},
       StoreSynced{LogIndex(5), false, "input/output error"},
       SnapshotArrived{4, state},
       SnapshotProgressed{},

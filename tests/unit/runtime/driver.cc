@@ -124,6 +124,43 @@ TEST_CASE("driver: the controller does not plan until the sockets are drained") 
   CHECK(bench.driver->counters().steps == 1);
 }
 
+TEST_CASE("driver: a slow ring change is not a suspension, and does not hide one (R10)") {
+  enum class Frozen { nothing, host, corosync };
+  const Frozen frozen = GENERATE(Frozen::nothing, Frozen::host, Frozen::corosync);
+  const std::uint32_t next_ring = GENERATE(1U, 2U, 3U);  // larger rings predate the freeze
+  CAPTURE(frozen, next_ring);
+  DriverBench bench;
+  bench.initialize();
+  // Announces a ring of the first `size` of four nodes, which the quorum device keeps quorate.
+  const auto form_ring = [&](std::uint32_t size) {
+    ViewChanged view{{DriverBench::kSelf}, {}, {.quorate = true, .device_votes = 3}};
+    for (std::uint32_t id = 1; id <= 4; ++id) {
+      view.quorum.votes[NodeId(id)] = 1;
+      view.quorum.names[NodeId(id)] = "n" + std::to_string(id);
+      if (id <= size) view.ring.insert(NodeId(id));
+    }
+    bench.group.sent.clear();
+    bench.driver->on_view(view);
+    bench.driver->run_pending(bench.now);
+  };
+  bench.now += Duration(2000);  // this suspension ends with the next view that is installed
+  bench.view();
+  bench.settle();
+  form_ring(3);
+
+  bench.poll = [] { return false; };  // Corosync waits for the vote of the device
+  bench.settle();
+  if (frozen == Frozen::host) bench.now += Duration(2000);
+  if (frozen == Frozen::corosync) bench.driver->on_stalled();
+  bench.settle();
+  bench.poll = nullptr;
+  for (std::uint32_t size = next_ring; size > 0; --size) form_ring(size);
+
+  REQUIRE_FALSE(bench.group.sent.empty());
+  const auto message = std::get<Message>(decode(bench.group.sent.front()));
+  CHECK(std::get<Hello>(message.body).continuously_quorate == (frozen == Frozen::nothing));
+}
+
 TEST_CASE("driver: a failed domain query is retried after a delay") {
   DriverBench bench;
   bench.initialize();

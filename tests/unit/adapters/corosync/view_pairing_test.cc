@@ -32,6 +32,7 @@ class Listener final : public GroupListener {
   void on_quorum(const QuorumChanged& quorum) override {
     events.push_back("quorum" + shown(quorum.quorum));
   }
+  void on_stalled() override {}
   void on_silent(const FlatSet<NodeId>&) override {}
   void on_message(GroupMember, std::string_view bytes) override {
     events.push_back("message " + std::string(bytes));
