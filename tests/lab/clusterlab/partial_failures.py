@@ -20,7 +20,7 @@ from .view import events, initialize_and_wait, last_event, status, wait_armed
 from .wait import wait_until
 from .watchdog import Watchdog
 
-LAB = {"node_count": 5, "token_ms": 3000}
+LAB = {"node_count": 5}
 VM, HOST, BAD, BACKUP = "vm1", "n1", "n4", "n5"
 OBSERVER = "n2"  # sound in every case
 DEADLINE = 240.0

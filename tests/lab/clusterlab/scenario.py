@@ -36,6 +36,9 @@ LOGS = ("nodes/*/disk/var/log", "nodes/*/disk/var/lib/clusterd", "nodes/*/contro
         "nodes/*/init.log", "bmc/*/*.log", "qnetd/*.log", "declarations", "*.jsonl", "lab.json",
         "shared/*.acks")
 LOCKS = "/run/clusterd-lab"
+# The default of corosync.conf(5). A virtual test machine can stall for two seconds. With a shorter
+# token, that splits the ring, and clusterd fences a node that the test has not touched.
+TOKEN_MS = 3000
 
 
 class Failure(Exception):
@@ -97,7 +100,7 @@ def expect(condition, text):
         raise Failure(text)
 
 
-def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=1000,
+def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=TOKEN_MS,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
         full_root=False, recovery_nodes=0, own_folders=(), services=(), platform="",
         shared_files=False):

@@ -82,4 +82,4 @@ def wait_undeclared(cluster, count):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000, programs={"dropbear": "dropbear-bin"})
+    run(body, node_count=3, programs={"dropbear": "dropbear-bin"})

@@ -126,4 +126,4 @@ def records_need_no_quorum(scenario, cluster):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000)
+    run(body, node_count=3)

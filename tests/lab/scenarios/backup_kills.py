@@ -218,5 +218,5 @@ def body(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000,
+    run(body, node_count=3,
         programs={"restic": "restic", "mkfs.ext4": "e2fsprogs"})

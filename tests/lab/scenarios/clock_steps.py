@@ -78,4 +78,6 @@ def set_clocks(scenario, hours):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, hold_clusterd=True, programs={"faketime": "faketime"})
+    # A ring change must fit in the short lease.
+    run(body, node_count=3, token_ms=1000, hold_clusterd=True,
+        programs={"faketime": "faketime"})

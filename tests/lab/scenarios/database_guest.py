@@ -198,5 +198,5 @@ def body(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=2, recovery_nodes=1, token_ms=3000,
+    run(body, node_count=2, recovery_nodes=1,
         programs={"restic": "restic", "nbdkit": "nbdkit", **PROGRAMS})

@@ -78,7 +78,11 @@ def bmc_reports_false_off(scenario, cluster):
 def agent_is_killed(scenario, cluster):
     scenario.step("the agent that fences n3 is killed, and the fence is retried")
     cluster.bmc("n3").set_delay(1.5)
+    since = last_event(cluster, "n1")
     cluster.partition(["n3"], ["n1", "n2", "n4"])
+    # An earlier agent belongs to the power pre-check.
+    wait_until(lambda: select(events(cluster, "n1", since), "fence_started"), DEADLINE,
+               "the fence starts")
     wait_until(lambda: fence_agents_running(cluster), DEADLINE, "a fence agent runs", 0.02)
     for name in ("n1", "n2", "n4"):
         cluster.node(name).run(["pkill", "-9", "-f", "[f]ence_ipmilan"], check=False)

@@ -127,5 +127,5 @@ def verified(cluster):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000, hold_clusterd=True, programs=pacemaker_lab.PROGRAMS,
+    run(body, node_count=3, hold_clusterd=True, programs=pacemaker_lab.PROGRAMS,
         **pacemaker_lab.NODE_OPTIONS)

@@ -104,4 +104,5 @@ def starved_daemon_causes_no_reset(scenario, cluster, watchdogs):
 
 
 if __name__ == "__main__":
-    run(body)
+    # A ring change must fit in the short lease.
+    run(body, token_ms=1000)

@@ -69,4 +69,5 @@ def count_healthy(cluster):
 
 
 if __name__ == "__main__":
-    run(body, programs=capabilities.ALERTS_PROGRAMS)
+    # The load must not disturb the ring, even with the shortest recommended token.
+    run(body, token_ms=1000, programs=capabilities.ALERTS_PROGRAMS)

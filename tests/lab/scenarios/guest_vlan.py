@@ -118,4 +118,4 @@ def start_without_network(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=4, token_ms=3000)
+    run(body, node_count=4)

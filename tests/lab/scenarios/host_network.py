@@ -183,4 +183,4 @@ def check_full_libvirt(scenario):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000)
+    run(body, node_count=3)

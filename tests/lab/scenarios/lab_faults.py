@@ -19,8 +19,6 @@ from clusterlab.ring_log import ring_without  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
-FREEZE_SECONDS = 4.0
-
 # Connects to a peer's libvirtd and prints how the connection ends. "silence" is expected.
 LISTENER = """
 import socket, sys
@@ -105,14 +103,13 @@ def power_cut_through_the_bmc(scenario, cluster):
 
 
 def frozen_node_is_lost_and_returns(scenario, cluster):
-    scenario.step(f"freeze of n3 for {FREEZE_SECONDS:g} s")
+    scenario.step("n3 freezes until it has left the ring")
     began = time.time()
     cluster.node("n3").freeze()
     measure_detection(scenario, cluster, "n3", ["n1", "n2", "n4"], began)
     log = cluster.node("n3").disk("/var/log/corosync.log")
     size = os.path.getsize(log)
-    holds_for(lambda: os.path.getsize(log) == size, FREEZE_SECONDS - (time.time() - began),
-              "a frozen node does nothing")
+    holds_for(lambda: os.path.getsize(log) == size, 2.0, "a frozen node does nothing")
     cluster.node("n3").thaw()
     thawed = time.monotonic()
     cluster.wait_formed(deadline=15.0)

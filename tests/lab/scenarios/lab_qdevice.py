@@ -32,7 +32,7 @@ def body(scenario):
         cluster.node(lost).power_cut()
         cut = time.monotonic()
         for name in SURVIVORS:
-            wait_until(lambda n=name: cluster.membership(n) == (remaining, True), 15.0,
+            wait_until(lambda n=name: cluster.membership(n) == (remaining, True), 30.0,
                        f"{name} sees {sorted(remaining)}, quorate", 0.25)
         scenario.measured("the survivors are quorate without it after", time.monotonic() - cut)
     for name in SURVIVORS:

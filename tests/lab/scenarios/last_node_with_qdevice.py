@@ -52,8 +52,8 @@ def body(scenario):
         cluster.qdevice.stop()
         wait_until(lambda: ("warning", "qdevice_not_responding") in qdevice_checks(cluster), 15.0,
                    "doctor reports that the quorum device does not respond")
-        holds_for(lambda: cluster.membership(LAST) == ({LAST}, True), 5.0,
-                  f"{LAST} keeps quorum", 0.5)
+        holds_for(lambda: cluster.membership(LAST) == ({LAST}, True),
+                  5 * cluster.topology.token, f"{LAST} keeps quorum", 0.5)
     scenario.require_no_duplicates(witness)
 
 

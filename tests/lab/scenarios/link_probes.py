@@ -80,5 +80,5 @@ def port_is_taken(scenario, cluster):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, guests=False, token_ms=3000, hold_clusterd=True,
+    run(body, node_count=3, guests=False, hold_clusterd=True,
         services=[synthetic.CONNECTION])

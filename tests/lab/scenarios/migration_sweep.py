@@ -74,4 +74,5 @@ def run_with_fault(scenario, cluster, fault, moment):
 
 
 if __name__ == "__main__":
-    run(body, node_count=4)
+    # The ring must change before libvirt's keepalive ends the migration, as in production.
+    run(body, node_count=4, token_ms=1000)

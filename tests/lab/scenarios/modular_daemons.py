@@ -140,4 +140,4 @@ def leave(scenario, node):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=3000, tier="containers", programs=HOST_PROGRAMS)
+    run(body, node_count=3, tier="containers", programs=HOST_PROGRAMS)

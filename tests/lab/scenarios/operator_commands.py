@@ -136,4 +136,5 @@ def qemus_on(cluster, name):
 
 
 if __name__ == "__main__":
-    run(body)
+    # With a longer token, the power pre-check would leave no fence for `disarm` to block.
+    run(body, token_ms=1000)

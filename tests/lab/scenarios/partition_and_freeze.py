@@ -21,7 +21,6 @@ from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 DEADLINE = 30.0
-FROZEN = 9.0
 LATE_FENCE_WINDOW = 12.0  # a delayed fence would take effect within the agent's timeout
 
 
@@ -57,14 +56,14 @@ def even_split_takes_no_action(scenario, cluster):
 
 
 def frozen_node_keeps_its_vm(scenario, cluster):
-    scenario.step(f"n2 freezes for {FROZEN:g} s while its BMC does not respond")
+    scenario.step("n2 freezes while its BMC does not respond")
     before, since = cluster.qemu_pids(), last_event(cluster, "n1")
     cluster.bmc("n2").stop()
     cluster.node("n2").freeze()
-    wait_until(lambda: "fence_started" in kinds(cluster, "n1", since), FROZEN, "a fence begins")
+    wait_until(lambda: "fence_started" in kinds(cluster, "n1", since), DEADLINE, "a fence begins")
     holds_for(lambda: vms(cluster, "n1")["vm2"]["state"] == "unknown", 3.0, "vm2 is unknown", 0.5)
     # The fence agent must still be running when the node resumes.
-    holds_for(lambda: cluster.qemu_pids() == before, FROZEN - 5.0, "nothing is started", 0.2)
+    holds_for(lambda: cluster.qemu_pids() == before, 4.0, "nothing is started", 0.2)
     cluster.node("n2").thaw()
     wait_online(cluster)
     scenario.step("n2 has resumed; its BMC responds again and must not power it off")

@@ -99,5 +99,4 @@ def expect_no_disruption(cluster, before, since):
 
 
 if __name__ == "__main__":
-    # Corosync's default token. With the lab's 1 s, a crashed Corosync sometimes returns too late.
-    run(body, node_count=3, token_ms=3000)
+    run(body, node_count=3)

@@ -60,4 +60,5 @@ def two_nodes_fail(scenario, cluster):
 
 
 if __name__ == "__main__":
-    run(body, node_count=5)
+    # The ring must change before the power pre-check ends, so that a fence starts.
+    run(body, node_count=5, token_ms=1000)

@@ -164,5 +164,4 @@ def version_of(folder):
 
 
 if __name__ == "__main__":
-    # A killed Corosync must be back before the token expires, which a busy machine delays.
-    run(body, node_count=3, token_ms=3000, tier="containers", programs=HOST_PROGRAMS)
+    run(body, node_count=3, tier="containers", programs=HOST_PROGRAMS)

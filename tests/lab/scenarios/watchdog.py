@@ -108,4 +108,5 @@ def rejoin(cluster, name, since, via):
 
 
 if __name__ == "__main__":
-    run(body)
+    # A ring change must fit in the short lease.
+    run(body, token_ms=1000)

@@ -105,4 +105,5 @@ def browser(cluster, name, *arguments):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, programs=capabilities.WEB_PROGRAMS)
+    # The load must not disturb the ring, even with the shortest recommended token.
+    run(body, node_count=3, token_ms=1000, programs=capabilities.WEB_PROGRAMS)
