@@ -348,8 +348,11 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
     }
   }
   if (!request.dry_run || !context.may_act()) {
-    enqueue(context, event, order_of(state, request, context.cluster_now()),
-            follow_task(request.wait));
+    Command* command = enqueue(context, event, order_of(state, request, context.cluster_now()),
+                               follow_task(request.wait));
+    if (command != nullptr && request.point != given.point) {
+      command->sharing = recoverable_vms(state, request.plan);
+    }
   } else if (auto blocker = site_command_blocker(state, request)) {
     reject_request(context, event.client, std::move(*blocker));
   } else {
@@ -373,6 +376,14 @@ void RequestTracker::on(StepContext& context, const SiteContacted& event) {
 bool RequestTracker::holds_back(StepContext& context, Command& command) {
   const auto* order = std::get_if<SiteCommandEntry>(&command.body);
   if (order == nullptr || std::get<Proposing>(command.phase).sent) return false;
+  // V9: a VM whose first point has arrived since the order may lack the instant.
+  const std::string& plan = order->request.plan;
+  if (!command.sharing.empty() &&
+      !std::ranges::includes(command.sharing, recoverable_vms(context.state(), plan))) {
+    command.phase = Rejected{notice::plan_has_no_instant(plan)};
+    context.wake_at(context.now());
+    return true;
+  }
   OrderDelay delay = order_delay(context.state(), *order);
   if (context.cluster_now() >= delay.until) return false;
   Instant& reminder = std::get<Proposing>(command.phase).next_reminder;

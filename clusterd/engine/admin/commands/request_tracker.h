@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <variant>
 
@@ -103,11 +104,12 @@ class RequestTracker {
     Body body;
     WaitCondition condition;
     std::variant<Proposing, Rejected, Accepted> phase;
-    ControlReply earlier;  // the merged results of the same client's finished commands
+    ControlReply earlier;      // the merged results of the same client's finished commands
+    std::set<VmId> sharing{};  // the VMs whose shared instant a failover uses by default
 
     template <class Self, class F>
     static void fields(Self& s, F&& f) {
-      f(s.client, s.body, s.condition, s.phase, s.earlier);
+      f(s.client, s.body, s.condition, s.phase, s.earlier, s.sharing);
     }
   };
   struct BootstrapRequest {

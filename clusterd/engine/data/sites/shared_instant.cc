@@ -45,6 +45,16 @@ std::optional<ClusterTime> shared_instant(const ClusterState& state, const std::
   return *shared->rbegin();
 }
 
+std::set<VmId> recoverable_vms(const ClusterState& state, const std::string& name) {
+  std::set<VmId> vms;
+  const auto plan = state.sites.plans.find(name);
+  if (plan == state.sites.plans.end() || plan->second.is_owner()) return vms;
+  for (const auto& [id, member] : plan->second.vms) {
+    if (is_recoverable(&member)) vms.insert(id);
+  }
+  return vms;
+}
+
 std::variant<SiteCommand, Notice> with_default_point(
     const ClusterState& state, SiteCommand request, const std::map<VmId, VmReplication>& observed) {
   if (request.kind != SiteOpKind::failover || request.point || request.newest ||

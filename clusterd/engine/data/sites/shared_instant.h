@@ -3,6 +3,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <variant>
 
@@ -18,6 +19,9 @@ namespace clusterd {
 [[nodiscard]] std::optional<ClusterTime> shared_instant(
     const ClusterState& state, const std::string& name,
     const std::map<VmId, VmReplication>& observed);
+
+// Returns the VMs of the plan that have a recovery point at this site, if it is the standby.
+[[nodiscard]] std::set<VmId> recoverable_vms(const ClusterState& state, const std::string& name);
 
 // Returns the request with the point that a failover of a plan with `instant_every` uses by
 // default, or a rejection if no instant is known that is recent compared with the VMs' newest

@@ -375,4 +375,20 @@ TEST_CASE_METHOD(TwoSites, "requests: a plan does not move while its replication
   CHECK(outcome() == notice::plan_operation_possible);
 }
 
+TEST_CASE_METHOD(TwoSites, "requests: a late first point voids the instant of a failover (V9)") {
+  south.state().config.recovery_plans.at("shop").instant_every = Duration(60000);
+  ProposingNode node(south.state(), 1);
+  node.replication[south.web].instants = {south.now()};
+  SiteCommand command = south.request(SiteOpKind::failover);
+  if (GENERATE(false, true)) command.point = south.now();
+  node.request(command);
+  REQUIRE(node.reply.value().notices.at(0) == notice::progress_site_silence);
+
+  const PlanMember with_point = south.plan().vms.at(south.web);
+  south.plan().vms[VmId{numbered_uuid(3, 99)}] = with_point;
+  node.step();
+  CHECK((node.reply.value().notices.at(0) == notice::plan_has_no_instant) == !command.point);
+  CHECK(node.outbox.empty());
+}
+
 }  // namespace request_tracker_test
