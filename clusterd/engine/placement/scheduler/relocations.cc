@@ -26,6 +26,7 @@ struct RelocationRequest {
   std::optional<NodeId> to;    // the only acceptable target, if there is one
   FlatSet<NodeId> among = {};  // the acceptable targets; empty: all
   bool may_stop = true;        // false: an evacuation that allows only live migration
+  bool must_leave = false;     // the node is drained or evacuated, so the VM does not wait for `to`
 };
 
 // Members of the affinity group that leave the same node must not tie the VM to that node.
@@ -191,8 +192,7 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
   if (vm.migration.requested) {
     result.relocation.cause = Cause::migrate_command;
     result.to = vm.migration.requested->to;
-    // A VM on a drained node does not wait for a requested target that is unavailable.
-    if (drained && result.to && node_exclusion(state, *result.to, now)) result.to.reset();
+    result.must_leave = drained || evacuation;
   } else if (!drained && evacuation) {
     result.relocation.cause = Cause::evacuation;
     result.may_stop = evacuation == ConditionPolicy::evacuate_with_restart;
@@ -316,6 +316,10 @@ class RelocationPlanner {
       return;
     }
     auto place = find_place(input, one, leaving_, disks_);
+    if (one.must_leave && one.to && std::holds_alternative<NoCandidate>(place)) {
+      one.to.reset();
+      place = find_place(input, one, leaving_, disks_);
+    }
     if (auto* none = std::get_if<NoCandidate>(&place)) {
       one.relocation.result = std::move(*none);
       return;
