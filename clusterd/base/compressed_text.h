@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "clusterd/base/digest.h"
+#include "clusterd/base/fields.h"
 
 namespace clusterd {
 
@@ -25,10 +26,7 @@ class CompressedText {
   [[nodiscard]] Digest digest() const { return digest_; }  // equal to digest_of(text())
   [[nodiscard]] std::size_t stored_size() const { return stored_.size(); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.size_, s.digest_, s.stored_);
-  }
+  CLUSTERD_FIELDS(s.size_, s.digest_, s.stored_);
   // Compares the texts, which different versions of the library may have compressed differently.
   friend bool operator==(const CompressedText& a, const CompressedText& b) {
     return a.size_ == b.size_ && a.digest_ == b.digest_ &&

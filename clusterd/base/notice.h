@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
@@ -43,10 +44,7 @@ struct NoticePart {
   std::string code;  // for `notice`
   DisplayText text;  // for `text`
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.number, s.code, s.text);
-  }
+  CLUSTERD_FIELDS(s.kind, s.number, s.code, s.text);
   friend bool operator==(const NoticePart&, const NoticePart&) = default;
 };
 
@@ -67,10 +65,7 @@ struct Notice {
   // Returns whether this notice, or one that is nested in its arguments, has the code.
   [[nodiscard]] bool contains(NoticeCode wanted) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.parts);
-  }
+  CLUSTERD_FIELDS(s.parts);
   friend bool operator==(const Notice&, const Notice&) = default;
   friend bool operator==(const Notice& notice, NoticeCode wanted) {
     return notice.code() == wanted.name;

@@ -1,7 +1,7 @@
 // The canonical encoding of model values, for the network, the disk and the state digest.
 //
 // A struct becomes serializable by listing its members once:
-//     template <class Self, class F> static void fields(Self& s, F&& f) { f(s.a, s.b); }
+//     CLUSTERD_FIELDS(s.a, s.b);
 // `write` takes a sink, which is any object with `bytes(const void*, size_t)`. Integers are
 // little-endian and have a fixed width. A container starts with a 32-bit count, and a variant with
 // its index. Only ordered containers are supported, so equal values give equal bytes.

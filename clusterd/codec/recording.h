@@ -13,6 +13,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/frames.h"
 #include "clusterd/model/effect.h"
 #include "clusterd/model/event.h"
@@ -24,10 +25,7 @@ struct RecordingHead {
   std::uint64_t steps = 0;  // the number of steps of this daemon before the segment
   std::string checkpoint;   // Controller::checkpoint()
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.product, s.steps, s.checkpoint);
-  }
+  CLUSTERD_FIELDS(s.product, s.steps, s.checkpoint);
 };
 
 // Written before the step runs, so that an event that crashes the daemon is recorded too.
@@ -35,19 +33,13 @@ struct RecordedEvent {
   Instant now;
   Event event;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.now, s.event);
-  }
+  CLUSTERD_FIELDS(s.now, s.event);
 };
 
 struct RecordedEffects {
   Digest effects;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.effects);
-  }
+  CLUSTERD_FIELDS(s.effects);
 };
 
 [[nodiscard]] Digest digest_of(const Effects& effects);

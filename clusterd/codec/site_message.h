@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/data/site.h"
 
@@ -14,10 +15,7 @@ struct SiteMessage {
   std::optional<SiteView> view{};
   OfferExchange offers{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.view, s.offers);
-  }
+  CLUSTERD_FIELDS(s.view, s.offers);
 };
 
 // Cannot fail.

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/feature_level.h"
 #include "clusterd/model/message.h"
 
@@ -51,10 +52,7 @@ struct Fragment {
   std::uint32_t total = 0;
   std::string bytes;  // a piece of an encoded Message
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.incarnation, s.value, s.number, s.total, s.bytes);
-  }
+  CLUSTERD_FIELDS(s.incarnation, s.value, s.number, s.total, s.bytes);
 };
 
 // The encoded size of a fragment, without the content of `bytes`.

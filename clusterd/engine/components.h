@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/admin/commands/request_tracker.h"
 #include "clusterd/engine/cluster/fencing/fence_executor.h"
 #include "clusterd/engine/cluster/fencing/power_precheck.h"
@@ -89,15 +90,12 @@ struct Components {
   bool quiet = false;
 
   // List new members last, so that older checkpoints stay readable (Layout::sized).
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter, s.migrations,
-      s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views, s.snapshots, s.acks,
-      s.digests, s.shutdown, s.coordinator, s.quiet, s.resources, s.firmware, s.readiness, s.disks,
-      s.backups, s.messenger, s.replication, s.site_tests, s.offers, s.after_start, s.auditor,
-      s.load, s.calendar, s.conditions, s.stuck_start, s.repositories, s.reconfigurations,
-      s.mirrors);
-  }
+  CLUSTERD_FIELDS(s.domains, s.guards, s.heartbeats, s.health, s.watchdog, s.vms, s.reporter,
+                  s.migrations, s.fences, s.precheck, s.cleanup, s.requests, s.replica, s.views,
+                  s.snapshots, s.acks, s.digests, s.shutdown, s.coordinator, s.quiet, s.resources,
+                  s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
+                  s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
+                  s.conditions, s.stuck_start, s.repositories, s.reconfigurations, s.mirrors);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

@@ -4,6 +4,7 @@
 
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/log/start_queue.h"
 #include "clusterd/engine/placement/balance/load_monitor.h"
@@ -31,10 +32,8 @@ class Coordinator {
   // Proposes a Tick if no entry has advanced the cluster time for a while (R15).
   static void advance_time(StepContext& context, Instant last_advanced);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan_outdated_, s.next_plan_, s.pause_end_, s.starts_, s.next_balance_, s.fenced_nodes_);
-  }
+  CLUSTERD_FIELDS(s.plan_outdated_, s.next_plan_, s.pause_end_, s.starts_, s.next_balance_,
+                  s.fenced_nodes_);
 
  private:
   // Does what cannot wait for the next plan. Returns false if the pause is over.

@@ -9,6 +9,7 @@
 #include <set>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
@@ -23,10 +24,7 @@ struct Disarm {
   LogIndex index;
   std::string reason;  // given by the operator; may be empty
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.since, s.index, s.reason);
-  }
+  CLUSTERD_FIELDS(s.since, s.index, s.reason);
   friend bool operator==(const Disarm&, const Disarm&) = default;
 };
 
@@ -39,10 +37,7 @@ struct AdmittedChanges {
   // instead.
   std::uint64_t last_command = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.count, s.last_command);
-  }
+  CLUSTERD_FIELDS(s.count, s.last_command);
   friend bool operator==(const AdmittedChanges&, const AdmittedChanges&) = default;
 };
 
@@ -57,10 +52,7 @@ struct Decision {
   std::optional<NodeId> target = {};   // migrate: the chosen node
   Generation generation = {};          // migrate: the VM's generation when the node was chosen
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.epoch, s.config, s.admitted, s.denial, s.warning, s.target, s.generation);
-  }
+  CLUSTERD_FIELDS(s.epoch, s.config, s.admitted, s.denial, s.warning, s.target, s.generation);
 };
 
 // A compare-and-set on the configuration version (R25).
@@ -81,12 +73,9 @@ struct ChangeConfiguration {
   std::set<std::string> delete_recovery_plans = {};
   std::set<std::string> delete_mirrors = {};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command, s.by,
-      s.delete_profiles, s.decision, s.delete_resources, s.force_vms, s.delete_repositories,
-      s.delete_sites, s.delete_recovery_plans, s.delete_mirrors);
-  }
+  CLUSTERD_FIELDS(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command,
+                  s.by, s.delete_profiles, s.decision, s.delete_resources, s.force_vms,
+                  s.delete_repositories, s.delete_sites, s.delete_recovery_plans, s.delete_mirrors);
 };
 
 enum class VmCommandKind : std::uint8_t {
@@ -121,10 +110,7 @@ struct VmCommandEntry {
   std::optional<ConfigVersion> authorized_for{};
   bool as_task = false;  // see VmCommand
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.kind, s.command, s.to, s.by, s.decision, s.authorized_for, s.as_task);
-  }
+  CLUSTERD_FIELDS(s.vm, s.kind, s.command, s.to, s.by, s.decision, s.authorized_for, s.as_task);
 };
 
 enum class NodeCommandKind : std::uint8_t {
@@ -151,10 +137,8 @@ struct NodeCommandEntry {
   std::optional<Decision> decision = {};  // for a drain
   std::string condition{};                // the subject to set or clear
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision, s.condition);
-  }
+  CLUSTERD_FIELDS(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision,
+                  s.condition);
 };
 
 // `recheck` has every node check the needs of all VMs again (R33).
@@ -169,10 +153,7 @@ struct ClusterCommandEntry {
   std::uint64_t command = 0;
   std::string by;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.reason, s.command, s.by);
-  }
+  CLUSTERD_FIELDS(s.kind, s.reason, s.command, s.by);
 };
 
 // What becomes of the tokens and users of an untrusted state, which may lack a revocation.
@@ -188,10 +169,7 @@ struct AcceptState {
   std::string by;
   RecoveredCredentials credentials = RecoveredCredentials::undecided;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.command, s.by, s.credentials);
-  }
+  CLUSTERD_FIELDS(s.node, s.command, s.by, s.credentials);
 };
 
 }  // namespace clusterd

@@ -5,6 +5,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/event.h"
 
 namespace clusterd {
@@ -14,10 +15,7 @@ namespace clusterd {
 struct Multicast {
   Message message;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.message);
-  }
+  CLUSTERD_FIELDS(s.message);
 };
 
 // Ends the daemon. After a non-zero `code`, its supervisor starts it again.
@@ -26,19 +24,13 @@ struct Exit {
   Notice reason;
   bool renew_boot = false;  // no VM of this boot runs any more: restart with a new boot id (R21)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.code, s.reason, s.renew_boot);
-  }
+  CLUSTERD_FIELDS(s.code, s.reason, s.renew_boot);
 };
 
 struct LogLine {
   Notice notice;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.notice);
-  }
+  CLUSTERD_FIELDS(s.notice);
 };
 
 using Effect =

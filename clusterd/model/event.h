@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/cluster/store.h"
 #include "clusterd/model/message.h"
@@ -17,36 +18,24 @@ struct Delivered {
   Message message;
   Digest digest;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.sender, s.message, s.digest);
-  }
+  CLUSTERD_FIELDS(s.sender, s.message, s.digest);
 };
 
 // The driver's queue is empty. Only now may the controller act on a timeout, because the awaited
 // message could otherwise still be in the queue (R14).
 struct InputsDrained {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // The daemon is running, but InputsDrained must wait because the group has more to deliver. A ring
 // change causes that for as long as Corosync waits for the vote of a quorum device.
 struct InputsPending {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Corosync has not responded for so long that a ring may have formed without this node.
 struct GroupStalled {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // The snapshot that a SnapshotBarrier announced has been received and decoded.
@@ -54,26 +43,17 @@ struct SnapshotArrived {
   std::uint64_t mark = 0;
   ClusterState state;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.mark, s.state);
-  }
+  CLUSTERD_FIELDS(s.mark, s.state);
 };
 
 // The group has delivered a further part of the data that this daemon sends to joining nodes.
 struct SnapshotProgressed {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // The daemon received SIGTERM. It leaves the cluster cleanly, and its VMs keep running.
 struct StopRequested {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 using Event = std::variant<

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cause.h"
@@ -71,10 +72,7 @@ struct HistoryEvent {
   FlatMap<std::string, Outcome> devices;  // node_dead, fence_failed: the outcome by fence device
   std::string by;                         // the user and node of a command, such as "alice on n1"
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.sequence, s.at, s.kind, s.node, s.vm, s.notice, s.cause, s.devices, s.by);
-  }
+  CLUSTERD_FIELDS(s.sequence, s.at, s.kind, s.node, s.vm, s.notice, s.cause, s.devices, s.by);
   friend bool operator==(const HistoryEvent&, const HistoryEvent&) = default;
 };
 
@@ -88,10 +86,7 @@ struct VmRecovery {
   std::optional<ClusterTime> agent;            // its guest agent responded
   std::uint32_t migrations = 0;                // of other VMs, begun to make room for it
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.from, s.to, s.planned, s.active, s.create_returned, s.agent, s.migrations);
-  }
+  CLUSTERD_FIELDS(s.from, s.to, s.planned, s.active, s.create_returned, s.agent, s.migrations);
   friend bool operator==(const VmRecovery&, const VmRecovery&) = default;
 };
 
@@ -111,11 +106,8 @@ struct FailoverRecord {
   // When the power pre-check (R18) found a lost node off. This is usually before `ring`.
   FlatMap<NodeId, ClusterTime> found_off;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.epoch, s.ring, s.view_installed, s.fenced, s.confirmation, s.vms, s.names,
-      s.coordinator, s.done, s.cut_off, s.found_off);
-  }
+  CLUSTERD_FIELDS(s.id, s.epoch, s.ring, s.view_installed, s.fenced, s.confirmation, s.vms, s.names,
+                  s.coordinator, s.done, s.cut_off, s.found_off);
   friend bool operator==(const FailoverRecord&, const FailoverRecord&) = default;
 };
 

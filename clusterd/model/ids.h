@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/base/uuid.h"
@@ -26,10 +27,7 @@ template <class Tag>
 struct UuidId {
   Uuid uuid;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.uuid);
-  }
+  CLUSTERD_FIELDS(s.uuid);
   [[nodiscard]] std::string str() const { return uuid.str(); }
   friend auto operator<=>(const UuidId&, const UuidId&) = default;
 };
@@ -43,10 +41,7 @@ struct NodeBoot {
   NodeId node;
   BootId boot;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.boot);
-  }
+  CLUSTERD_FIELDS(s.node, s.boot);
   friend auto operator<=>(const NodeBoot&, const NodeBoot&) = default;
 };
 
@@ -59,10 +54,7 @@ struct OpId {
   Epoch epoch;
   LogIndex index;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.epoch, s.index);
-  }
+  CLUSTERD_FIELDS(s.epoch, s.index);
   // Returns "epoch.index", the form that all user interfaces show.
   [[nodiscard]] std::string str() const {
     return std::to_string(epoch.value) + "." + std::to_string(index.value);

@@ -8,6 +8,7 @@
 #include <optional>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/cluster/condition.h"
@@ -58,10 +59,7 @@ struct Message {
   ClusterTime stamp;        // the sender's cluster time (R15)
   Body body;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.epoch, s.incarnation, s.stamp, s.body);
-  }
+  CLUSTERD_FIELDS(s.epoch, s.incarnation, s.stamp, s.body);
 };
 
 enum class Logging : std::uint8_t {
@@ -122,10 +120,7 @@ struct DedupKey {
   VmId vm = {};
   OpId op = {};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.scope, s.number, s.vm, s.op);
-  }
+  CLUSTERD_FIELDS(s.scope, s.number, s.vm, s.op);
   friend auto operator<=>(const DedupKey&, const DedupKey&) = default;
 };
 

@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/journal.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
@@ -76,14 +77,12 @@ struct NodeState {
   // The daemon has left a running cluster at `daemon_down_since`, so the node is not booting.
   bool daemon_died = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power, s.power_on_due,
-      s.power_on_attempts, s.settle_until, s.device_status, s.maintenance, s.unclean_exits,
-      s.fence_requested, s.correlated_failure, s.drained_boot, s.watchdog, s.storages,
-      s.daemon_down_since, s.replaced, s.devices_polled_at, s.resources, s.listed_name, s.checks,
-      s.conditions, s.external_faults, s.daemon_died);
-  }
+  CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
+                  s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
+                  s.maintenance, s.unclean_exits, s.fence_requested, s.correlated_failure,
+                  s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
+                  s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
+                  s.external_faults, s.daemon_died);
   friend bool operator==(const NodeState&, const NodeState&) = default;
 };
 
@@ -129,13 +128,11 @@ struct ClusterState {
     Relations::remember(config);
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
-      s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event, s.history,
-      s.failovers, s.durable_floor, s.correlated_failures, s.admitted, s.former_disks,
-      s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks, s.credentials, s.mirrors);
-  }
+  CLUSTERD_FIELDS(s.feature_level, s.cluster, s.name, s.position, s.time, s.view, s.untrusted_after,
+                  s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event,
+                  s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
+                  s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
+                  s.credentials, s.mirrors);
   friend bool operator==(const ClusterState&, const ClusterState&) = default;
 };
 

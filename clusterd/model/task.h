@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/data/backup_state.h"
 #include "clusterd/model/ids.h"
@@ -25,10 +26,7 @@ struct TaskId {
   // The inverse of str(). Returns nullopt for any other text.
   [[nodiscard]] static std::optional<TaskId> parse(std::string_view text);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.entry, s.part);
-  }
+  CLUSTERD_FIELDS(s.entry, s.part);
   friend auto operator<=>(const TaskId&, const TaskId&) = default;
 };
 
@@ -104,10 +102,7 @@ struct TaskStatus {
   std::uint64_t done = 0;        // bytes or VMs, depending on the kind
   std::uint64_t total = 0;       // 0: not known
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.activity, s.phase, s.node, s.done, s.total);
-  }
+  CLUSTERD_FIELDS(s.activity, s.phase, s.node, s.done, s.total);
   friend bool operator==(const TaskStatus&, const TaskStatus&) = default;
 };
 
@@ -122,10 +117,7 @@ struct TaskResult {
   TaskOutcome outcome = TaskOutcome::failed;
   std::vector<Notice> notices;  // the result, followed by warnings
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.outcome, s.notices);
-  }
+  CLUSTERD_FIELDS(s.outcome, s.notices);
   friend bool operator==(const TaskResult&, const TaskResult&) = default;
 };
 
@@ -144,11 +136,8 @@ struct Task {
   std::optional<ClusterTime> ended{};
   std::optional<BackupOutcome> job{};  // of its last backup job
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.subject, s.vm, s.since, s.status, s.deadline, s.timed_out, s.overdue,
-      s.result, s.ended, s.job);
-  }
+  CLUSTERD_FIELDS(s.id, s.kind, s.subject, s.vm, s.since, s.status, s.deadline, s.timed_out,
+                  s.overdue, s.result, s.ended, s.job);
   friend bool operator==(const Task&, const Task&) = default;
 };
 
@@ -161,10 +150,7 @@ struct TaskTable {
   // task first, so that the migrations of one drain do not displace all other results.
   std::vector<Task> ended;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.open, s.ended);
-  }
+  CLUSTERD_FIELDS(s.open, s.ended);
   friend bool operator==(const TaskTable&, const TaskTable&) = default;
 };
 
@@ -175,20 +161,14 @@ struct CancelTaskEntry {
   std::string by{};
   std::optional<ConfigVersion> authorized_for{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.command, s.by, s.authorized_for);
-  }
+  CLUSTERD_FIELDS(s.task, s.command, s.by, s.authorized_for);
 };
 
 // Log entry: the coordinator has found that the deadline of a task has passed.
 struct ExpireTask {
   TaskId task;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task);
-  }
+  CLUSTERD_FIELDS(s.task);
 };
 
 // Log entry: the coordinator has found that a drain, start, stop or restart has its result. That
@@ -197,10 +177,7 @@ struct EndTask {
   TaskId task;
   TaskResult result;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.result);
-  }
+  CLUSTERD_FIELDS(s.task, s.result);
 };
 
 }  // namespace clusterd

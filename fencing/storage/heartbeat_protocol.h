@@ -8,6 +8,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 
@@ -24,10 +25,7 @@ struct HeartbeatRequest {
   std::uint32_t highest = 0;                 // the highest node id to read
   std::map<std::string, std::string> paths;  // by storage
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.version, s.cluster, s.self, s.highest, s.paths);
-  }
+  CLUSTERD_FIELDS(s.version, s.cluster, s.self, s.highest, s.paths);
   friend bool operator==(const HeartbeatRequest&, const HeartbeatRequest&) = default;
 };
 
@@ -42,10 +40,8 @@ struct HeartbeatResult {
   std::string problem;
   FlatMap<NodeId, HeartbeatSlot> heartbeats;  // empty after a failure
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.version, s.storage, s.path, s.begun, s.duration, s.failure, s.problem, s.heartbeats);
-  }
+  CLUSTERD_FIELDS(s.version, s.storage, s.path, s.begun, s.duration, s.failure, s.problem,
+                  s.heartbeats);
 };
 
 // Returns nullopt if the packet is malformed or has another version.

@@ -11,6 +11,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd::storage {
@@ -25,10 +26,7 @@ struct Slot {
   std::uint64_t beat = 0;  // milliseconds since the node booted
   std::int64_t wall = 0;   // milliseconds since 1970; for diagnosis only
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cluster, s.host, s.beat, s.wall);
-  }
+  CLUSTERD_FIELDS(s.cluster, s.host, s.beat, s.wall);
   friend bool operator==(const Slot&, const Slot&) = default;
 };
 

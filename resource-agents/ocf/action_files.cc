@@ -3,6 +3,7 @@
 #include <fstream>
 #include <iterator>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
 
@@ -13,10 +14,7 @@ struct OcfResult {
   std::string id;
   ResourceAgentEnded ended;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.ended);
-  }
+  CLUSTERD_FIELDS(s.id, s.ended);
 };
 
 template <class T>

@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/resource.h"
 
@@ -19,10 +20,7 @@ struct OcfRequest {
   std::string root;  // OCF_ROOT
   RunResourceAgent action;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.root, s.action);
-  }
+  CLUSTERD_FIELDS(s.id, s.root, s.action);
 };
 
 class ActionFiles {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/model/serialization.h"
 
 namespace clusterd::control {
@@ -14,10 +15,7 @@ struct Header {
   std::uint32_t magic = kMagic;
   std::uint32_t version = kVersion;
   std::uint32_t length = 0;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.magic, s.version, s.length);
-  }
+  CLUSTERD_FIELDS(s.magic, s.version, s.length);
 };
 
 std::string with_header(const std::string& body) {

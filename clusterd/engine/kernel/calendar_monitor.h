@@ -3,6 +3,7 @@
 
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -14,10 +15,7 @@ class CalendarMonitor {
   // Proposes ReportCalendar while the observations differ from the replicated ones.
   void reconcile(StepContext& context) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.clock_, s.expiring_);
-  }
+  CLUSTERD_FIELDS(s.clock_, s.expiring_);
 
  private:
   // A new daemon keeps its predecessor's report until it has observations of its own.

@@ -10,6 +10,7 @@
 #include <optional>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/engine/kernel/replica_index.h"
@@ -28,10 +29,7 @@ struct NodeIdentity {
   Incarnation incarnation;
   std::uint32_t feature_level = kFeatureLevel;  // the highest level that this daemon supports
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.machine, s.boot, s.incarnation, s.feature_level);
-  }
+  CLUSTERD_FIELDS(s.node, s.machine, s.boot, s.incarnation, s.feature_level);
 };
 
 // A proposal that has not been delivered after this time may be sent again.
@@ -143,11 +141,8 @@ class StepContext {
   // Forgets all messages in flight. After a new view or epoch, they would not be applied (R2, R4).
   void forget_proposals();
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.self_, s.now_, s.deadline_, s.in_flight_, s.executed_, s.next_query_id_, s.next_local_op_,
-      s.waiting_);
-  }
+  CLUSTERD_FIELDS(s.self_, s.now_, s.deadline_, s.in_flight_, s.executed_, s.next_query_id_,
+                  s.next_local_op_, s.waiting_);
 
  private:
   NodeIdentity self_;

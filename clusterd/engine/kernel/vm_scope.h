@@ -5,6 +5,7 @@
 #include <set>
 #include <utility>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/vm/vm_table.h"
 
 namespace clusterd {
@@ -62,10 +63,7 @@ class VmScope {
     for (const VmId& id : deleted(vms, known)) known.erase(id);
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.all_, s.ids_);
-  }
+  CLUSTERD_FIELDS(s.all_, s.ids_);
 
  private:
   static const VmId& key_in(const VmId& id) { return id; }

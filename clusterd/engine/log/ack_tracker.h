@@ -6,6 +6,7 @@
 #include <deque>
 #include <utility>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -38,11 +39,8 @@ class AckTracker {
   // Returns the newest entry for whose acknowledgements an effect or a reply may wait.
   [[nodiscard]] LogIndex last_awaited() const { return last_awaited_; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.acks_, s.last_sent_, s.last_awaited_, s.pending_applied_, s.pending_durable_,
-      s.timeouts_from_, s.last_drained_);
-  }
+  CLUSTERD_FIELDS(s.acks_, s.last_sent_, s.last_awaited_, s.pending_applied_, s.pending_durable_,
+                  s.timeouts_from_, s.last_drained_);
 
  private:
   // Entries that not all members have acknowledged, each with the start of its ack_timeout.

@@ -7,6 +7,7 @@
 
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/message.h"
 #include "clusterd/model/state.h"
 
@@ -18,10 +19,7 @@ struct LogEntry {
   Message message;
   Digest digest;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.sender, s.message, s.digest);
-  }
+  CLUSTERD_FIELDS(s.sender, s.message, s.digest);
 };
 
 struct Applied {

@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -25,10 +26,7 @@ class DigestChecker {
   [[nodiscard]] Ack with_digest(Ack ack) const;
   [[nodiscard]] bool has_diverged() const { return diverged_at_.has_value(); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.latest_, s.reported_, s.diverged_at_);
-  }
+  CLUSTERD_FIELDS(s.latest_, s.reported_, s.diverged_at_);
 
  private:
   std::optional<std::pair<LogIndex, Digest>> latest_;

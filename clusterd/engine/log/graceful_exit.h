@@ -5,6 +5,7 @@
 
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -27,10 +28,7 @@ class GracefulExit {
 
   [[nodiscard]] bool is_requested() const { return requested_at_.has_value(); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.requested_at_);
-  }
+  CLUSTERD_FIELDS(s.requested_at_);
 
  private:
   std::optional<Instant> requested_at_;

@@ -5,6 +5,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 #include "clusterd/engine/log/apply.h"
@@ -40,11 +41,8 @@ class Replica {
   [[nodiscard]] Instant time_advanced_at() const { return time_advanced_at_; }
   [[nodiscard]] ClusterTime cluster_time(Instant now) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.state_, s.condition_, s.wall_at_start_, s.time_advanced_at_, s.sync_requested_, s.durable_,
-      s.installing_, s.unsynced_since_, s.lead_);
-  }
+  CLUSTERD_FIELDS(s.state_, s.condition_, s.wall_at_start_, s.time_advanced_at_, s.sync_requested_,
+                  s.durable_, s.installing_, s.unsynced_since_, s.lead_);
 
  private:
   void request_sync(StepContext& context);

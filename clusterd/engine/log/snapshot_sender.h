@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -21,10 +22,7 @@ class SnapshotSender {
   void on_progress(const StepContext& context) { moved_at_ = context.now(); }
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.epoch_, s.served_, s.moved_at_, s.next_barrier_);
-  }
+  CLUSTERD_FIELDS(s.epoch_, s.served_, s.moved_at_, s.next_barrier_);
 
  private:
   using Joiners = std::vector<std::pair<NodeId, Incarnation>>;

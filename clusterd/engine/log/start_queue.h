@@ -9,6 +9,7 @@
 #include <map>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 
 namespace clusterd {
@@ -26,10 +27,7 @@ class StartQueue {
   // is no longer due or allowed is dropped, and left to the next plan.
   [[nodiscard]] std::vector<StartVm> take(const ClusterState& state, ClusterTime now);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.queued_, s.proposed_);
-  }
+  CLUSTERD_FIELDS(s.queued_, s.proposed_);
 
  private:
   std::map<NodeId, std::vector<StartVm>> queued_;  // the next start of each node is the last

@@ -12,6 +12,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/cluster/membership/membership.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/log/apply.h"
@@ -71,19 +72,13 @@ class ViewProtocol {
   // Returns the longest time that may pass between two InputsDrained steps.
   [[nodiscard]] Duration max_idle_time(const ClusterState& state) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.view_, s.opened_at_, s.phase_, s.epoch_, s.opened_by_, s.hellos_, s.foreign_nodes_,
-      s.hello_sent_at_, s.hello_delivered_, s.has_protected_vms_, s.continuously_quorate_,
-      s.last_awake_, s.was_suspended_);
-  }
+  CLUSTERD_FIELDS(s.view_, s.opened_at_, s.phase_, s.epoch_, s.opened_by_, s.hellos_,
+                  s.foreign_nodes_, s.hello_sent_at_, s.hello_delivered_, s.has_protected_vms_,
+                  s.continuously_quorate_, s.last_awake_, s.was_suspended_);
 
  private:
   struct Stateless {
-    template <class Self, class F>
-    static void fields(Self&, F&& f) {
-      f();
-    }
+    CLUSTERD_FIELDS();
   };
   // No valid InstallView has been delivered in this membership.
   struct Forming : Stateless {};
@@ -94,10 +89,7 @@ class ViewProtocol {
     std::optional<std::uint64_t> barrier;  // of the latest SnapshotBarrier
     std::vector<LogEntry> buffered;        // delivered after that barrier
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.barrier, s.buffered);
-    }
+    CLUSTERD_FIELDS(s.barrier, s.buffered);
   };
   // The snapshot is in use, and this daemon's Synced entry has not been applied yet.
   struct CaughtUp : Stateless {};

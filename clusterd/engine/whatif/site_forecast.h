@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/whatif/forecast.h"
 
@@ -34,10 +35,7 @@ class PlanAuditor {
   // Does nothing while the log is unchanged. The pause between two forecasts grows with their cost.
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.audited_, s.next_);
-  }
+  CLUSTERD_FIELDS(s.audited_, s.next_);
 
  private:
   LogIndex audited_;

@@ -29,17 +29,11 @@ struct GetStatus {
   CLUSTERD_FIELDS(s.binary);
 };
 struct GetConfiguration {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 struct ExplainVm {
   std::string name;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name);
-  }
+  CLUSTERD_FIELDS(s.name);
 };
 // The reply lists at most limit() events, oldest first, and indicates whether there are more.
 struct GetHistory {
@@ -55,24 +49,15 @@ struct GetHistory {
   [[nodiscard]] std::uint64_t limit() const {
     return newest == 0 || newest > kMaxEvents ? kMaxEvents : newest;
   }
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.after_sequence, s.since, s.vm, s.node, s.until, s.newest);
-  }
+  CLUSTERD_FIELDS(s.after_sequence, s.since, s.vm, s.node, s.until, s.newest);
 };
 struct GetFailovers {
   std::optional<std::uint64_t> id;  // nullopt: all
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id);
-  }
+  CLUSTERD_FIELDS(s.id);
 };
 struct InitCluster {
   std::string name;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name);
-  }
+  CLUSTERD_FIELDS(s.name);
 };
 // With `dry_run`, nothing changes, `base` is ignored, and the payload is a review as JSON.
 struct ApplyConfiguration {
@@ -91,12 +76,9 @@ struct ApplyConfiguration {
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
   std::set<std::string> delete_mirrors = {};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
-      s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories, s.delete_sites,
-      s.delete_recovery_plans, s.rollback_to, s.delete_mirrors);
-  }
+  CLUSTERD_FIELDS(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
+                  s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories,
+                  s.delete_sites, s.delete_recovery_plans, s.rollback_to, s.delete_mirrors);
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -106,10 +88,7 @@ struct VmCommand {
   bool group = false;
   // start, stop, restart of one VM: opens a task, whose id is the payload of the reply.
   bool as_task = false;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.kind, s.wait, s.to, s.group, s.as_task);
-  }
+  CLUSTERD_FIELDS(s.name, s.kind, s.wait, s.to, s.group, s.as_task);
 };
 struct NodeCommand {
   std::string name;
@@ -120,34 +99,23 @@ struct NodeCommand {
   std::string reason;       // for the history; may be empty
   bool this_node = false;   // the command applies to the node that receives it, instead of `name`
   std::string condition{};  // the subject to set or clear
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node, s.condition);
-  }
+  CLUSTERD_FIELDS(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node,
+                  s.condition);
 };
 struct ClusterCommand {
   ClusterCommandKind kind = ClusterCommandKind::disarm;
   std::string reason;
   bool wait = false;  // shutdown: reply when every VM is stopped
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.reason, s.wait);
-  }
+  CLUSTERD_FIELDS(s.kind, s.reason, s.wait);
 };
 struct RecoverCluster {
   std::string node;
   RecoveredCredentials credentials = RecoveredCredentials::undecided;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.credentials);
-  }
+  CLUSTERD_FIELDS(s.node, s.credentials);
 };
 struct TestFencing {
   std::string node;  // empty: all
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node);
-  }
+  CLUSTERD_FIELDS(s.node);
 };
 // Predicts the result if these nodes failed now, or were drained.
 struct WhatIf {
@@ -156,26 +124,17 @@ struct WhatIf {
   // Also assumes that this other site is lost, and that its plans are failed over. For the name of
   // this site, the reply is that of CheckPlan for all plans that it owns.
   std::string site{};
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.down, s.drain, s.site);
-  }
+  CLUSTERD_FIELDS(s.down, s.drain, s.site);
 };
 // Checks whether a failover of a recovery plan would work. The reply has only notices.
 struct CheckPlan {
   std::string plan;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan);
-  }
+  CLUSTERD_FIELDS(s.plan);
 };
 // Returns the XML of a domain on this host. It is restricted because the XML may contain passwords.
 struct DescribeDomain {
   std::string name;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name);
-  }
+  CLUSTERD_FIELDS(s.name);
 };
 // Returns the diagnostics that this host saved before it stopped an unhealthy guest: a JSON list,
 // or the content of one file. It is restricted because screenshots and logs may contain secrets.
@@ -183,29 +142,20 @@ struct GetDiagnostics {
   std::string vm;
   std::string record;  // the name of one set of diagnostics; empty: list them
   std::string file;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.record, s.file);
-  }
+  CLUSTERD_FIELDS(s.vm, s.record, s.file);
 };
 
 // Returns the canonical encoding of the whole configuration. It is restricted because domain XML
 // may contain passwords.
 struct ExportConfiguration {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Returns the encoding of an ExportedDomain (model/vm/definition.h). It is restricted like the
 // above.
 struct ExportDomain {
   std::string name;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name);
-  }
+  CLUSTERD_FIELDS(s.name);
 };
 
 // Queues a job, and replies when that is durable or, with `wait`, when the job has ended. The
@@ -217,19 +167,13 @@ struct BackupCommand {
   std::string point;       // test, delete: its id or name; empty: the newest one
   std::string point_name;  // backup: the name of the new point; may be empty
   bool wait = false;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.vm, s.repository, s.point, s.point_name, s.wait);
-  }
+  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.point, s.point_name, s.wait);
 };
 // Cancels a waiting or running job, and replies when that request is durable.
 struct CancelBackup {
   OpId job;
   std::string vm;  // if set, all jobs of this VM are cancelled instead
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.vm);
-  }
+  CLUSTERD_FIELDS(s.job, s.vm);
 };
 
 struct GetTasks {
@@ -241,10 +185,7 @@ struct GetTasks {
 struct CancelTask {
   TaskId id;
   bool wait = true;
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.wait);
-  }
+  CLUSTERD_FIELDS(s.id, s.wait);
 };
 
 // clusterctl's exit codes (docs/reference/api.md).
@@ -334,10 +275,7 @@ struct ControlReply {
   std::vector<Notice> notices;  // the result, the cause of a rejection, or progress
   std::string payload;          // the requested JSON document or file; empty for a command
   bool more = false;            // further replies to the same request follow
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.code, s.notices, s.payload, s.more);
-  }
+  CLUSTERD_FIELDS(s.code, s.notices, s.payload, s.more);
 };
 
 struct ClientRequest {
@@ -346,28 +284,19 @@ struct ClientRequest {
   std::string user;  // for the history: "root", "uid 1000" or "root (alice)"
   std::optional<ConfigVersion> authorized_for{};  // see model/admin.h
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.client, s.request, s.user, s.authorized_for);
-  }
+  CLUSTERD_FIELDS(s.client, s.request, s.user, s.authorized_for);
 };
 struct ClientGone {
   ClientId client;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.client);
-  }
+  CLUSTERD_FIELDS(s.client);
 };
 
 struct Reply {
   ClientId client;
   ControlReply reply;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.client, s.reply);
-  }
+  CLUSTERD_FIELDS(s.client, s.reply);
 };
 
 }  // namespace clusterd

@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
@@ -29,20 +30,14 @@ struct WallClockRead {
     return !earlier || std::chrono::abs(wall - earlier->wall_at(at)) > Duration(1000);
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.wall, s.at);
-  }
+  CLUSTERD_FIELDS(s.wall, s.at);
 };
 
 // Event: all certificates of this node that need an operator.
 struct CertificatesRead {
   ExpiringCertificates expiring;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.expiring);
-  }
+  CLUSTERD_FIELDS(s.expiring);
 };
 
 // Log entry, which is also kept in NodeChecks. A node whose clock agrees with the cluster time, and
@@ -51,10 +46,7 @@ struct ReportCalendar {
   std::int64_t clock_offset_ms = 0;  // the wall clock minus the cluster time
   ExpiringCertificates expiring;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.clock_offset_ms, s.expiring);
-  }
+  CLUSTERD_FIELDS(s.clock_offset_ms, s.expiring);
   friend bool operator==(const ReportCalendar&, const ReportCalendar&) = default;
 };
 

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
@@ -34,10 +35,7 @@ struct Death {
   Notice detail;  // how the death was confirmed
   Epoch epoch;    // the epoch of the confirmation
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cause, s.at, s.detail, s.epoch);
-  }
+  CLUSTERD_FIELDS(s.cause, s.at, s.detail, s.epoch);
   friend bool operator==(const Death&, const Death&) = default;
 };
 
@@ -67,11 +65,8 @@ struct DeviceStatus {
   // A reply to a query clears `unknown`, but not `on`. It does not affect the trust in "off".
   std::optional<Power> failed_fence{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
-      s.recent_failures, s.failed_fence);
-  }
+  CLUSTERD_FIELDS(s.boot, s.power, s.at, s.detail, s.query_duration, s.history, s.unreachable_from,
+                  s.recent_failures, s.failed_fence);
   friend bool operator==(const DeviceStatus&, const DeviceStatus&) = default;
 };
 
@@ -89,10 +84,7 @@ struct PowerOperation {
   Incarnation executor_incarnation;
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.target, s.executor, s.executor_incarnation, s.since);
-  }
+  CLUSTERD_FIELDS(s.id, s.kind, s.target, s.executor, s.executor_incarnation, s.since);
   friend bool operator==(const PowerOperation&, const PowerOperation&) = default;
 };
 
@@ -134,13 +126,10 @@ struct Loss {
   // come at any later time, so that fence counts as lasting until the death is confirmed.
   std::optional<LogIndex> unclear_fence;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.since, s.cold_start, s.manual, s.attempts, s.status_queries, s.next_attempt,
-      s.last_status, s.last_failure, s.failover, s.may_be_booting, s.watchdog_expired_on,
-      s.watchdog_expired_at, s.shut_down_cleanly, s.at, s.lost_during_fence, s.ambiguous,
-      s.unclear_fence);
-  }
+  CLUSTERD_FIELDS(s.boot, s.since, s.cold_start, s.manual, s.attempts, s.status_queries,
+                  s.next_attempt, s.last_status, s.last_failure, s.failover, s.may_be_booting,
+                  s.watchdog_expired_on, s.watchdog_expired_at, s.shut_down_cleanly, s.at,
+                  s.lost_during_fence, s.ambiguous, s.unclear_fence);
   friend bool operator==(const Loss&, const Loss&) = default;
 };
 
@@ -151,10 +140,7 @@ struct OperatePower {
   NodeBoot target;
   NodeId executor;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.target, s.executor);
-  }
+  CLUSTERD_FIELDS(s.kind, s.target, s.executor);
 };
 
 // Log entry in which the executor reports a PowerOperationEnded.
@@ -167,10 +153,7 @@ struct PowerOperationResult {
   std::string detail;                     // the output of the fence agent
   std::optional<Notice> reason = {};      // why the daemon ran no agent
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason);
-  }
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason);
 };
 
 // Log entry for a successful power pre-check (R18): the node's links failed, and its devices twice
@@ -180,20 +163,14 @@ struct FoundOff {
   std::vector<std::string> level;  // one fencing level; all its devices reported "off" both times
   Duration ago{0};                 // the time since the second result
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.target, s.level, s.ago);
-  }
+  CLUSTERD_FIELDS(s.target, s.level, s.ago);
 };
 
 // Log entry that informs a running daemon that its boot was confirmed dead (R21).
 struct NotifyFenced {
   NodeBoot host;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.host);
-  }
+  CLUSTERD_FIELDS(s.host);
 };
 
 // Event from the fencer. A fence is `done` only if every device of one level reported "off" in the
@@ -206,10 +183,7 @@ struct PowerOperationEnded {
   std::vector<std::string> level;
   std::string detail;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.target, s.outcome, s.statuses, s.level, s.detail);
-  }
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail);
 };
 
 // Event with the result of RunFenceTest.
@@ -219,20 +193,14 @@ struct FenceTestEnded {
   bool ok = false;
   bool queue_full = false;  // the test was not run, and `json` is empty
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.client, s.json, s.ok, s.queue_full);
-  }
+  CLUSTERD_FIELDS(s.client, s.json, s.ok, s.queue_full);
 };
 
 struct NamedDevice {
   std::string name;
   FenceDevice device;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.device);
-  }
+  CLUSTERD_FIELDS(s.name, s.device);
 };
 
 struct DispatchPower {
@@ -243,20 +211,14 @@ struct DispatchPower {
   std::vector<std::vector<NamedDevice>> levels;
   std::uint32_t retries = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.kind, s.target, s.target_name, s.levels, s.retries);
-  }
+  CLUSTERD_FIELDS(s.op, s.kind, s.target, s.target_name, s.levels, s.retries);
 };
 
 // Kills the process group of each fence agent that runs for this operation (R19).
 struct CancelPower {
   OpId op;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op);
-  }
+  CLUSTERD_FIELDS(s.op);
 };
 
 // Queries the status of every device and reads every secret. Does not change any power state.
@@ -264,10 +226,7 @@ struct RunFenceTest {
   ClientId client;
   std::map<std::string, std::vector<std::vector<NamedDevice>>> nodes;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.client, s.nodes);
-  }
+  CLUSTERD_FIELDS(s.client, s.nodes);
 };
 
 }  // namespace clusterd

@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cluster/storage.h"
 
@@ -22,10 +23,7 @@ struct HeartbeatSlot {
   BootId boot;
   std::uint64_t beat = 0;  // increases within one boot
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.beat);
-  }
+  CLUSTERD_FIELDS(s.boot, s.beat);
   friend bool operator==(const HeartbeatSlot&, const HeartbeatSlot&) = default;
 };
 

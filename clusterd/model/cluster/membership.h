@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "clusterd/base/digest.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -21,10 +22,7 @@ struct Position {
   LogIndex index;
   Digest chain;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.committed, s.epoch, s.index, s.chain);
-  }
+  CLUSTERD_FIELDS(s.committed, s.epoch, s.index, s.chain);
   friend bool operator==(const Position&, const Position&) = default;
 };
 
@@ -46,10 +44,7 @@ struct Member {
   bool inventory_done = false;      // has reported all managed domains on its node (R10)
   std::uint32_t feature_level = 1;  // the highest level that its daemon supports
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.incarnation, s.machine, s.phase, s.inventory_done, s.feature_level);
-  }
+  CLUSTERD_FIELDS(s.boot, s.incarnation, s.machine, s.phase, s.inventory_done, s.feature_level);
   friend bool operator==(const Member&, const Member&) = default;
 };
 
@@ -72,10 +67,7 @@ struct ActiveView {
   bool wait_for_all = false;             // enabled on every member
   Authority authority = Authority::restricted;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.members, s.daemon_down, s.votes, s.device_votes, s.wait_for_all, s.authority);
-  }
+  CLUSTERD_FIELDS(s.members, s.daemon_down, s.votes, s.device_votes, s.wait_for_all, s.authority);
   friend bool operator==(const ActiveView&, const ActiveView&) = default;
 };
 
@@ -85,10 +77,7 @@ struct CleanShutdown {
   BootId boot;
   ClusterTime deadline;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.deadline);
-  }
+  CLUSTERD_FIELDS(s.boot, s.deadline);
   friend bool operator==(const CleanShutdown&, const CleanShutdown&) = default;
 };
 
@@ -117,22 +106,16 @@ struct Hello {
   bool has_protected_domains = false;  // the node has protected domains, which prevents a bootstrap
   OpId last_trusted;                   // ClusterState::untrusted_after; zero if that is empty
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.cluster, s.machine, s.boot, s.feature_level, s.position, s.in_last_view,
-      s.condition, s.continuously_quorate, s.accepted, s.wait_for_all, s.has_protected_domains,
-      s.last_trusted);
-  }
+  CLUSTERD_FIELDS(s.name, s.cluster, s.machine, s.boot, s.feature_level, s.position, s.in_last_view,
+                  s.condition, s.continuously_quorate, s.accepted, s.wait_for_all,
+                  s.has_protected_domains, s.last_trusted);
 };
 
 // Corrects the sender's Hello after a reload of corosync.conf, which causes no new view.
 struct AmendHello {
   bool wait_for_all = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.wait_for_all);
-  }
+  CLUSTERD_FIELDS(s.wait_for_all);
 };
 
 // Reports how far the sender has applied and fsynced the log in this epoch. Effects on all nodes
@@ -143,10 +126,7 @@ struct Ack {
   LogIndex digest_at;  // a multiple of 64; 0 if there is no digest yet
   Digest digest;       // the digest of the whole state at `digest_at` (R29)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.applied, s.durable, s.digest_at, s.digest);
-  }
+  CLUSTERD_FIELDS(s.applied, s.durable, s.digest_at, s.digest);
 };
 
 // The whole state as it was at the delivery of the SnapshotBarrier with this `mark`.
@@ -154,20 +134,14 @@ struct Snapshot {
   std::uint64_t mark = 0;
   std::string state;  // canonical encoding of ClusterState
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.mark, s.state);
-  }
+  CLUSTERD_FIELDS(s.mark, s.state);
 };
 
 struct Bootstrap {
   ClusterId cluster;
   std::string name;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cluster, s.name);
-  }
+  CLUSTERD_FIELDS(s.cluster, s.name);
 };
 
 // The only log entry that installs a view (R3). `members` lists exactly the process group's nodes.
@@ -187,31 +161,23 @@ struct InstallView {
   ClusterTime ring;                 // when the sender received this view from Corosync
   std::uint32_t feature_level = 1;  // the level in use from this entry on
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.epoch, s.members, s.names, s.daemon_down, s.votes, s.device_votes, s.wait_for_all,
-      s.trusted, s.cold_start, s.admits_late_members, s.bootstrap, s.ring, s.feature_level);
-  }
+  CLUSTERD_FIELDS(s.epoch, s.members, s.names, s.daemon_down, s.votes, s.device_votes,
+                  s.wait_for_all, s.trusted, s.cold_start, s.admits_late_members, s.bootstrap,
+                  s.ring, s.feature_level);
 };
 
 // Log entry that announces a clean shutdown of the sender's daemon (R22).
 struct Leave {
   BootId boot;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot);
-  }
+  CLUSTERD_FIELDS(s.boot);
 };
 
 // Log entry that marks the position at which a snapshot for joining members is taken (R12).
 struct SnapshotBarrier {
   std::uint64_t mark = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.mark);
-  }
+  CLUSTERD_FIELDS(s.mark);
 };
 
 // Log entry: the sender has installed a snapshot and caught up with the log (R12).
@@ -219,10 +185,7 @@ struct Synced {
   LogIndex index;
   Digest chain;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.index, s.chain);
-  }
+  CLUSTERD_FIELDS(s.index, s.chain);
 };
 
 // Log entry that demotes a member that lags or has diverged, so that effects stop waiting for it.
@@ -231,18 +194,12 @@ struct Demote {
   Incarnation incarnation;
   Notice reason;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.incarnation, s.reason);
-  }
+  CLUSTERD_FIELDS(s.node, s.incarnation, s.reason);
 };
 
 // Log entry: every synced member has the pending view on disk, so its epoch is committed (R8).
 struct CommitView {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Log entry that advances ClusterTime in an idle cluster, so that timeouts can expire (R15).
@@ -255,10 +212,7 @@ struct Tick {
   // have acknowledged the entry (D2).
   std::uint64_t reads = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.fence, s.reads);
-  }
+  CLUSTERD_FIELDS(s.fence, s.reads);
 };
 
 // One process in the group. Two runs of a daemon on one node differ in `process`.
@@ -266,10 +220,7 @@ struct GroupMember {
   NodeId node;
   std::uint32_t process = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.process);
-  }
+  CLUSTERD_FIELDS(s.node, s.process);
   friend auto operator<=>(const GroupMember&, const GroupMember&) = default;
 };
 
@@ -287,11 +238,8 @@ struct QuorumFacts {
   // votes, but withdraws them at the next membership change.
   bool device_disconnected = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_max_votes, s.quorum,
-      s.device_needs_half, s.device_disconnected);
-  }
+  CLUSTERD_FIELDS(s.quorate, s.votes, s.names, s.device_votes, s.wait_for_all, s.device_max_votes,
+                  s.quorum, s.device_needs_half, s.device_disconnected);
   friend bool operator==(const QuorumFacts&, const QuorumFacts&) = default;
 };
 
@@ -305,30 +253,21 @@ struct ViewChanged {
   // other nodes, even though it never saw a ring without them.
   FlatSet<NodeId> newcomers;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.members, s.ring, s.quorum, s.newcomers);
-  }
+  CLUSTERD_FIELDS(s.members, s.ring, s.quorum, s.newcomers);
 };
 
 // Quorum or votes changed within the same view.
 struct QuorumChanged {
   QuorumFacts quorum;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.quorum);
-  }
+  CLUSTERD_FIELDS(s.quorum);
 };
 
 // The nodes to which all Corosync links are down. This precedes their removal from the ring.
 struct PeersSilent {
   FlatSet<NodeId> silent;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.silent);
-  }
+  CLUSTERD_FIELDS(s.silent);
 };
 
 // A message failed decoding or validation. The engine counts it and raises an alarm.
@@ -336,20 +275,14 @@ struct MessageRejected {
   NodeId sender;
   std::string reason;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.sender, s.reason);
-  }
+  CLUSTERD_FIELDS(s.sender, s.reason);
 };
 
 // Encodes the controller's current state and sends it as Snapshot{mark}.
 struct SendSnapshot {
   std::uint64_t mark = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.mark);
-  }
+  CLUSTERD_FIELDS(s.mark);
 };
 
 }  // namespace clusterd

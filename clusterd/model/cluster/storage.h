@@ -5,6 +5,7 @@
 #include <map>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/ids.h"
 
@@ -24,10 +25,7 @@ struct WatchedPeer {
   BootId boot;
   Presence presence = Presence::in_ring;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.presence);
-  }
+  CLUSTERD_FIELDS(s.boot, s.presence);
   friend bool operator==(const WatchedPeer&, const WatchedPeer&) = default;
 };
 
@@ -38,10 +36,7 @@ struct StorageStatus {
   FlatMap<NodeId, WatchedPeer> alive;  // nodes outside the ring that write heartbeats
   FlatSet<NodeId> unseen;              // nodes in the ring whose heartbeats are missing
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.lost, s.problem, s.alive, s.unseen);
-  }
+  CLUSTERD_FIELDS(s.lost, s.problem, s.alive, s.unseen);
   friend bool operator==(const StorageStatus&, const StorageStatus&) = default;
 };
 
@@ -49,20 +44,14 @@ struct StorageStatus {
 struct ReportStorage {
   std::map<std::string, StorageStatus> storages;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.storages);
-  }
+  CLUSTERD_FIELDS(s.storages);
 };
 
 struct ObservedPeer {
   WatchedPeer peer;      // as given in ConfigureHeartbeat
   bool writing = false;  // its heartbeat advances
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.peer, s.writing);
-  }
+  CLUSTERD_FIELDS(s.peer, s.writing);
   friend bool operator==(const ObservedPeer&, const ObservedPeer&) = default;
 };
 
@@ -73,10 +62,7 @@ struct StorageObserved {
   std::string problem;                  // see StorageStatus
   FlatMap<NodeId, ObservedPeer> peers;  // omits peers for which there is no result yet
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.storage, s.lost, s.problem, s.peers);
-  }
+  CLUSTERD_FIELDS(s.storage, s.lost, s.problem, s.peers);
   friend bool operator==(const StorageObserved&, const StorageObserved&) = default;
 };
 
@@ -84,10 +70,7 @@ struct WatchedStorage {
   std::string path;                     // a device or file, with the same path on all nodes
   FlatMap<NodeId, WatchedPeer> others;  // the other nodes that write heartbeats there
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.path, s.others);
-  }
+  CLUSTERD_FIELDS(s.path, s.others);
   friend bool operator==(const WatchedStorage&, const WatchedStorage&) = default;
 };
 
@@ -98,10 +81,7 @@ struct ConfigureHeartbeat {
   NodeBoot self;
   std::map<std::string, WatchedStorage> storages;  // by name
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cluster, s.self, s.storages);
-  }
+  CLUSTERD_FIELDS(s.cluster, s.self, s.storages);
   friend bool operator==(const ConfigureHeartbeat&, const ConfigureHeartbeat&) = default;
 };
 

@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
@@ -13,18 +14,12 @@ struct StoreSynced {
   bool ok = false;
   std::string problem;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.upto, s.ok, s.problem);
-  }
+  CLUSTERD_FIELDS(s.upto, s.ok, s.problem);
 };
 
 // Appends the message just delivered to the log on disk, without making it durable.
 struct AppendToLog {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Makes all appended entries durable and replies with StoreSynced{upto}. The controller emits it
@@ -33,10 +28,7 @@ struct AppendToLog {
 struct SyncLog {
   LogIndex upto;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.upto);
-  }
+  CLUSTERD_FIELDS(s.upto);
 };
 
 // Durably replaces the snapshot and the log on disk with the controller's current state, and
@@ -44,19 +36,13 @@ struct SyncLog {
 struct InstallState {
   LogIndex upto;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.upto);
-  }
+  CLUSTERD_FIELDS(s.upto);
 };
 
 // Moves the state on disk aside, together with the controller's current state, so that a divergence
 // can be analysed (R29). The next daemon starts without a state.
 struct MoveStateAside {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 }  // namespace clusterd

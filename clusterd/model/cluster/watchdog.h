@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -27,11 +28,8 @@ struct WatchdogStatus {
   std::uint64_t serial = 0;  // the sender's sequence number for this report
   LogIndex at;               // the log entry of this report
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.armed, s.lease, s.timeout, s.nodes, s.device, s.unsafe, s.problem, s.last_reset,
-      s.serial, s.at);
-  }
+  CLUSTERD_FIELDS(s.boot, s.armed, s.lease, s.timeout, s.nodes, s.device, s.unsafe, s.problem,
+                  s.last_reset, s.serial, s.at);
   friend bool operator==(const WatchdogStatus&, const WatchdogStatus&) = default;
 };
 
@@ -40,10 +38,7 @@ struct ReceivedPing {
   BootId boot;
   std::uint64_t sent = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.sent);
-  }
+  CLUSTERD_FIELDS(s.boot, s.sent);
   friend bool operator==(const ReceivedPing&, const ReceivedPing&) = default;
 };
 
@@ -54,10 +49,7 @@ struct Ping {
   std::uint64_t sent = 0;  // the sender's clock in milliseconds, read before sending
   FlatMap<NodeId, ReceivedPing> received;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.sent, s.received);
-  }
+  CLUSTERD_FIELDS(s.boot, s.sent, s.received);
 };
 
 // Log entry with the sender's watchdog status. "Armed" is sent after the device is open, and "not
@@ -66,10 +58,7 @@ struct Ping {
 struct ReportWatchdog {
   WatchdogStatus status;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.status);
-  }
+  CLUSTERD_FIELDS(s.status);
 };
 
 // Log entry: the sender has acknowledged no ping of this boot for the whole watchdog wait (R20).
@@ -80,10 +69,7 @@ struct WatchdogExpired {
   NodeBoot host;
   bool agreed = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.host, s.agreed);
-  }
+  CLUSTERD_FIELDS(s.host, s.agreed);
 };
 
 // Event from the watchdog port, sent at startup and after every change.
@@ -98,10 +84,8 @@ struct WatchdogChanged {
   std::string last_reset;  // see WatchdogStatus
   Duration ring{0};        // the longest time that Corosync needs to form a ring after a loss
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.open, s.until, s.lease, s.timeout, s.device, s.unsafe, s.problem, s.last_reset, s.ring);
-  }
+  CLUSTERD_FIELDS(s.open, s.until, s.lease, s.timeout, s.device, s.unsafe, s.problem, s.last_reset,
+                  s.ring);
 };
 
 // Opens the watchdog if necessary and has it fed until `until`, even if this daemon exits. The port
@@ -111,18 +95,12 @@ struct RenewWatchdog {
   Duration lease{0};    // passed on to the next daemon
   Duration timeout{0};  // the requested hardware timeout
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.until, s.lease, s.timeout);
-  }
+  CLUSTERD_FIELDS(s.until, s.lease, s.timeout);
 };
 
 // Stops the watchdog without a reset. Issued only after a majority has "not armed" on disk.
 struct CloseWatchdog {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 }  // namespace clusterd

@@ -13,6 +13,7 @@
 
 #include "clusterd/base/compressed_text.h"
 #include "clusterd/base/digest.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/shared_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/backup.h"
@@ -504,10 +505,7 @@ struct DomainCpu {
   // is false if the XML disables the check or features of the model.
   bool checked = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.mode, s.model, s.vendor, s.checked);
-  }
+  CLUSTERD_FIELDS(s.mode, s.model, s.vendor, s.checked);
   friend bool operator==(const DomainCpu&, const DomainCpu&) = default;
 };
 
@@ -526,11 +524,8 @@ struct DomainFacts {
   // Digests of the XML that the signatures do not cover, by device key and for kDomainKey.
   SharedMap<std::string, Digest> settings{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.uuid, s.xml, s.size, s.machine, s.devices, s.needs, s.virt_type, s.cpu, s.signatures,
-      s.firmware_state, s.settings);
-  }
+  CLUSTERD_FIELDS(s.uuid, s.xml, s.size, s.machine, s.devices, s.needs, s.virt_type, s.cpu,
+                  s.signatures, s.firmware_state, s.settings);
   friend bool operator==(const DomainFacts&, const DomainFacts&) = default;
 };
 

@@ -8,6 +8,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/shared_map.h"
 
 namespace clusterd {
@@ -45,11 +46,8 @@ struct DeviceSignature {
   std::uint64_t minimum = 0;
   std::uint64_t maximum = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.source, s.details, s.written, s.optional, s.memory, s.vcpus, s.hotplug, s.minimum,
-      s.maximum);
-  }
+  CLUSTERD_FIELDS(s.source, s.details, s.written, s.optional, s.memory, s.vcpus, s.hotplug,
+                  s.minimum, s.maximum);
   friend bool operator==(const DeviceSignature&, const DeviceSignature&) = default;
 };
 

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/shared_map.h"
 #include "clusterd/model/config/keys.h"
 
@@ -84,10 +85,7 @@ struct Need {
     return found == details.end() ? std::string() : found->second;
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.name, s.details, s.bytes);
-  }
+  CLUSTERD_FIELDS(s.kind, s.name, s.details, s.bytes);
   friend bool operator==(const Need&, const Need&) = default;
   friend std::strong_ordering operator<=>(const Need&, const Need&) = default;
 };
@@ -100,10 +98,7 @@ struct DeviceFacts {
   bool shareable = false;
   std::set<Need> needs{};  // none for a source with startupPolicy='optional'
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.writes, s.reads, s.shareable, s.needs);
-  }
+  CLUSTERD_FIELDS(s.writes, s.reads, s.shareable, s.needs);
   friend bool operator==(const DeviceFacts&, const DeviceFacts&) = default;
 };
 

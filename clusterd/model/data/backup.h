@@ -12,6 +12,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/utc_offsets.h"
@@ -106,10 +107,7 @@ struct TestedCheck {
   TestOutcome outcome = TestOutcome::not_run;
   DisplayText detail;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.outcome, s.detail);
-  }
+  CLUSTERD_FIELDS(s.name, s.outcome, s.detail);
   friend bool operator==(const TestedCheck&, const TestedCheck&) = default;
 };
 
@@ -119,10 +117,7 @@ struct RemainingPoint {
   ClusterTime time;
   bool quiesced = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.time, s.quiesced);
-  }
+  CLUSTERD_FIELDS(s.id, s.time, s.quiesced);
   friend bool operator==(const RemainingPoint&, const RemainingPoint&) = default;
 };
 
@@ -132,10 +127,7 @@ struct CopyMark {
   std::string repository_id;  // of the target; a re-created repository has another one
   ClusterTime until;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.repository_id, s.until);
-  }
+  CLUSTERD_FIELDS(s.repository_id, s.until);
   friend bool operator==(const CopyMark&, const CopyMark&) = default;
 };
 
@@ -145,10 +137,7 @@ struct PointCount {
   std::uint32_t own = 0;  // those that this cluster has made; other clusters prune theirs
   ClusterTime until{};    // the order of the newest own point
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.all, s.own, s.until);
-  }
+  CLUSTERD_FIELDS(s.all, s.own, s.until);
   friend bool operator==(const PointCount&, const PointCount&) = default;
 };
 
@@ -157,10 +146,7 @@ struct ExpectedPoints {
   std::string newest{};  // the id of the point on which the status relies; empty if there is none
   ClusterTime until{};   // PointCount::until of the previous scan
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.newest, s.until);
-  }
+  CLUSTERD_FIELDS(s.newest, s.until);
   friend bool operator==(const ExpectedPoints&, const ExpectedPoints&) = default;
 };
 
@@ -170,10 +156,7 @@ struct ScannedPoints {
   std::string missing{};        // ExpectedPoints::newest if the repository lacks it, or else empty
   std::optional<RemainingPoint> remaining{};  // with `missing`: the newest own point
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.count, s.surviving, s.missing, s.remaining);
-  }
+  CLUSTERD_FIELDS(s.count, s.surviving, s.missing, s.remaining);
   friend bool operator==(const ScannedPoints&, const ScannedPoints&) = default;
 };
 
@@ -181,10 +164,7 @@ struct RepositoryScan {
   std::map<VmId, ScannedPoints> vms{};
   std::optional<std::uint64_t> blobs{};  // in the repository's index, if they were counted
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms, s.blobs);
-  }
+  CLUSTERD_FIELDS(s.vms, s.blobs);
   friend bool operator==(const RepositoryScan&, const RepositoryScan&) = default;
 };
 
@@ -212,12 +192,10 @@ struct BackupResult {
   std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
   RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced, s.frozen_for,
-      s.full_read, s.points_removed, s.healthy_after, s.checks, s.untouched, s.devices, s.remaining,
-      s.copied, s.parent, s.bytes_compared, s.difference, s.scan);
-  }
+  CLUSTERD_FIELDS(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced,
+                  s.frozen_for, s.full_read, s.points_removed, s.healthy_after, s.checks,
+                  s.untouched, s.devices, s.remaining, s.copied, s.parent, s.bytes_compared,
+                  s.difference, s.scan);
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
 
@@ -225,10 +203,7 @@ struct BackupProgress {
   std::uint64_t done = 0;   // bytes
   std::uint64_t total = 0;  // 0: not known
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.done, s.total);
-  }
+  CLUSTERD_FIELDS(s.done, s.total);
   friend bool operator==(const BackupProgress&, const BackupProgress&) = default;
 };
 
@@ -240,10 +215,7 @@ struct RepositoryAccess {
   // The names of the nodes that are confirmed dead. Their locks in the repository are stale.
   std::set<std::string> dead_nodes;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.declaration, s.bandwidth, s.dead_nodes);
-  }
+  CLUSTERD_FIELDS(s.name, s.declaration, s.bandwidth, s.dead_nodes);
 };
 
 // The VM of a job. A job for a whole repository leaves it empty.
@@ -257,10 +229,7 @@ struct BackupSubject {
   Declarations declarations;
   ChangeRecord changed_blocks{};  // of a stopped VM
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks);
 };
 
 // Runs a job on this node. The reply is BackupJobEnded.
@@ -298,52 +267,37 @@ struct RunBackupJob {
   bool count_blobs = false;                   // scan
   bool extra = false;  // backup: the point can displace only other extra points (D8)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time, s.active,
-      s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout, s.retention, s.check_number,
-      s.date, s.utc_offsets, s.kept_points, s.copied, s.cluster, s.comparison, s.expected,
-      s.count_blobs, s.extra);
-  }
+  CLUSTERD_FIELDS(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time,
+                  s.active, s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout,
+                  s.retention, s.check_number, s.date, s.utc_offsets, s.kept_points, s.copied,
+                  s.cluster, s.comparison, s.expected, s.count_blobs, s.extra);
 };
 
 // Ends a job at once. A job that is unknown or has ended is ignored.
 struct CancelBackupJob {
   OpId job;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job);
-  }
+  CLUSTERD_FIELDS(s.job);
 };
 
 // The reply to DisksRead: the VM has stayed stopped, so the point may be sealed (D2).
 struct SealPoint {
   OpId job;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job);
-  }
+  CLUSTERD_FIELDS(s.job);
 };
 
 // Thaws a guest that an ended job may have left frozen (D3). The reply is GuestThawed.
 struct ThawGuest {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 // Ends the movers, captures and test copies that an earlier daemon has left on this node, and
 // removes their files. It precedes the first job of each daemon. The reply is BackupsCleanedUp.
 struct CleanUpBackups {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Removes the bitmaps whose names begin with `prefix` from a VM, if it runs on this node.
@@ -351,10 +305,7 @@ struct RemoveBitmaps {
   VmId vm;
   std::string prefix;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.prefix);
-  }
+  CLUSTERD_FIELDS(s.vm, s.prefix);
   friend auto operator<=>(const RemoveBitmaps&, const RemoveBitmaps&) = default;
 };
 
@@ -366,10 +317,7 @@ struct CheckRepository {
   // RepositoryChecked::inputs still has this value.
   Digest known_inputs{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.declaration, s.known_inputs);
-  }
+  CLUSTERD_FIELDS(s.name, s.declaration, s.known_inputs);
 };
 
 inline constexpr std::size_t kRepositoryDetailLimit = 256;  // bytes
@@ -382,10 +330,7 @@ struct RepositoryCheck {
   std::uint64_t total_bytes = 0;      // 0: not known, because the location is not a directory
   std::optional<VmId> shares_with{};  // one of its VMs that has a disk on the same storage
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.error, s.detail, s.free_bytes, s.total_bytes, s.shares_with);
-  }
+  CLUSTERD_FIELDS(s.error, s.detail, s.free_bytes, s.total_bytes, s.shares_with);
   friend bool operator==(const RepositoryCheck&, const RepositoryCheck&) = default;
 };
 
@@ -398,10 +343,7 @@ struct RepositoryChecked {
   Digest inputs{};
   std::set<std::uint64_t> file_systems{};  // on its storage, as in ResourceResult::file_system
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.check, s.inputs, s.file_systems);
-  }
+  CLUSTERD_FIELDS(s.name, s.check, s.inputs, s.file_systems);
 };
 
 // Event: a job has made progress. The adapter posts at most a few of them each second.
@@ -409,20 +351,14 @@ struct BackupJobProgressed {
   OpId job;
   BackupProgress progress;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.progress);
-  }
+  CLUSTERD_FIELDS(s.job, s.progress);
 };
 
 // Event: the backup of a stopped VM has read all disks, and waits for SealPoint or CancelBackupJob.
 struct DisksRead {
   OpId job;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job);
-  }
+  CLUSTERD_FIELDS(s.job);
 };
 
 // Event: the reply to ThawGuest. A backup with a freeze intent also posts it, with `thawed`, as
@@ -434,10 +370,7 @@ struct GuestThawed {
   bool thawed = false;
   std::string detail;  // why not
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.thawed, s.detail);
-  }
+  CLUSTERD_FIELDS(s.vm, s.thawed, s.detail);
 };
 
 // Event: a job has ended. Its mover, its capture and its test copy no longer exist.
@@ -445,19 +378,13 @@ struct BackupJobEnded {
   OpId job;
   BackupResult result;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.result);
-  }
+  CLUSTERD_FIELDS(s.job, s.result);
 };
 
 // Event: no mover of an earlier daemon can still write, and none of its captures is open. The
 // adapter keeps trying until that is true.
 struct BackupsCleanedUp {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 }  // namespace clusterd

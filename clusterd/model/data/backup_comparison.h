@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
@@ -19,10 +20,7 @@ struct ComparisonSchedule {
   // all have the same parent, and would otherwise repeat each other's comparisons.
   std::string previous_parent;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.rotation, s.previous, s.previous_parent);
-  }
+  CLUSTERD_FIELDS(s.rotation, s.previous, s.previous_parent);
 };
 
 // Data that had changed although no dirty bitmap had recorded a write.
@@ -31,10 +29,7 @@ struct DiskDifference {
   std::uint64_t offset = 0;  // of the first segment that differs in that disk, in bytes
   std::uint64_t bytes = 0;   // the length of all segments that differ, in all disks
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disk, s.offset, s.bytes);
-  }
+  CLUSTERD_FIELDS(s.disk, s.offset, s.bytes);
   friend bool operator==(const DiskDifference&, const DiskDifference&) = default;
 };
 

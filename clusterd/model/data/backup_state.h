@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/data/backup.h"
 
 namespace clusterd {
@@ -22,10 +23,7 @@ struct BackupTask {
   std::string point;       // see RunBackupJob; the state machine chooses that of a backup
   std::string point_name;  // for a backup
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name);
-  }
+  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name);
   friend bool operator==(const BackupTask&, const BackupTask&) = default;
 };
 
@@ -43,11 +41,8 @@ struct BackupRun {
   BackupProgress progress;
   LogIndex seal_index;  // the entry that has set `may_seal`
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.intent, s.executor, s.incarnation, s.since, s.generation, s.active, s.may_seal, s.cancelled,
-      s.progress, s.seal_index);
-  }
+  CLUSTERD_FIELDS(s.intent, s.executor, s.incarnation, s.since, s.generation, s.active, s.may_seal,
+                  s.cancelled, s.progress, s.seal_index);
   friend bool operator==(const BackupRun&, const BackupRun&) = default;
 };
 
@@ -61,10 +56,7 @@ struct BackupJob {
   std::uint64_t command = 0;     // of the BackupCommandEntry
   bool extra = false;            // requested by a user who is no administrator; see RunBackupJob
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.requested, s.created, s.run, s.command, s.extra);
-  }
+  CLUSTERD_FIELDS(s.task, s.requested, s.created, s.run, s.command, s.extra);
   friend bool operator==(const BackupJob&, const BackupJob&) = default;
 };
 
@@ -77,10 +69,7 @@ struct BackupOutcome {
   ClusterTime ended;
   BackupResult result;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.task, s.node, s.started, s.ended, s.result);
-  }
+  CLUSTERD_FIELDS(s.job, s.task, s.node, s.started, s.ended, s.result);
   friend bool operator==(const BackupOutcome&, const BackupOutcome&) = default;
 };
 
@@ -94,10 +83,7 @@ struct BackupSeries {
   // Since when such jobs are scheduled and possible; nullopt while the declarations schedule none.
   std::optional<ClusterTime> scheduled_since = {};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.success, s.failure, s.failures, s.retry_at, s.scheduled_since);
-  }
+  CLUSTERD_FIELDS(s.success, s.failure, s.failures, s.retry_at, s.scheduled_since);
   friend bool operator==(const BackupSeries&, const BackupSeries&) = default;
 };
 
@@ -109,10 +95,7 @@ struct BackupTotals {
   std::uint64_t bytes_read = 0;
   std::uint64_t bytes_written = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.backups, s.failures, s.full_reads, s.bytes_read, s.bytes_written);
-  }
+  CLUSTERD_FIELDS(s.backups, s.failures, s.full_reads, s.bytes_read, s.bytes_written);
   friend bool operator==(const BackupTotals&, const BackupTotals&) = default;
 };
 
@@ -123,10 +106,7 @@ struct KnownPoints {
   ClusterTime verified{};  // when that scan began
   std::string missing{};   // the newest point, if it has vanished and no job has replaced it yet
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.repository, s.count, s.verified, s.missing);
-  }
+  CLUSTERD_FIELDS(s.repository, s.count, s.verified, s.missing);
   friend bool operator==(const KnownPoints&, const KnownPoints&) = default;
 };
 
@@ -142,11 +122,8 @@ struct VmBackups {
   std::string newest_copy{};  // the id of the point that the second repository must have, or empty
   ClusterTime regular_at{};   // the time of the latest point that is not an extra one
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies, s.newest_copy,
-      s.regular_at);
-  }
+  CLUSTERD_FIELDS(s.since, s.backup, s.test, s.copy, s.totals, s.arrived, s.points, s.copies,
+                  s.newest_copy, s.regular_at);
   friend bool operator==(const VmBackups&, const VmBackups&) = default;
 };
 
@@ -156,10 +133,7 @@ struct PointLoss {
   VmId vm{};                 // one of the affected VMs
   ClusterTime noticed{};     // by the latest scan that has found a loss
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.points, s.vm, s.noticed);
-  }
+  CLUSTERD_FIELDS(s.points, s.vm, s.noticed);
   friend bool operator==(const PointLoss&, const PointLoss&) = default;
 };
 
@@ -179,11 +153,8 @@ struct RepositoryState {
   std::optional<ClusterTime> blobs_counted{};
   std::map<NodeId, RepositoryCheck> nodes{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.location, s.used_since, s.prune, s.check, s.checks_passed, s.scan, s.removed, s.removed_at,
-      s.loss, s.blobs, s.blobs_counted, s.nodes);
-  }
+  CLUSTERD_FIELDS(s.location, s.used_since, s.prune, s.check, s.checks_passed, s.scan, s.removed,
+                  s.removed_at, s.loss, s.blobs, s.blobs_counted, s.nodes);
   friend bool operator==(const RepositoryState&, const RepositoryState&) = default;
 };
 
@@ -193,10 +164,7 @@ struct FreezeIntent {
   OpId job;
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.since);
-  }
+  CLUSTERD_FIELDS(s.job, s.since);
   friend bool operator==(const FreezeIntent&, const FreezeIntent&) = default;
 };
 
@@ -217,10 +185,7 @@ struct BackupState {
     return check != record->second.nodes.end() && check->second.error.has_value();
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.jobs, s.vms, s.repositories, s.freezes);
-  }
+  CLUSTERD_FIELDS(s.jobs, s.vms, s.repositories, s.freezes);
   friend bool operator==(const BackupState&, const BackupState&) = default;
 };
 
@@ -232,10 +197,7 @@ struct BackupCommandEntry {
   std::string by;
   std::optional<ConfigVersion> authorized_for{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.cancel, s.command, s.by, s.authorized_for);
-  }
+  CLUSTERD_FIELDS(s.task, s.cancel, s.command, s.by, s.authorized_for);
 };
 
 // Log entry: the coordinator gives a job its executor. For a backup that may freeze the guest, it
@@ -246,10 +208,7 @@ struct StartBackupJob {
   NodeBoot on;
   Generation generation;  // of the VM, on which the job was planned (R6)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.queued, s.task, s.on, s.generation);
-  }
+  CLUSTERD_FIELDS(s.queued, s.task, s.on, s.generation);
 };
 
 // Log entry from the executor of a job.
@@ -258,10 +217,7 @@ struct ReportBackupJob {
   BackupProgress progress;
   bool disks_read = false;  // asks for BackupRun::may_seal
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.progress, s.disks_read);
-  }
+  CLUSTERD_FIELDS(s.job, s.progress, s.disks_read);
 };
 
 // Log entry that ends a job. Its executor sends it, or a later daemon on the same boot.
@@ -270,10 +226,7 @@ struct EndBackupJob {
   BackupResult result;
   std::optional<Notice> reason = {};  // why the engine has refused a restore
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.job, s.result, s.reason);
-  }
+  CLUSTERD_FIELDS(s.job, s.result, s.reason);
 };
 
 // Log entry with those results of the sender's checks that differ from the state.
@@ -281,10 +234,7 @@ struct ReportRepositories {
   std::map<std::string, RepositoryCheck> repositories{};
   std::uint32_t completed = 0;  // see NodeChecks::repositories_completed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.repositories, s.completed);
-  }
+  CLUSTERD_FIELDS(s.repositories, s.completed);
 };
 
 // Log entry from the VM's node: the freeze of this job is over.
@@ -292,10 +242,7 @@ struct ReportThawed {
   VmId vm;
   OpId job;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.job);
-  }
+  CLUSTERD_FIELDS(s.vm, s.job);
 };
 
 }  // namespace clusterd

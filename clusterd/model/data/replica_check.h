@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 
 namespace clusterd {
@@ -49,10 +50,7 @@ struct ReplicaCheck {
   // Notes that all blocks have been compared and repaired, none of them before `since`.
   void add_comparison(ClusterTime since);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.next, s.begun, s.verified, s.doubts, s.found, s.differing);
-  }
+  CLUSTERD_FIELDS(s.next, s.begun, s.verified, s.doubts, s.found, s.differing);
   friend bool operator==(const ReplicaCheck&, const ReplicaCheck&) = default;
 };
 

@@ -10,6 +10,7 @@
 #include <string>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/replica_check.h"
@@ -25,10 +26,7 @@ struct ReplicatedVm {
   DeviceChanges changes;
   FirmwareFiles firmware;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.xml, s.changes, s.firmware);
-  }
+  CLUSTERD_FIELDS(s.name, s.xml, s.changes, s.firmware);
   friend bool operator==(const ReplicatedVm&, const ReplicatedVm&) = default;
 };
 
@@ -40,10 +38,7 @@ struct SentVm {
   Generation run;
   ChangeRecord changed_blocks{};  // of a stopped VM
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.active, s.run, s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.vm, s.active, s.run, s.changed_blocks);
   friend bool operator==(const SentVm&, const SentVm&) = default;
 };
 
@@ -53,10 +48,7 @@ struct SentPlan {
   std::uint64_t bandwidth = 0;  // this node's share for all plans of that site, in KiB/s; 0: all
   std::map<VmId, SentVm> vms;   // those that this node sends
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.declaration, s.generation, s.bandwidth, s.vms);
-  }
+  CLUSTERD_FIELDS(s.declaration, s.generation, s.bandwidth, s.vms);
   friend bool operator==(const SentPlan&, const SentPlan&) = default;
 };
 
@@ -80,10 +72,7 @@ struct KeptVm {
   bool receives = true;    // false: deltas are refused, and the VM waits for its activation
   bool has_point = false;  // as in PlanVm; it is in a journal unless the origin is `handed_over`
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.origin, s.term, s.since, s.receives, s.has_point);
-  }
+  CLUSTERD_FIELDS(s.vm, s.origin, s.term, s.since, s.receives, s.has_point);
   friend bool operator==(const KeptVm&, const KeptVm&) = default;
 };
 
@@ -95,10 +84,7 @@ struct KeptPlan {
   std::map<VmId, KeptVm> vms;  // the only disks that this node may write
   std::uint32_t sharing = 1;   // the number of plans that share `site.journal_size`
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing);
-  }
+  CLUSTERD_FIELDS(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing);
 };
 
 // Replaces the standing work of this node. The reply is ReplicationConfigured.
@@ -112,10 +98,7 @@ struct ConfigureReplication {
   // nullopt: this node does not have the current state, and removes nothing.
   std::optional<std::map<VmId, std::string>> members;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.revision, s.name, s.peers, s.sent, s.kept, s.members);
-  }
+  CLUSTERD_FIELDS(s.revision, s.name, s.peers, s.sent, s.kept, s.members);
 };
 
 // Event: no capture is open and no disk or journal is written, except for the VMs of this revision
@@ -123,10 +106,7 @@ struct ConfigureReplication {
 struct ReplicationConfigured {
   std::uint64_t revision = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.revision);
-  }
+  CLUSTERD_FIELDS(s.revision);
 };
 
 // Event: a sender has read a stopped VM, and waits for AcceptRead before it completes the delta.
@@ -137,10 +117,7 @@ struct StoppedVmRead {
   Generation run;
   std::uint64_t read = 0;  // unique within the daemon
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.run, s.read);
-  }
+  CLUSTERD_FIELDS(s.vm, s.run, s.read);
 };
 
 // The log proves that no node has begun to write the VM's disks before the read ended (D2).
@@ -148,10 +125,7 @@ struct AcceptRead {
   VmId vm;
   std::uint64_t read = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.read);
-  }
+  CLUSTERD_FIELDS(s.vm, s.read);
 };
 
 enum class ReplicationTaskKind : std::uint8_t {
@@ -176,10 +150,7 @@ struct RunReplicationTask {
   std::optional<ClusterTime> point;  // activate: the newest point that is not later; nullopt: any
   bool planned = false;              // activate: the other site has handed the plan over
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.kind, s.plan, s.vm, s.point, s.planned);
-  }
+  CLUSTERD_FIELDS(s.task, s.kind, s.plan, s.vm, s.point, s.planned);
 };
 
 struct ReplicationTaskEnded {
@@ -189,10 +160,7 @@ struct ReplicationTaskEnded {
   FirmwareFiles firmware{};          // activate: the installed files, as in FirmwareCaptured
   DeviceChanges devices{};           // activate: changes for the next start, as in BackupResult
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.task, s.error, s.point, s.firmware, s.devices);
-  }
+  CLUSTERD_FIELDS(s.task, s.error, s.point, s.firmware, s.devices);
 };
 
 inline constexpr std::size_t kMaxReportedInstants = 32;
@@ -211,11 +179,8 @@ struct VmReplication {
   // kMaxReportedInstants. Another VM's point with the same time has the same instant.
   std::set<ClusterTime> instants{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error, s.clock_difference, s.check,
-      s.instants);
-  }
+  CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
+                  s.clock_difference, s.check, s.instants);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 
@@ -225,20 +190,14 @@ struct ReplicationObserved {
   VmId vm;
   VmReplication replication;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.replication);
-  }
+  CLUSTERD_FIELDS(s.vm, s.replication);
 };
 
 // A message that is not logged: a node shares its observations with the other nodes.
 struct ShareReplication {
   std::map<VmId, VmReplication> vms;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms);
-  }
+  CLUSTERD_FIELDS(s.vms);
 };
 
 }  // namespace clusterd

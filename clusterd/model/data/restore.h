@@ -13,6 +13,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/admin.h"
@@ -21,7 +22,7 @@
 
 namespace clusterd {
 
-inline constexpr std::size_t kRestoreDiskLimit = 64;       // disks of one VM
+inline constexpr std::size_t kRestoreDiskLimit = 64;  // disks of one VM
 inline constexpr std::size_t kRestoresLimit =
     512 * 1024;  // bytes of all VmRestore and partial disks
 // Ends the path of every overlay of an instant restore. Such a disk is never recorded (R31).
@@ -31,10 +32,7 @@ struct RestoreDestination {
   std::string source;      // DeviceSignature::source of the VM's disk, as the operator saw it
   bool overwrite = false;  // otherwise the restore creates the disk, and fails if it exists (D8)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.source, s.overwrite);
-  }
+  CLUSTERD_FIELDS(s.source, s.overwrite);
   friend bool operator==(const RestoreDestination&, const RestoreDestination&) = default;
 };
 
@@ -45,21 +43,19 @@ struct RestoreOrder {
   std::string point;       // its exact id
   std::map<std::string, RestoreDestination> disks;  // by target, such as "vda"
   bool overwrite_firmware = false;                  // existing UEFI and TPM files may be replaced
-  bool instant = false;  // the guest boots from the repository during the copy
+  bool instant = false;        // the guest boots from the repository during the copy
   bool keep_firmware = false;  // the VM keeps its UEFI and TPM state, and the point's is not used
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant, s.keep_firmware);
-  }
+  CLUSTERD_FIELDS(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant,
+                  s.keep_firmware);
   friend bool operator==(const RestoreOrder&, const RestoreOrder&) = default;
 };
 
 // A restore that has not succeeded yet. After a failure, it stays while the VM has a partial disk.
 struct VmRestore {
   RestoreOrder order;
-  ClusterTime since;     // of the request
-  bool waiting = false;  // for its job to begin
+  ClusterTime since;              // of the request
+  bool waiting = false;           // for its job to begin
   std::set<std::string> marked;   // what the current job has added to ClusterState::partial_disks
   bool was_partial = false;       // a destination was partial before that job
   bool found_guest = false;       // the guest was running when the current job began
@@ -74,11 +70,8 @@ struct VmRestore {
   bool starts_vm = false;
   OpId task = {};  // the restore, or the latest further attempt to merge the overlays
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.order, s.since, s.waiting, s.marked, s.was_partial, s.failure, s.overlay_node, s.boot,
-      s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
-  }
+  CLUSTERD_FIELDS(s.order, s.since, s.waiting, s.marked, s.was_partial, s.failure, s.overlay_node,
+                  s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
   friend bool operator==(const VmRestore&, const VmRestore&) = default;
 };
 
@@ -90,10 +83,7 @@ struct RestoreRequest {
   bool hold = false;  // the original may still run outside the cluster, so the VM is held (R30)
   bool discard_writes = false;  // those of a guest whose instant restore is unfinished (D8)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.order, s.hold, s.discard_writes);
-  }
+  CLUSTERD_FIELDS(s.vm, s.order, s.hold, s.discard_writes);
 };
 
 // Log entry for `clusterctl backup restore`.
@@ -103,10 +93,7 @@ struct RestoreCommandEntry {
   std::string by;
   std::optional<Decision> decision = {};  // if an instant restore starts a stopped VM
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.request, s.command, s.by, s.decision);
-  }
+  CLUSTERD_FIELDS(s.request, s.command, s.by, s.decision);
 };
 
 // The part of a request to the backup port that only a restore has. The destinations are the disks
@@ -125,10 +112,7 @@ struct RestoreTask {
   // a failed node may have kept, are never merged.
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.order, s.firmware, s.was_partial, s.resume, s.since);
-  }
+  CLUSTERD_FIELDS(s.order, s.firmware, s.was_partial, s.resume, s.since);
 };
 
 }  // namespace clusterd

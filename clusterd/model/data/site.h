@@ -10,6 +10,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/sites.h"
 #include "clusterd/model/data/site_offer.h"
@@ -48,10 +49,7 @@ struct PlanVm {
   DiskRole disks = DiskRole::live;
   bool has_point = false;  // a replica has a recovery point
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disks, s.has_point);
-  }
+  CLUSTERD_FIELDS(s.disks, s.has_point);
   friend bool operator==(const PlanVm&, const PlanVm&) = default;
 };
 
@@ -67,10 +65,7 @@ struct Confirmations {
     return at_home >= other.at_home && at_recovery_site >= other.at_recovery_site;
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.at_home, s.at_recovery_site);
-  }
+  CLUSTERD_FIELDS(s.at_home, s.at_recovery_site);
   friend bool operator==(const Confirmations&, const Confirmations&) = default;
 };
 
@@ -91,11 +86,8 @@ struct PlanView {
 
   [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.home, s.generation, s.confirmations, s.cleared, s.vacated, s.busy, s.failed, s.withdrawn,
-      s.vms, s.request, s.refused, s.guards_points);
-  }
+  CLUSTERD_FIELDS(s.home, s.generation, s.confirmations, s.cleared, s.vacated, s.busy, s.failed,
+                  s.withdrawn, s.vms, s.request, s.refused, s.guards_points);
   friend bool operator==(const PlanView&, const PlanView&) = default;
 };
 
@@ -109,10 +101,7 @@ struct SiteView {
   std::map<std::string, PlanView> plans;
   RenewalView renewal{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.life, s.index, s.question, s.answers, s.plans, s.renewal);
-  }
+  CLUSTERD_FIELDS(s.life, s.index, s.question, s.answers, s.plans, s.renewal);
   friend bool operator==(const SiteView&, const SiteView&) = default;
 };
 
@@ -121,10 +110,7 @@ struct PeerSite {
   Site declaration;
   SiteCredentials credentials;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.declaration, s.credentials);
-  }
+  CLUSTERD_FIELDS(s.declaration, s.credentials);
   friend bool operator==(const PeerSite&, const PeerSite&) = default;
 };
 
@@ -133,10 +119,7 @@ struct ConfigureSiteLink {
   std::string name;  // of this site
   std::map<std::string, PeerSite> peers;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.peers);
-  }
+  CLUSTERD_FIELDS(s.name, s.peers);
   friend bool operator==(const ConfigureSiteLink&, const ConfigureSiteLink&) = default;
 };
 
@@ -146,10 +129,7 @@ struct PublishSiteView {
   std::optional<SiteView> view;  // nullopt: this node cannot speak for its site now
   OfferExchange offers{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.view, s.offers);
-  }
+  CLUSTERD_FIELDS(s.site, s.view, s.offers);
 };
 
 // Event: a request or a reply has arrived from an authenticated node of `site`.
@@ -158,10 +138,7 @@ struct SiteContacted {
   std::optional<SiteView> view;  // as published there; it has passed validation
   std::string error = {};        // why the message cannot be decoded; empty if it can
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.view, s.error);
-  }
+  CLUSTERD_FIELDS(s.site, s.view, s.error);
 };
 
 // Event: no address of `site` has replied.
@@ -169,10 +146,7 @@ struct SiteUnreachable {
   std::string site;
   std::string error;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.error);
-  }
+  CLUSTERD_FIELDS(s.site, s.error);
 };
 
 }  // namespace clusterd

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
@@ -36,10 +37,7 @@ struct PlanOffer {
   Declarations declarations{};
   std::map<std::string, DeviceChanges> changes{};  // by VM
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.digest, s.replaces, s.declarations, s.changes);
-  }
+  CLUSTERD_FIELDS(s.name, s.digest, s.replaces, s.declarations, s.changes);
 };
 
 // What the recovery site reports about a plan.
@@ -49,10 +47,7 @@ struct OfferStatus {
   std::vector<Notice> problems{};   // why it refused the offer, or why a failover would not work
   std::vector<Notice> omissions{};  // as in StandbyPlan
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.offer, s.accepted, s.problems, s.omissions);
-  }
+  CLUSTERD_FIELDS(s.offer, s.accepted, s.problems, s.omissions);
   friend bool operator==(const OfferStatus&, const OfferStatus&) = default;
 };
 
@@ -61,10 +56,7 @@ struct OfferExchange {
   std::map<std::string, OfferStatus> statuses;  // by plan, of which the sender is the recovery site
   std::optional<PlanOffer> offer{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.statuses, s.offer);
-  }
+  CLUSTERD_FIELDS(s.statuses, s.offer);
 };
 
 // An offer, as the recovery site would declare it.
@@ -76,10 +68,7 @@ struct StandbyPlan {
   std::vector<Notice> problems{};  // why it cannot be accepted
   std::vector<Notice> omissions{};  // the devices and settings that the VMs do not have here
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.digest, s.replaces, s.declarations, s.problems, s.omissions);
-  }
+  CLUSTERD_FIELDS(s.name, s.digest, s.replaces, s.declarations, s.problems, s.omissions);
 };
 
 // Event: an OfferExchange has arrived from `site`.
@@ -88,10 +77,7 @@ struct OffersReceived {
   std::map<std::string, OfferStatus> statuses{};
   std::optional<StandbyPlan> offer{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.statuses, s.offer);
-  }
+  CLUSTERD_FIELDS(s.site, s.statuses, s.offer);
 };
 
 // The recovery site's record of the last offer of a plan.
@@ -100,10 +86,7 @@ struct OfferRecord {
   OfferStatus status;
   std::set<VmId> own_data{};  // the members that the offer was not allowed to remove (D8)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.status, s.own_data);
-  }
+  CLUSTERD_FIELDS(s.site, s.status, s.own_data);
   friend bool operator==(const OfferRecord&, const OfferRecord&) = default;
 };
 
@@ -112,10 +95,7 @@ struct PendingAfterStart {
   OpId since;                          // the entry with which the VM came
   std::optional<DisplayText> error{};  // of the first attempt that failed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.since, s.error);
-  }
+  CLUSTERD_FIELDS(s.since, s.error);
   friend bool operator==(const PendingAfterStart&, const PendingAfterStart&) = default;
 };
 
@@ -127,10 +107,7 @@ struct PlanRecords {
   // By plan, at its home site: why a failback would not work. Valid while that site is the standby.
   std::map<std::string, std::vector<Notice>> failback_problems{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.offers, s.statuses, s.after_start, s.failback_problems);
-  }
+  CLUSTERD_FIELDS(s.offers, s.statuses, s.after_start, s.failback_problems);
   friend bool operator==(const PlanRecords&, const PlanRecords&) = default;
 };
 
@@ -139,10 +116,7 @@ struct ApplyOffer {
   std::string site;
   StandbyPlan offer;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.offer);
-  }
+  CLUSTERD_FIELDS(s.site, s.offer);
 };
 
 // Log entry: the recovery site has found other problems. The home site logs what it was sent.
@@ -151,10 +125,7 @@ struct ReportOfferStatus {
   OfferStatus status;
   bool failback = false;  // `status.problems` are the home site's own; the rest is unused
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.status, s.failback);
-  }
+  CLUSTERD_FIELDS(s.plan, s.status, s.failback);
 };
 
 // Log entry: the outcome of an `after_start` command.
@@ -163,10 +134,7 @@ struct ReportAfterStart {
   OpId since;
   std::optional<DisplayText> error{};  // nullopt: it succeeded
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.since, s.error);
-  }
+  CLUSTERD_FIELDS(s.vm, s.since, s.error);
 };
 
 }  // namespace clusterd

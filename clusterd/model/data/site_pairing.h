@@ -91,10 +91,7 @@ struct PairSite {
   std::string site;
   std::optional<SiteCredentials> credentials;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.credentials);
-  }
+  CLUSTERD_FIELDS(s.site, s.credentials);
 };
 
 struct PairSiteEntry {
@@ -102,10 +99,7 @@ struct PairSiteEntry {
   std::uint64_t command = 0;
   std::string by{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.request, s.command, s.by);
-  }
+  CLUSTERD_FIELDS(s.request, s.command, s.by);
 };
 
 }  // namespace clusterd

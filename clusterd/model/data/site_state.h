@@ -7,6 +7,7 @@
 #include <set>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/data/replication.h"
 #include "clusterd/model/data/site.h"
@@ -69,10 +70,8 @@ struct SiteOperation {
   std::map<VmId, DisplayText> errors{};  // of transfers, which are being retried
   TaskId task{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.phase, s.since, s.phase_since, s.point, s.request, s.sent, s.errors, s.task);
-  }
+  CLUSTERD_FIELDS(s.id, s.kind, s.phase, s.since, s.phase_since, s.point, s.request, s.sent,
+                  s.errors, s.task);
   friend bool operator==(const SiteOperation&, const SiteOperation&) = default;
 };
 
@@ -83,10 +82,7 @@ struct EndedSiteOperation {
   ClusterTime ended;
   std::optional<Notice> failure{};  // nullopt: it has succeeded
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.since, s.ended, s.failure);
-  }
+  CLUSTERD_FIELDS(s.id, s.kind, s.since, s.ended, s.failure);
   friend bool operator==(const EndedSiteOperation&, const EndedSiteOperation&) = default;
 };
 
@@ -95,10 +91,7 @@ struct PlanMember : PlanVm {
   PlanGeneration term{};
   ClusterTime since{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disks, s.has_point, s.origin, s.term, s.since);
-  }
+  CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since);
   friend bool operator==(const PlanMember&, const PlanMember&) = default;
 };
 
@@ -119,11 +112,8 @@ struct PlanState {
 
   [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.home, s.generation, s.confirmations, s.cleared, s.shared, s.vms, s.receiving_node,
-      s.operation, s.last, s.refused);
-  }
+  CLUSTERD_FIELDS(s.site, s.home, s.generation, s.confirmations, s.cleared, s.shared, s.vms,
+                  s.receiving_node, s.operation, s.last, s.refused);
   friend bool operator==(const PlanState&, const PlanState&) = default;
 };
 
@@ -138,10 +128,8 @@ struct PeerState {
   std::uint64_t contacts = 0;    // counts the logged contacts (P5)
   DisplayText error;             // why a node cannot reach it
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.life, s.question, s.view, s.in_contact, s.last_contact, s.quiet_since, s.contacts, s.error);
-  }
+  CLUSTERD_FIELDS(s.life, s.question, s.view, s.in_contact, s.last_contact, s.quiet_since,
+                  s.contacts, s.error);
   friend bool operator==(const PeerState&, const PeerState&) = default;
 };
 
@@ -152,10 +140,7 @@ struct SiteState {
   PlanRecords records;
   std::map<std::string, SiteTests> tests;  // by plan
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.peers, s.plans, s.credentials, s.records, s.tests);
-  }
+  CLUSTERD_FIELDS(s.peers, s.plans, s.credentials, s.records, s.tests);
   friend bool operator==(const SiteState&, const SiteState&) = default;
 };
 
@@ -164,10 +149,7 @@ struct ReportSiteContact {
   std::string site;
   std::optional<SiteView> view;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.view);
-  }
+  CLUSTERD_FIELDS(s.site, s.view);
 };
 
 // Log entry: the sender has had no contact with a site since `last_contact`.
@@ -176,10 +158,7 @@ struct ReportSiteSilent {
   ClusterTime last_contact;
   std::string error;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.last_contact, s.error);
-  }
+  CLUSTERD_FIELDS(s.site, s.last_contact, s.error);
 };
 
 // Log entry: the sender becomes the receiving node of a plan, or has stopped writing for it.
@@ -187,10 +166,7 @@ struct ChangeReceivingNode {
   std::string plan;
   bool keeps = true;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.keeps);
-  }
+  CLUSTERD_FIELDS(s.plan, s.keeps);
 };
 
 // Log entry: the receiving node has found that these replicas have a recovery point, or have none.
@@ -199,10 +175,7 @@ struct ReportPoints {
   PlanGeneration generation;
   std::map<VmId, bool> has_point;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.generation, s.has_point);
-  }
+  CLUSTERD_FIELDS(s.plan, s.generation, s.has_point);
 };
 
 // Log entry: a task of the open operation has ended.
@@ -217,10 +190,8 @@ struct ReportSiteTask {
   FirmwareFiles firmware{};
   DeviceChanges devices{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware, s.devices);
-  }
+  CLUSTERD_FIELDS(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware,
+                  s.devices);
 };
 
 // Log entry: the coordinator has found that a plan can take its next step. Every member derives
@@ -228,10 +199,7 @@ struct ReportSiteTask {
 struct AdvancePlan {
   std::string plan;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan);
-  }
+  CLUSTERD_FIELDS(s.plan);
 };
 
 // The request for an operation. If an operation of the same kind is open, the request attaches to
@@ -248,11 +216,8 @@ struct SiteCommand {
   bool force = false;   // switchover, failback: a replica may be older than the plan's RPO
   bool newest = false;  // failover: each VM's newest point, even if the plan has shared instants
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run, s.wait,
-      s.force, s.newest);
-  }
+  CLUSTERD_FIELDS(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run,
+                  s.wait, s.force, s.newest);
 };
 
 struct SiteCommandEntry {
@@ -262,10 +227,7 @@ struct SiteCommandEntry {
   std::uint64_t command = 0;
   std::string by{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.request, s.ordered, s.contacts, s.command, s.by);
-  }
+  CLUSTERD_FIELDS(s.request, s.ordered, s.contacts, s.command, s.by);
 };
 
 }  // namespace clusterd

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/ids.h"
@@ -35,10 +36,7 @@ struct TestedVm {
   std::optional<Duration> healthy_after;  // from the start of the test
   DisplayText detail;                     // why it has not passed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.outcome, s.copy, s.point, s.started_after, s.healthy_after, s.detail);
-  }
+  CLUSTERD_FIELDS(s.name, s.outcome, s.copy, s.point, s.started_after, s.healthy_after, s.detail);
   friend bool operator==(const TestedVm&, const TestedVm&) = default;
 };
 
@@ -48,10 +46,7 @@ struct SiteTestResult {
   std::vector<TestedVm> vms;  // as in RunSiteTest
   std::string network;        // the path of the copies' network namespace on the executor
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.outcome, s.detail, s.vms, s.network);
-  }
+  CLUSTERD_FIELDS(s.outcome, s.detail, s.vms, s.network);
   friend bool operator==(const SiteTestResult&, const SiteTestResult&) = default;
 };
 
@@ -68,10 +63,7 @@ struct OpenSiteTest {
   bool ending = false;               // the executor must remove the copies
   std::uint32_t vms_done = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.executor, s.incarnation, s.since, s.point, s.keep, s.ending, s.vms_done);
-  }
+  CLUSTERD_FIELDS(s.id, s.executor, s.incarnation, s.since, s.point, s.keep, s.ending, s.vms_done);
   friend bool operator==(const OpenSiteTest&, const OpenSiteTest&) = default;
 };
 
@@ -82,10 +74,7 @@ struct FinishedSiteTest {
   ClusterTime ended;
   SiteTestResult result;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.node, s.started, s.ended, s.result);
-  }
+  CLUSTERD_FIELDS(s.id, s.node, s.started, s.ended, s.result);
   friend bool operator==(const FinishedSiteTest&, const FinishedSiteTest&) = default;
 };
 
@@ -96,10 +85,7 @@ struct SiteTests {
   // The latest test, if it was aborted or concerned an earlier point.
   std::optional<FinishedSiteTest> uncounted;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.open, s.last, s.uncounted);
-  }
+  CLUSTERD_FIELDS(s.open, s.last, s.uncounted);
   friend bool operator==(const SiteTests&, const SiteTests&) = default;
 };
 
@@ -114,10 +100,7 @@ struct SiteTestRequest {
   bool dry_run = false;
   bool wait = true;  // false: the reply to a new test only names its task
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.end, s.point, s.keep, s.dry_run, s.wait);
-  }
+  CLUSTERD_FIELDS(s.plan, s.end, s.point, s.keep, s.dry_run, s.wait);
 };
 
 // See model/admin.h for `command` and `by`.
@@ -126,20 +109,14 @@ struct SiteTestCommand {
   std::uint64_t command = 0;
   std::string by{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.request, s.command, s.by);
-  }
+  CLUSTERD_FIELDS(s.request, s.command, s.by);
 };
 
 // The receiving node begins a test that `test_every` has made due.
 struct StartSiteTest {
   std::string plan;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan);
-  }
+  CLUSTERD_FIELDS(s.plan);
 };
 
 // All that is known about a test. Each value replaces the previous one.
@@ -148,10 +125,7 @@ struct SiteTestProgress {
   std::optional<SiteTestResult> result;
   bool ended = false;  // the copies are removed, and the replica disks are released
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms_done, s.result, s.ended);
-  }
+  CLUSTERD_FIELDS(s.vms_done, s.result, s.ended);
   friend bool operator==(const SiteTestProgress&, const SiteTestProgress&) = default;
 };
 
@@ -161,10 +135,7 @@ struct ReportSiteTest {
   OpId test;
   SiteTestProgress progress;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.test, s.progress);
-  }
+  CLUSTERD_FIELDS(s.plan, s.test, s.progress);
 };
 
 // ---- The Replication port ----
@@ -177,10 +148,7 @@ struct VmToTest {
   std::vector<std::string> after_start;  // with the site's name; empty: none
   std::vector<std::string> start_after;  // the names of other VMs of the test
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.name, s.xml, s.health, s.after_start, s.start_after);
-  }
+  CLUSTERD_FIELDS(s.id, s.name, s.xml, s.health, s.after_start, s.start_after);
 };
 
 // Runs a test of a plan that this node receives. The replies are SiteTestProgressed events.
@@ -193,20 +161,14 @@ struct RunSiteTest {
   Duration timeout{0};        // until all copies are healthy
   std::vector<VmToTest> vms;  // by descending priority
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.test, s.plan, s.storage_adapter, s.point, s.keep, s.timeout, s.vms);
-  }
+  CLUSTERD_FIELDS(s.test, s.plan, s.storage_adapter, s.point, s.keep, s.timeout, s.vms);
 };
 
 // Removes the copies of a test at once. A test that is unknown or has ended is ignored.
 struct EndSiteTest {
   OpId test;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.test);
-  }
+  CLUSTERD_FIELDS(s.test);
 };
 
 // Event. The last one of a test has `ended` and a result.
@@ -214,10 +176,7 @@ struct SiteTestProgressed {
   OpId test;
   SiteTestProgress progress;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.test, s.progress);
-  }
+  CLUSTERD_FIELDS(s.test, s.progress);
 };
 
 }  // namespace clusterd

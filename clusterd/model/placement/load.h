@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -19,10 +20,7 @@ struct MeasuredUse {
   std::uint32_t cpu = 0;     // thousandths of a processor
   std::uint32_t memory = 0;  // resident MiB
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cpu, s.memory);
-  }
+  CLUSTERD_FIELDS(s.cpu, s.memory);
   friend bool operator==(const MeasuredUse&, const MeasuredUse&) = default;
 };
 
@@ -31,10 +29,7 @@ struct LoadShares {
   std::uint32_t cpu = 0;
   std::uint32_t memory = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cpu, s.memory);
-  }
+  CLUSTERD_FIELDS(s.cpu, s.memory);
   friend bool operator==(const LoadShares&, const LoadShares&) = default;
 };
 
@@ -45,10 +40,7 @@ struct LoadSampled {
     Duration cpu{0};
     std::uint32_t memory = 0;  // resident MiB; 0 if it could not be read
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.cpu, s.memory);
-    }
+    CLUSTERD_FIELDS(s.cpu, s.memory);
   };
   Duration at{0};
   // How long at least one task has waited for a processor, or for memory. Both stay 0 if the
@@ -57,20 +49,14 @@ struct LoadSampled {
   Duration memory_stall{0};
   std::map<VmId, Domain> domains;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.at, s.cpu_stall, s.memory_stall, s.domains);
-  }
+  CLUSTERD_FIELDS(s.at, s.cpu_stall, s.memory_stall, s.domains);
 };
 
 // Effect: changes the interval between two LoadSampled events.
 struct SetLoadInterval {
   Duration interval{0};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.interval);
-  }
+  CLUSTERD_FIELDS(s.interval);
 };
 
 // Message, not logged: the smoothed load of the sender.
@@ -80,20 +66,14 @@ struct ShareLoad {
   // Includes the VMs that have just left, so that their new nodes can continue from these values.
   FlatMap<VmId, MeasuredUse> vms;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.pressure, s.undeclared, s.vms);
-  }
+  CLUSTERD_FIELDS(s.pressure, s.undeclared, s.vms);
 };
 
 struct ReceivedLoad {
   ShareLoad load;
   ClusterTime expires;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.load, s.expires);
-  }
+  CLUSTERD_FIELDS(s.load, s.expires);
 };
 
 // The last message of each node.

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cause.h"
@@ -19,10 +20,7 @@ namespace clusterd {
 struct MigrationRequest {
   std::optional<NodeId> to;  // nullopt: any suitable node
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.to);
-  }
+  CLUSTERD_FIELDS(s.to);
   friend bool operator==(const MigrationRequest&, const MigrationRequest&) = default;
 };
 
@@ -31,10 +29,7 @@ struct RoomClaim {
   std::uint32_t migrations = 0;
   ClusterTime until;  // the claim expires at this time, or when the VM has found a node
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.migrations, s.until);
-  }
+  CLUSTERD_FIELDS(s.migrations, s.until);
   friend bool operator==(const RoomClaim&, const RoomClaim&) = default;
 };
 
@@ -48,10 +43,7 @@ struct MigrationState {
   ClusterTime cooldown_until;     // automatic balancing does not migrate the VM before this time
   RoomClaim room{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room);
-  }
+  CLUSTERD_FIELDS(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room);
   friend bool operator==(const MigrationState&, const MigrationState&) = default;
 };
 
@@ -63,10 +55,7 @@ struct CopyProgress {
   // bytes; grows if the guest writes to its memory faster than it is copied
   std::uint64_t left = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.total, s.left);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.total, s.left);
 };
 
 // Opens a live migration. The source begins the transfer after the target has sent AdmitVm.
@@ -78,10 +67,7 @@ struct MigrateVm {
   Cause cause = Cause::maintenance;
   std::optional<VmId> room_for{};  // with Cause::make_room: the VM that waits for the room
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.from, s.to, s.cause, s.room_for);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.from, s.to, s.cause, s.room_for);
 };
 
 // Sent by the target of a migration once its libvirt hook will accept the guest.
@@ -89,10 +75,7 @@ struct AdmitVm {
   OpId op;
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm);
 };
 
 // Copies a guest to a node that has admitted it, and leaves the copy paused there. The reply is
@@ -106,10 +89,7 @@ struct DispatchMigration {
   MigrationSettings settings;
   bool records_changes = false;  // the result should have a change record
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.target, s.address, s.settings, s.records_changes);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.target, s.address, s.settings, s.records_changes);
 };
 
 // Aborts an outgoing migration. The only reply is the one to its DispatchMigration.
@@ -117,10 +97,7 @@ struct CancelMigration {
   OpId op;
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm);
 };
 
 // Makes the libvirt hook accept an incoming guest. Precedes AdmitVm in the same batch of effects.
@@ -129,10 +106,7 @@ struct AdmitMigration {
   VmId vm;
   FirmwareFiles firmware{};  // without content; copies of local files that differ are kept
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.firmware);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.firmware);
 };
 
 // Resumes the copy of a guest that has arrived here, or destroys it if it is incomplete. The reply
@@ -143,10 +117,7 @@ struct FinishMigration {
   Duration timeout{0};
   ChangeRecord changed_blocks{};  // from the source
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.timeout, s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.timeout, s.changed_blocks);
 };
 
 }  // namespace clusterd

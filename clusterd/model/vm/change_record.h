@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
+
 namespace clusterd {
 
 // Differs after every write to a regular file. Times are in nanoseconds since 1970.
@@ -18,10 +20,7 @@ struct FileVersion {
   std::int64_t modified = 0;
   std::int64_t status_changed = 0;  // no program can set it, but a new owner also changes it
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.inode, s.size, s.modified, s.status_changed);
-  }
+  CLUSTERD_FIELDS(s.inode, s.size, s.modified, s.status_changed);
   friend bool operator==(const FileVersion&, const FileVersion&) = default;
 };
 
@@ -30,10 +29,7 @@ struct BlockRange {
   std::uint32_t begin = 0;
   std::uint32_t end = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.begin, s.end);
-  }
+  CLUSTERD_FIELDS(s.begin, s.end);
   friend bool operator==(const BlockRange&, const BlockRange&) = default;
 };
 using ChangedBlocks = std::map<std::string, std::vector<BlockRange>>;  // ascending, by bitmap name
@@ -43,10 +39,7 @@ struct DiskChanges {
   ChangedBlocks bitmaps{};
   std::optional<FileVersion> file{};  // after a stop; a migration has none
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.size, s.bitmaps, s.file);
-  }
+  CLUSTERD_FIELDS(s.size, s.bitmaps, s.file);
   friend bool operator==(const DiskChanges&, const DiskChanges&) = default;
 };
 using ChangeRecord = std::map<std::string, DiskChanges>;  // by target

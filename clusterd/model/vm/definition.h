@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
@@ -23,10 +24,7 @@ struct RunningDevice {
   // empty if it was too large to be recorded.
   std::string xml{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.signature, s.facts, s.xml);
-  }
+  CLUSTERD_FIELDS(s.signature, s.facts, s.xml);
   friend bool operator==(const RunningDevice&, const RunningDevice&) = default;
 };
 
@@ -41,10 +39,7 @@ struct ObservedDevices {
   bool saved = false;                // the node's disk has a copy of the devices of this VM
   std::optional<OpId> started_by{};  // from the domain's metadata
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.devices, s.saved, s.started_by);
-  }
+  CLUSTERD_FIELDS(s.devices, s.saved, s.started_by);
   friend bool operator==(const ObservedDevices&, const ObservedDevices&) = default;
 };
 
@@ -54,10 +49,7 @@ struct MissedDisk {
   NodeId node;
   std::string source;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node, s.source);
-  }
+  CLUSTERD_FIELDS(s.node, s.source);
   friend bool operator==(const MissedDisk&, const MissedDisk&) = default;
 };
 
@@ -77,11 +69,8 @@ struct VmDefinition {
   // The declared OCF resources, in start order. While the VM has a holder, none is removed (R35).
   std::vector<std::string> resources;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disks, s.started_with, s.running, s.changes, s.effective, s.missed, s.shared_with,
-      s.resources);
-  }
+  CLUSTERD_FIELDS(s.disks, s.started_with, s.running, s.changes, s.effective, s.missed,
+                  s.shared_with, s.resources);
   friend bool operator==(const VmDefinition&, const VmDefinition&) = default;
 };
 
@@ -93,10 +82,7 @@ struct FormerDisk {
   std::string successor;
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.source, s.successor, s.since);
-  }
+  CLUSTERD_FIELDS(s.source, s.successor, s.since);
   friend bool operator==(const FormerDisk&, const FormerDisk&) = default;
 };
 // Oldest first. The entries of a VM remain after it is deleted, because it may be declared again.
@@ -114,10 +100,7 @@ struct ReportDevices {
   DeviceChanges changes;
   bool late = false;  // they were saved before the sender lost the VM by a failure or a reboot
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.changes, s.late);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.changes, s.late);
 };
 
 // The payload of the reply to ExportDomain.
@@ -125,10 +108,7 @@ struct ExportedDomain {
   std::string declared;
   DeviceChanges changes;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.declared, s.changes);
-  }
+  CLUSTERD_FIELDS(s.declared, s.changes);
 };
 
 // Saves devices that are not in the log yet on this node's disk, so that a power cut does not hide
@@ -138,10 +118,7 @@ struct KeepDevices {
   std::optional<RunningDevices> devices{};
   bool stopped = false;  // also delete what the hook saved when the domain stopped
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.devices, s.stopped);
-  }
+  CLUSTERD_FIELDS(s.vm, s.devices, s.stopped);
 };
 
 }  // namespace clusterd

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/disks.h"
@@ -24,11 +25,8 @@ struct DiskRecord {
   std::uint64_t lineage = 0;      // rises when a restore or another site replaces the content
   std::uint64_t run_lineage = 0;  // `lineage` when the VM was last started
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.watched, s.restore, s.tracking_ended, s.changed_blocks, s.snapshots, s.lineage,
-      s.run_lineage);
-  }
+  CLUSTERD_FIELDS(s.watched, s.restore, s.tracking_ended, s.changed_blocks, s.snapshots, s.lineage,
+                  s.run_lineage);
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };
 

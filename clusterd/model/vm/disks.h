@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
@@ -48,10 +49,7 @@ struct RbdClient {
   Need disk;            // the image and the credentials, which contain no key
   std::string address;  // IP:PORT/NONCE; Ceph never uses it for another connection
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disk, s.address);
-  }
+  CLUSTERD_FIELDS(s.disk, s.address);
   friend bool operator==(const RbdClient&, const RbdClient&) = default;
 };
 
@@ -65,10 +63,7 @@ struct DiskStatus {
   std::string problem{};
   bool local = false;  // a file on a local file system, so libvirt refuses a live migration
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.io, s.lock, s.lease, s.client, s.problem, s.local);
-  }
+  CLUSTERD_FIELDS(s.io, s.lock, s.lease, s.client, s.problem, s.local);
   friend bool operator==(const DiskStatus&, const DiskStatus&) = default;
 };
 
@@ -82,10 +77,7 @@ struct ReportDisks {
   DiskStatuses disks;
   bool qemu_hung = false;  // QEMU's monitor does not reply, so the I/O status may be outdated
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.disks, s.qemu_hung);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.disks, s.qemu_hung);
 };
 
 // Event and log entry: the result of ReleaseLocks.
@@ -95,10 +87,7 @@ struct LocksReleased {
   std::vector<std::string> blocklisted;  // the clients that had a lock
   std::string problem;                   // why a lock was not removed; empty if none remains
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.op, s.blocklisted, s.problem);
-  }
+  CLUSTERD_FIELDS(s.vm, s.op, s.blocklisted, s.problem);
 };
 
 // The part of a VM's DiskRecord that the reports above fill. It outlives the QEMU process that it
@@ -112,10 +101,8 @@ struct WatchedDisks {
   std::string release_problem;
   bool qemu_hung = false;  // see ReportDisks; current as long as `disks` is
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem, s.qemu_hung);
-  }
+  CLUSTERD_FIELDS(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem,
+                  s.qemu_hung);
   friend bool operator==(const WatchedDisks&, const WatchedDisks&) = default;
 };
 
@@ -126,19 +113,13 @@ struct WatchDisks {
   DiskStatuses known;      // what the log has for this generation, from an earlier daemon
   bool qemu_hung = false;  // also from the log
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.known, s.qemu_hung);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.known, s.qemu_hung);
 };
 
 struct UnwatchDisks {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 // Blocklists each of these clients that has the lock of its image, and removes that lock. They
@@ -148,10 +129,7 @@ struct ReleaseLocks {
   OpId op;  // the start that needs the images
   std::vector<RbdClient> clients;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.op, s.clients);
-  }
+  CLUSTERD_FIELDS(s.vm, s.op, s.clients);
 };
 
 }  // namespace clusterd

@@ -14,6 +14,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/model/ids.h"
 
@@ -56,10 +57,7 @@ struct FirmwareFile {
   FirmwareKeyId key;
   Ciphertext content;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.path, s.location, s.modified, s.key, s.content);
-  }
+  CLUSTERD_FIELDS(s.path, s.location, s.modified, s.key, s.content);
   friend bool operator==(const FirmwareFile&, const FirmwareFile&) = default;
 };
 using FirmwareFiles = std::map<FirmwareKind, FirmwareFile>;
@@ -74,10 +72,7 @@ struct FirmwareState {
   bool no_room = false;  // the cluster state had no room for the report
   bool delayed = false;  // the guest writes so often that its node limits the rate of reports
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.files, s.node, s.report, s.problem, s.no_room, s.delayed);
-  }
+  CLUSTERD_FIELDS(s.files, s.node, s.report, s.problem, s.no_room, s.delayed);
   friend bool operator==(const FirmwareState&, const FirmwareState&) = default;
 };
 
@@ -90,10 +85,7 @@ struct ReportFirmware {
   bool delayed = false;
   FileSet set = FileSet::firmware;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.files, s.problem, s.delayed, s.set);
-  }
+  CLUSTERD_FIELDS(s.vm, s.files, s.problem, s.delayed, s.set);
 };
 
 // Reads and encrypts the firmware files of a VM. The reply is FirmwareCaptured.
@@ -114,10 +106,7 @@ struct CaptureFirmware {
   FirmwareFiles logged{};
   std::uint64_t lineage = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.active, s.paths, s.name, s.xml, s.set, s.logged, s.lineage);
-  }
+  CLUSTERD_FIELDS(s.vm, s.query_id, s.active, s.paths, s.name, s.xml, s.set, s.logged, s.lineage);
 };
 
 struct FirmwareCaptured {
@@ -128,10 +117,7 @@ struct FirmwareCaptured {
   FileSet set = FileSet::firmware;
   bool unfinished = false;  // the domain is busy, so the capture must be repeated
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.files, s.problem, s.set, s.unfinished);
-  }
+  CLUSTERD_FIELDS(s.vm, s.query_id, s.files, s.problem, s.set, s.unfinished);
 };
 
 // Event: a file of the VM has been written since its last capture. For FileSet::snapshots, it also
@@ -140,18 +126,12 @@ struct FirmwareChanged {
   VmId vm;
   FileSet set = FileSet::firmware;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.set);
-  }
+  CLUSTERD_FIELDS(s.vm, s.set);
 };
 
 // Event: the keys of this node may have changed. A listing returns them in HostFacts.
 struct FirmwareKeysChanged {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Removes this node's outdated copies of the files of a deleted VM. `files` has no content. The
@@ -160,10 +140,7 @@ struct ForgetFirmware {
   VmId vm;
   FirmwareFiles files;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.files);
-  }
+  CLUSTERD_FIELDS(s.vm, s.files);
 };
 
 }  // namespace clusterd

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
@@ -20,10 +21,7 @@ struct CorrelatedFailure {
   ClusterTime since;
   ClusterTime last;  // when the condition was last observed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.since, s.last);
-  }
+  CLUSTERD_FIELDS(s.since, s.last);
   friend bool operator==(const CorrelatedFailure&, const CorrelatedFailure&) = default;
 };
 
@@ -49,10 +47,7 @@ struct GuestChecked {
   CheckOutcome outcome = CheckOutcome::failed;
   std::string detail;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.watch, s.check, s.outcome, s.detail);
-  }
+  CLUSTERD_FIELDS(s.vm, s.watch, s.check, s.outcome, s.detail);
 };
 
 // A guest rebooted, or was reset by its watchdog, within the same QEMU process. It is also the log
@@ -61,10 +56,7 @@ struct GuestRebooted {
   VmId vm;
   std::string reason;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.reason);
-  }
+  CLUSTERD_FIELDS(s.vm, s.reason);
 };
 
 // The repair command in a watched guest has finished or timed out.
@@ -74,10 +66,7 @@ struct GuestRepaired {
   bool ok = false;
   std::string detail;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.watch, s.ok, s.detail);
-  }
+  CLUSTERD_FIELDS(s.vm, s.watch, s.ok, s.detail);
 };
 
 // Starts the checks of a guest that runs on this node, or restarts them if `watch` is new.
@@ -87,10 +76,7 @@ struct WatchGuest {
   std::uint64_t watch = 0;  // identifies this run of checks; repeated in the events
   HealthPolicy policy;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.name, s.watch, s.policy);
-  }
+  CLUSTERD_FIELDS(s.vm, s.name, s.watch, s.policy);
 };
 
 // Requests GuestAddressesChanged events for the rest of a watch.
@@ -98,10 +84,7 @@ struct TrackGuestAddresses {
   VmId vm;
   std::uint64_t watch = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.watch);
-  }
+  CLUSTERD_FIELDS(s.vm, s.watch);
 };
 
 // The IP addresses that a guest agent reports. The list is empty if they are no longer known.
@@ -110,19 +93,13 @@ struct GuestAddressesChanged {
   std::uint64_t watch = 0;
   std::vector<std::string> addresses;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.watch, s.addresses);
-  }
+  CLUSTERD_FIELDS(s.vm, s.watch, s.addresses);
 };
 
 struct UnwatchGuest {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 // Lists the IP addresses and host names that are never probed, even if a guest agent reports them
@@ -132,10 +109,7 @@ struct ExcludeFromProbes {
   std::set<std::string> nodes;
   std::set<std::string> fence_devices;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.nodes, s.fence_devices);
-  }
+  CLUSTERD_FIELDS(s.nodes, s.fence_devices);
   friend bool operator==(const ExcludeFromProbes&, const ExcludeFromProbes&) = default;
 };
 
@@ -144,10 +118,7 @@ struct RepairGuest {
   VmId vm;
   std::uint64_t watch = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.watch);
-  }
+  CLUSTERD_FIELDS(s.vm, s.watch);
 };
 
 // Runs a command in a guest through its agent, whether or not the guest is watched. The reply is
@@ -157,10 +128,7 @@ struct RunInGuest {
   std::vector<std::string> command;
   Duration timeout{0};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.command, s.timeout);
-  }
+  CLUSTERD_FIELDS(s.vm, s.command, s.timeout);
 };
 
 struct GuestCommandEnded {
@@ -168,10 +136,7 @@ struct GuestCommandEnded {
   bool ok = false;
   std::string detail;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.ok, s.detail);
-  }
+  CLUSTERD_FIELDS(s.vm, s.ok, s.detail);
 };
 
 // The diagnostics that a node saved before it stopped an unhealthy guest.

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
@@ -40,10 +41,7 @@ struct Hold {
   NodeId source;  // the node that the VM left, or that received the restore request
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cause, s.source, s.since);
-  }
+  CLUSTERD_FIELDS(s.cause, s.source, s.since);
   friend bool operator==(const Hold&, const Hold&) = default;
 };
 

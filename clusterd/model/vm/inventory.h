@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "clusterd/base/digest.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
@@ -26,10 +27,7 @@ struct UndeclaredDomain {
   Resources size;
   std::string os;  // from the domain XML, such as "debian 12"; empty if it is not given
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.size, s.os);
-  }
+  CLUSTERD_FIELDS(s.name, s.size, s.os);
   friend bool operator==(const UndeclaredDomain&, const UndeclaredDomain&) = default;
 };
 inline constexpr std::size_t kUndeclaredLimit = 250;  // per node; further domains are not reported
@@ -42,10 +40,7 @@ struct VoteStatus {
   std::uint32_t device_votes = 0;  // of a quorum device that is connected and votes for this node
   bool device_needs_half = false;  // ffsplit: the device votes only for at least half of the nodes
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.votes, s.quorum, s.device_votes, s.device_needs_half);
-  }
+  CLUSTERD_FIELDS(s.votes, s.quorum, s.device_votes, s.device_needs_half);
   friend bool operator==(const VoteStatus&, const VoteStatus&) = default;
 };
 
@@ -73,12 +68,9 @@ struct HostFacts {
   std::map<VmId, VmId> stray_definitions;
   std::set<FirmwareKeyId> firmware_keys;  // with which this node can decrypt firmware state
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models, s.machines,
-      s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum, s.votes, s.stray_definitions,
-      s.firmware_keys);
-  }
+  CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
+                  s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
+                  s.votes, s.stray_definitions, s.firmware_keys);
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
 
@@ -89,10 +81,7 @@ struct InventoryDone {
   // If false, libvirt prevents the sender's first listing, and only `facts.problem` is valid.
   bool complete = true;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.facts, s.complete);
-  }
+  CLUSTERD_FIELDS(s.facts, s.complete);
 };
 
 struct DomainObservation {
@@ -105,10 +94,8 @@ struct DomainObservation {
   std::optional<ObservedDevices> devices{};  // for an absent domain, only if they were saved
   StopCause cause = StopCause::none;         // for an absent domain, if the hook has recorded it
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices, s.cause);
-  }
+  CLUSTERD_FIELDS(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices,
+                  s.cause);
 };
 
 // Event: libvirt signalled a change of a domain. The engine finds the new state with a QueryDomain.
@@ -117,10 +104,7 @@ struct DomainChanged {
   StopCause cause = StopCause::none;  // set if the event gave the reason for a stop
   bool definition = false;            // a persistent definition was added, changed or removed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.cause, s.definition);
-  }
+  CLUSTERD_FIELDS(s.vm, s.cause, s.definition);
 };
 
 // The reply to QueryDomain and RevokeAndQuery. `found` is empty if libvirt did not respond in time.
@@ -129,10 +113,7 @@ struct DomainQueried {
   std::uint64_t query_id = 0;
   std::optional<DomainObservation> found;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.found);
-  }
+  CLUSTERD_FIELDS(s.vm, s.query_id, s.found);
 };
 
 // The reply to ListDomains. `domains` has every active domain that was requested or is protected,
@@ -144,10 +125,7 @@ struct DomainsListed {
   HostFacts facts;
   std::map<std::string, VmId> defined{};  // all persistent definitions, by name
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.query_id, s.ok, s.domains, s.facts, s.defined);
-  }
+  CLUSTERD_FIELDS(s.query_id, s.ok, s.domains, s.facts, s.defined);
 };
 
 // Event: libvirt has become usable or unusable. It is usable while it delivers events and accepts
@@ -156,10 +134,7 @@ struct HypervisorConnection {
   bool up = false;
   std::string problem;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.up, s.problem);
-  }
+  CLUSTERD_FIELDS(s.up, s.problem);
 };
 
 // Permanently marks the domain as "protected" on this node's disk. The libvirt hook then rejects
@@ -167,10 +142,7 @@ struct HypervisorConnection {
 struct Protect {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 struct QueryDomain {
@@ -178,10 +150,7 @@ struct QueryDomain {
   std::uint64_t query_id = 0;
   bool describe = false;  // the domain is not declared: also return its name, size and OS
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.query_id, s.describe);
-  }
+  CLUSTERD_FIELDS(s.vm, s.query_id, s.describe);
 };
 
 // Lists the domains in `known`, and every other domain that is protected on this node.
@@ -189,10 +158,7 @@ struct ListDomains {
   std::uint64_t query_id = 0;
   std::set<VmId> known;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.query_id, s.known);
-  }
+  CLUSTERD_FIELDS(s.query_id, s.known);
 };
 
 }  // namespace clusterd

@@ -12,6 +12,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
@@ -87,10 +88,7 @@ struct StorageIdentity {
   std::uint64_t changed = 0;
   Digest place{};  // of the disk on one node; it stays equal if only the marker is replaced
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.scheme, s.name, s.inode, s.born, s.changed, s.place);
-  }
+  CLUSTERD_FIELDS(s.scheme, s.name, s.inode, s.born, s.changed, s.place);
   friend bool operator==(const StorageIdentity&, const StorageIdentity&) = default;
 };
 
@@ -102,10 +100,7 @@ struct NeedProblem {
   CheckCause cause = CheckCause::undetermined;
   DisplayText detail{};  // may be empty
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.need, s.cause, s.detail);
-  }
+  CLUSTERD_FIELDS(s.need, s.cause, s.detail);
   friend bool operator==(const NeedProblem&, const NeedProblem&) = default;
 };
 using NeedProblems = std::vector<NeedProblem>;  // the worst first; empty if the node is ready
@@ -117,10 +112,7 @@ struct DiskAlias {
   VmId other;
   bool written = false;  // by this VM; otherwise it is a read-only disk or a backing file
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.need, s.other, s.written);
-  }
+  CLUSTERD_FIELDS(s.need, s.other, s.written);
   friend bool operator==(const DiskAlias&, const DiskAlias&) = default;
 };
 using DiskAliases = std::vector<DiskAlias>;
@@ -132,10 +124,7 @@ struct StorageReference {
   NodeBoot recorder;
   FlatMap<Digest, StorageIdentity> disks;  // by the digest of Need::name
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.recorder, s.disks);
-  }
+  CLUSTERD_FIELDS(s.recorder, s.disks);
   friend bool operator==(const StorageReference&, const StorageReference&) = default;
 };
 
@@ -147,10 +136,7 @@ struct FormerStorage {
   FlatSet<NodeId> barred;  // the nodes that had different storage
   ClusterTime since;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.recorder, s.identity, s.accepted, s.barred, s.since);
-  }
+  CLUSTERD_FIELDS(s.recorder, s.identity, s.accepted, s.barred, s.since);
   friend bool operator==(const FormerStorage&, const FormerStorage&) = default;
 };
 // By the digest of Need::name, because the disk may return in a VM with another UUID.
@@ -168,24 +154,18 @@ struct VmReadiness {
   FlatMap<NodeId, NeedProblems> unready;
   FlatMap<NodeId, DiskAliases> aliases{};  // only of the nodes that have found some
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases);
-  }
+  CLUSTERD_FIELDS(s.needs, s.version, s.storage, s.accepted, s.ready, s.unready, s.aliases);
   friend bool operator==(const VmReadiness&, const VmReadiness&) = default;
 };
 
 struct NodeChecks {
-  BootId boot;                  // to which the node's entries in VmReadiness belong
-  std::uint32_t requested = 0;  // counts the requests to check everything again
-  std::uint32_t completed = 0;  // the last one whose results the node has reported
-  ReportCalendar calendar{};    // the latest report of its clock and certificates
+  BootId boot;                               // to which the node's entries in VmReadiness belong
+  std::uint32_t requested = 0;               // counts the requests to check everything again
+  std::uint32_t completed = 0;               // the last one whose results the node has reported
+  ReportCalendar calendar{};                 // the latest report of its clock and certificates
   std::uint32_t repositories_completed = 0;  // like `completed`, for the backup repositories
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.requested, s.completed, s.calendar, s.repositories_completed);
-  }
+  CLUSTERD_FIELDS(s.boot, s.requested, s.completed, s.calendar, s.repositories_completed);
   friend bool operator==(const NodeChecks&, const NodeChecks&) = default;
 };
 
@@ -197,18 +177,12 @@ struct ReportReadiness {
     std::optional<StorageReference> storage{};  // set if the sender changes the reference
     DiskAliases aliases{};
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.version, s.problems, s.storage, s.aliases);
-    }
+    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases);
   };
   std::map<VmId, Vm> vms;
   std::uint32_t completed = 0;  // see NodeChecks
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms, s.completed);
-  }
+  CLUSTERD_FIELDS(s.vms, s.completed);
 };
 
 struct ResourceResult {
@@ -222,10 +196,7 @@ struct ResourceResult {
   std::set<Digest> reads{};
   std::uint64_t file_system = 0;  // the device number (st_dev) of a written file; otherwise 0
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system);
-  }
+  CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 
@@ -233,10 +204,7 @@ struct ResourceResult {
 struct ResourcesChecked {
   std::map<Digest, ResourceResult> results;  // by need
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.results);
-  }
+  CLUSTERD_FIELDS(s.results);
 };
 
 // Checks the needs in `check` now, and then repeatedly until they are listed in `forget`.
@@ -244,10 +212,7 @@ struct CheckResources {
   std::set<Need> check;
   std::set<Digest> forget;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.check, s.forget);
-  }
+  CLUSTERD_FIELDS(s.check, s.forget);
 };
 
 }  // namespace clusterd

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/vm/definition.h"
 
@@ -27,10 +28,7 @@ struct DeclaredChange {
   std::optional<DeviceSignature> to{};    // as it would start
   std::uint64_t disk_size = 0;            // for kDiskSizeKey: the minimum, in bytes
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.from, s.to, s.disk_size);
-  }
+  CLUSTERD_FIELDS(s.from, s.to, s.disk_size);
   friend bool operator==(const DeclaredChange&, const DeclaredChange&) = default;
 };
 using DeclaredChanges = std::map<std::string, DeclaredChange>;
@@ -42,10 +40,7 @@ struct ChangeAttempt {
   // mistaken for a change with virsh.
   bool unsettled = true;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.change, s.failure, s.unsettled);
-  }
+  CLUSTERD_FIELDS(s.change, s.failure, s.unsettled);
   friend bool operator==(const ChangeAttempt&, const ChangeAttempt&) = default;
 };
 
@@ -56,10 +51,7 @@ struct Reconfiguration {
   Incarnation incarnation;  // of the executor's daemon
   DeclaredChanges changes;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.executor, s.incarnation, s.changes);
-  }
+  CLUSTERD_FIELDS(s.id, s.executor, s.incarnation, s.changes);
   friend bool operator==(const Reconfiguration&, const Reconfiguration&) = default;
 };
 
@@ -75,10 +67,7 @@ struct LiveChanges {
   // The entries of DomainFacts::settings that the run has, where the declaration has others.
   std::map<std::string, Digest> settings{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings);
-  }
+  CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings);
   friend bool operator==(const LiveChanges&, const LiveChanges&) = default;
 };
 
@@ -86,10 +75,7 @@ struct LiveChanges {
 struct ReconfigureVm {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 enum class ChangeError : std::uint8_t {
@@ -105,10 +91,7 @@ struct ChangeFailure {
   ChangeError error = ChangeError::unknown;
   std::string detail{};  // the hypervisor's message
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.error, s.detail);
-  }
+  CLUSTERD_FIELDS(s.error, s.detail);
 };
 
 // The reply to DispatchReconfiguration. It becomes a log entry once the log has the VM's devices.
@@ -118,10 +101,7 @@ struct ReconfigurationEnded {
   std::map<std::string, ChangeFailure> failures{};  // all other changes are done
   bool declined = false;  // nothing was tried, because the changes were no longer due
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.failures, s.declined);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.failures, s.declined);
 };
 
 // Makes each change whose device is still as in `from`. A repetition has no further effect.
@@ -133,10 +113,7 @@ struct DispatchReconfiguration {
   DeclaredChanges changes;
   Duration timeout{0};  // no call to libvirt begins after this time
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.name, s.xml, s.changes, s.timeout);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.name, s.xml, s.changes, s.timeout);
 };
 
 }  // namespace clusterd

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
@@ -39,10 +40,7 @@ struct HeldResource {
   std::set<std::string> requires_;  // the resources that may stop only after this one
   DisplayText problem;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.state, s.claim, s.used, s.requires_, s.problem);
-  }
+  CLUSTERD_FIELDS(s.state, s.claim, s.used, s.requires_, s.problem);
   friend bool operator==(const HeldResource&, const HeldResource&) = default;
 };
 
@@ -53,10 +51,7 @@ struct ReportResource {
   ResourceState state = ResourceState::inactive;
   std::string problem;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.resource, s.claim, s.state, s.problem);
-  }
+  CLUSTERD_FIELDS(s.resource, s.claim, s.state, s.problem);
 };
 
 // A probe is a monitor of a resource that is not expected to be active.
@@ -86,10 +81,7 @@ struct RunResourceAgent {
     return action == ResourceAction::stop ? declaration.stop_timeout : declaration.monitor_timeout;
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.resource, s.declaration, s.action);
-  }
+  CLUSTERD_FIELDS(s.resource, s.declaration, s.action);
 };
 
 struct ResourceAgentEnded {
@@ -97,10 +89,7 @@ struct ResourceAgentEnded {
   AgentResult result = AgentResult::failed;
   std::string detail;  // why the action did not succeed, without secrets
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.resource, s.result, s.detail);
-  }
+  CLUSTERD_FIELDS(s.resource, s.result, s.detail);
 };
 
 }  // namespace clusterd

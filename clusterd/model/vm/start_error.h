@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "clusterd/base/display_text.h"
+#include "clusterd/base/fields.h"
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -56,10 +57,7 @@ struct FailedStart {
   ClusterTime retry_at;     // the earliest time of the next attempt
   std::uint32_t count = 0;  // consecutive failures of this class on this node
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.error, s.message, s.incarnation, s.at, s.retry_at, s.count);
-  }
+  CLUSTERD_FIELDS(s.error, s.message, s.incarnation, s.at, s.retry_at, s.count);
   friend bool operator==(const FailedStart&, const FailedStart&) = default;
 };
 
@@ -70,10 +68,7 @@ struct StartFailures {
   NodeId last;                       // the node of the most recent failure
   FlatMap<NodeId, FailedStart> nodes;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.since, s.attempts, s.last, s.nodes);
-  }
+  CLUSTERD_FIELDS(s.since, s.attempts, s.last, s.nodes);
   friend bool operator==(const StartFailures&, const StartFailures&) = default;
 };
 

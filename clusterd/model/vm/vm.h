@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cause.h"
@@ -51,10 +52,7 @@ struct MigrationOperation {
   bool admitted = false;   // the target is ready to receive the guest
   bool cancelled = false;  // by `vm migrate-cancel`
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.target, s.admitted, s.cancelled);
-  }
+  CLUSTERD_FIELDS(s.target, s.admitted, s.cancelled);
   friend bool operator==(const MigrationOperation&, const MigrationOperation&) = default;
 };
 
@@ -71,11 +69,8 @@ struct VmOperation {
   std::optional<Notice> detail;                 // why the outcome is unknown
   std::optional<MigrationOperation> migration;  // set in all phases of a migration, and only then
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.kind, s.executor, s.executor_incarnation, s.cause, s.since, s.deadline, s.unknown,
-      s.detail, s.migration);
-  }
+  CLUSTERD_FIELDS(s.id, s.kind, s.executor, s.executor_incarnation, s.cause, s.since, s.deadline,
+                  s.unknown, s.detail, s.migration);
   friend bool operator==(const VmOperation&, const VmOperation&) = default;
 };
 
@@ -91,11 +86,8 @@ struct ObservedState {
   // `agent` has been set since this start. A migration or a restart of the daemon resets only that.
   bool had_agent = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.at, s.health, s.health_reason, s.passed_checks, s.migrating_out,
-      s.had_agent);
-  }
+  CLUSTERD_FIELDS(s.state, s.agent, s.at, s.health, s.health_reason, s.passed_checks,
+                  s.migrating_out, s.had_agent);
   friend bool operator==(const ObservedState&, const ObservedState&) = default;
 };
 
@@ -110,11 +102,8 @@ struct FailureRecord {
   std::optional<Notice> reason;              // of the last failure
   StartFailures starts;                      // counted separately from all of the above
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.recent, s.relocations, s.avoid_until, s.backoff, s.next_try, s.given_up, s.reason,
-      s.starts);
-  }
+  CLUSTERD_FIELDS(s.recent, s.relocations, s.avoid_until, s.backoff, s.next_try, s.given_up,
+                  s.reason, s.starts);
   friend bool operator==(const FailureRecord&, const FailureRecord&) = default;
 };
 
@@ -131,11 +120,8 @@ struct ReportVm {
   std::set<std::string> passed_checks;  // since the guest booted
   ExternalMigration external = ExternalMigration::none;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason, s.passed_checks,
-      s.external);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason,
+                  s.passed_checks, s.external);
 };
 
 // Log entry: the sender has no domain for any of these VMs, which await its report. It stands for
@@ -143,10 +129,7 @@ struct ReportVm {
 struct ReportAbsent {
   std::set<VmId> vms;  // at most kAbsentLimit
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms);
-  }
+  CLUSTERD_FIELDS(s.vms);
 };
 inline constexpr std::size_t kAbsentLimit = 2000;
 
@@ -156,10 +139,7 @@ struct StartVm {
   NodeBoot on;
   Cause cause = Cause::desired;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.on, s.cause);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.on, s.cause);
 };
 
 struct StopVm {
@@ -168,10 +148,7 @@ struct StopVm {
   NodeBoot on;
   Cause cause = Cause::desired;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.generation, s.on, s.cause);
-  }
+  CLUSTERD_FIELDS(s.vm, s.generation, s.on, s.cause);
 };
 
 // The outcome of an operation. Its executor sends it, or a later daemon on the same boot.
@@ -189,11 +166,8 @@ struct VmOperationResult {
       reason{};  // the daemon's own explanation, which is shown instead of `detail`
   ChangeRecord changed_blocks{};  // of a stop or a migration that is done
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.diagnostics, s.start_error, s.external,
-      s.reason, s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.outcome, s.state, s.detail, s.cause, s.diagnostics, s.start_error,
+                  s.external, s.reason, s.changed_blocks);
 };
 
 // The hypervisor has finished an operation. After `unknown` it takes no further action, and the
@@ -211,11 +185,8 @@ struct VmOperationEnded {
   std::optional<ObservedDevices> devices{};  // those that were saved, if the domain is absent
   ChangeRecord changed_blocks{};             // see VmOperationResult
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error, s.external, s.devices,
-      s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.outcome, s.state, s.detail, s.diagnostics, s.start_error,
+                  s.external, s.devices, s.changed_blocks);
 };
 
 // The reply to ResumeGuest: the call has returned or will never be made. Only a query shows whether
@@ -223,10 +194,7 @@ struct VmOperationEnded {
 struct GuestResumed {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 struct DispatchStart {
@@ -241,11 +209,8 @@ struct DispatchStart {
   bool instant = false;           // the guest boots from the overlays of an instant restore
   ChangeRecord changed_blocks{};  // from the last stop
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes, s.instant,
-      s.changed_blocks);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes,
+                  s.instant, s.changed_blocks);
 };
 
 // Why a guest is being stopped. Its node saves this together with the guest's diagnostics.
@@ -256,10 +221,7 @@ struct DiagnosticsRequest {
   bool agent = false;          // the guest agent is believed to respond
   Duration memory_dump{0};     // the time limit for a memory dump; 0: no dump
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.summary, s.checks, s.agent, s.memory_dump);
-  }
+  CLUSTERD_FIELDS(s.name, s.summary, s.checks, s.agent, s.memory_dump);
 };
 
 struct DispatchStop {
@@ -271,10 +233,8 @@ struct DispatchStop {
   std::optional<DiagnosticsRequest> diagnostics{};  // if set, they are saved before the stop
   bool records_changes = false;                     // the result should have a change record
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics, s.records_changes);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics,
+                  s.records_changes);
 };
 
 // Makes the stop `op` destroy the guest now, instead of waiting for the rest of its shutdown
@@ -283,10 +243,7 @@ struct SkipShutdown {
   OpId op;
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm);
 };
 
 // Resumes a guest that was paused by an I/O error, and ignores a guest that is paused for another
@@ -294,10 +251,7 @@ struct SkipShutdown {
 struct ResumeGuest {
   VmId vm;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm);
-  }
+  CLUSTERD_FIELDS(s.vm);
 };
 
 // Revokes the start grant, aborts an outgoing migration, and then queries the domain. The operation
@@ -311,10 +265,7 @@ struct RevokeAndQuery {
   // target runs only after this node has logged a complete transfer.
   bool outgoing_migration = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.op, s.vm, s.query_id, s.outgoing_migration);
-  }
+  CLUSTERD_FIELDS(s.op, s.vm, s.query_id, s.outgoing_migration);
 };
 
 }  // namespace clusterd

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/data/site_state.h"
@@ -28,10 +29,7 @@ struct Restraints {
   // stopped, and when another command or a declaration replaces that command.
   bool forced_off = false;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.parked, s.plan, s.forced_off);
-  }
+  CLUSTERD_FIELDS(s.parked, s.plan, s.forced_off);
   friend bool operator==(const Restraints&, const Restraints&) = default;
 };
 
@@ -70,13 +68,11 @@ struct VmState {
   DiskRecord disks;
   LiveChanges live;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
-      s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause, s.eligible_since,
-      s.last_host, s.failover, s.failures, s.stops_failed, s.next_stop, s.migration, s.restraints,
-      s.definition, s.stale_target, s.hold, s.firmware, s.readiness, s.disks, s.live);
-  }
+  CLUSTERD_FIELDS(s.name, s.generation, s.holders, s.awaiting, s.operation, s.commanded, s.declared,
+                  s.restart_requested, s.guest_off, s.tombstone, s.size, s.next_cause,
+                  s.eligible_since, s.last_host, s.failover, s.failures, s.stops_failed,
+                  s.next_stop, s.migration, s.restraints, s.definition, s.stale_target, s.hold,
+                  s.firmware, s.readiness, s.disks, s.live);
   friend bool operator==(const VmState&, const VmState&) = default;
 };
 

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
 
@@ -25,10 +26,8 @@ struct CaptureRecord {
   bool confirmed = false;
   int connections = kConnectionsPerDisk;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.domain, s.prefix, s.point, s.targets, s.images, s.socket, s.confirmed, s.connections);
-  }
+  CLUSTERD_FIELDS(s.domain, s.prefix, s.point, s.targets, s.images, s.socket, s.confirmed,
+                  s.connections);
 };
 
 // Replaces the record atomically.

@@ -11,6 +11,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/data/site_pairing.h"
 
 namespace clusterd::site {
@@ -26,10 +27,7 @@ struct ReceiverSetup {
   std::string site;                              // the name of this site
   std::map<std::string, SiteCredentials> peers;  // with plain keys
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.site, s.peers);
-  }
+  CLUSTERD_FIELDS(s.site, s.peers);
 };
 
 // Both block on a stream socket, and fail if it is closed. A frame above `limit` is also a failure.

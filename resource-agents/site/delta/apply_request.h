@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "resource-agents/site/delta/delta.h"
 
 namespace clusterd::site {
@@ -18,10 +19,7 @@ struct ApplyTarget {
   int hashes = -1;
   HashRange range{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.socket, s.hashes, s.range);
-  }
+  CLUSTERD_FIELDS(s.socket, s.hashes, s.range);
 };
 
 // Applying is idempotent, so an interrupted request may be repeated, also with further deltas.
@@ -36,10 +34,7 @@ struct ApplyRequest {
   std::vector<int> undo{};
   std::uint64_t undo_limit = 0;  // bytes in all of these files
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.directory, s.base, s.deltas, s.targets, s.undo, s.undo_limit);
-  }
+  CLUSTERD_FIELDS(s.directory, s.base, s.deltas, s.targets, s.undo, s.undo_limit);
 };
 
 }  // namespace clusterd::site

@@ -12,6 +12,7 @@
 #include <string_view>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
 #include "resource-agents/site/delta/delta.h"
@@ -24,10 +25,7 @@ inline constexpr std::size_t kMaxResumeNote = 256;
 
 // Asks only for the ReplicaStatus that every reply has.
 struct QueryReplica {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Asks for a page of hashes of a disk at ReplicaStatus::base. They are computed from what the disk
@@ -37,10 +35,7 @@ struct QueryHashes {
   HashRange range{};
   std::string id{};  // only a repetition has the same one, so no other request gets an old page
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.target, s.range, s.id);
-  }
+  CLUSTERD_FIELDS(s.target, s.range, s.id);
   friend bool operator==(const QueryHashes&, const QueryHashes&) = default;
 };
 
@@ -56,10 +51,7 @@ struct PutPart {
   std::string resume;       // the sender's own note, which ReplicaStatus returns
   std::optional<ClusterTime> instant{};  // with `last`: the point has the disks of this NextInstant
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume, s.instant);
-  }
+  CLUSTERD_FIELDS(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume, s.instant);
 };
 
 struct DataRequest {
@@ -68,10 +60,7 @@ struct DataRequest {
   VmId vm;
   std::variant<QueryReplica, QueryHashes, PutPart> action;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.generation, s.vm, s.action);
-  }
+  CLUSTERD_FIELDS(s.plan, s.generation, s.vm, s.action);
 };
 
 enum class DataCode : std::uint8_t {
@@ -100,10 +89,7 @@ struct ReplicaStatus {
   ReplicaCheck check{};              // of the newest point
   std::set<ClusterTime> instants{};  // as in VmReplication
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants);
-  }
+  CLUSTERD_FIELDS(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants);
 };
 
 // The next moment at which all VMs of the plan should get a recovery point (V9).
@@ -111,10 +97,7 @@ struct NextInstant {
   ClusterTime name;    // the time that those points get
   Duration due_in{0};  // when the reply is made, rounded down
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.due_in);
-  }
+  CLUSTERD_FIELDS(s.name, s.due_in);
 };
 
 struct DataReply {
@@ -125,10 +108,7 @@ struct DataReply {
   std::optional<ClusterTime> clock{};  // the receiving node's wall clock when it replies
   std::optional<NextInstant> next_instant{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.code, s.message, s.status, s.page, s.clock, s.next_instant);
-  }
+  CLUSTERD_FIELDS(s.code, s.message, s.status, s.page, s.clock, s.next_instant);
 };
 
 [[nodiscard]] std::string encode_data_request(const DataRequest& request);

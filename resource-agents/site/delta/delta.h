@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/replica_check.h"
@@ -41,10 +42,7 @@ struct DeltaManifest {
   bool is_final = false;  // the VM has stopped for a switchover
   ReplicaCheck check{};   // with this delta; the receiver stores it with the point
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.point, s.base, s.time, s.disks, s.is_final, s.check);
-  }
+  CLUSTERD_FIELDS(s.point, s.base, s.time, s.disks, s.is_final, s.check);
   friend bool operator==(const DeltaManifest&, const DeltaManifest&) = default;
 };
 
@@ -55,10 +53,7 @@ struct DeltaExtent {
   std::uint64_t length = 0;
   bool zeros = false;  // the extent has no data in the part, and may have any length
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disk, s.offset, s.length, s.zeros);
-  }
+  CLUSTERD_FIELDS(s.disk, s.offset, s.length, s.zeros);
 };
 
 struct DeltaPart {
@@ -66,10 +61,7 @@ struct DeltaPart {
   std::string packed;                // the data of the extents; empty if they have none
   std::string checksum{};            // the SHA-256 of the other two members
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.extents, s.packed, s.checksum);
-  }
+  CLUSTERD_FIELDS(s.extents, s.packed, s.checksum);
 };
 
 // A file that begins with `length` bytes of encoded parts, each after its length in 32 bits.
@@ -78,10 +70,7 @@ struct DeltaFile {
   std::uint64_t length = 0;
   DiskSizes disks;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.length, s.disks);
-  }
+  CLUSTERD_FIELDS(s.name, s.length, s.disks);
 };
 
 // Collects blocks, and compresses them into parts.
@@ -126,10 +115,7 @@ struct BlockHash {
   std::uint64_t first = 0;
   std::uint64_t second = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.first, s.second);
-  }
+  CLUSTERD_FIELDS(s.first, s.second);
   friend bool operator==(const BlockHash&, const BlockHash&) = default;
 };
 [[nodiscard]] BlockHash hash_block(std::string_view data);
@@ -140,10 +126,7 @@ struct HashRange {
   std::uint64_t end = 0;
   Duration time{0};  // for which the disk may be read; at least one block is hashed
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.first, s.end, s.time);
-  }
+  CLUSTERD_FIELDS(s.first, s.end, s.time);
   friend bool operator==(const HashRange&, const HashRange&) = default;
 };
 
@@ -154,10 +137,7 @@ struct HashPage {
   // By the number of the block, at most kHashesPerPage. The other blocks are zeros.
   std::map<std::uint64_t, BlockHash> hashes{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.first, s.end, s.hashes);
-  }
+  CLUSTERD_FIELDS(s.first, s.end, s.hashes);
 };
 
 [[nodiscard]] constexpr std::uint64_t block_count(std::uint64_t size) {

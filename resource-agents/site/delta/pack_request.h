@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "resource-agents/site/delta/delta.h"
 
 namespace clusterd::site {
@@ -16,10 +17,7 @@ struct DiskPosition {
   std::uint32_t disk = 0;  // the position in DiskSizes
   std::uint64_t offset = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disk, s.offset);
-  }
+  CLUSTERD_FIELDS(s.disk, s.offset);
   friend bool operator==(const DiskPosition&, const DiskPosition&) = default;
 };
 
@@ -33,10 +31,7 @@ struct PackedDisk {
   std::string bitmap{};
   HashPage replica{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.target, s.size, s.export_name, s.sockets, s.bitmap, s.replica);
-  }
+  CLUSTERD_FIELDS(s.target, s.size, s.export_name, s.sockets, s.bitmap, s.replica);
 };
 
 // Blocks that should equal those of the replica, except where the disk's bitmap marks them. They
@@ -46,10 +41,7 @@ struct CheckedSlice {
   HashPage replica;
   Duration time{0};  // after which the comparison ends early
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disk, s.replica, s.time);
-  }
+  CLUSTERD_FIELDS(s.disk, s.replica, s.time);
 };
 
 // Packs the selected data from `begin` to `end`, or until the file has `limit` bytes.
@@ -61,10 +53,7 @@ struct PackRequest {
   int file = -1;            // gets one or more SpooledParts, each after its length in 32 bits
   std::optional<CheckedSlice> slice{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.disks, s.begin, s.end, s.limit, s.file, s.slice);
-  }
+  CLUSTERD_FIELDS(s.disks, s.begin, s.end, s.limit, s.file, s.slice);
 };
 
 struct SpooledPart {
@@ -74,10 +63,7 @@ struct SpooledPart {
   std::uint64_t checked = 0;
   std::uint64_t differing = 0;  // the blocks of the slice that differ although they are not marked
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.part, s.next, s.checked, s.differing);
-  }
+  CLUSTERD_FIELDS(s.part, s.next, s.checked, s.differing);
 };
 
 }  // namespace clusterd::site

@@ -20,6 +20,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/sender/instant_schedule.h"
@@ -89,10 +90,7 @@ class DeltaSender {
     bool compares = false;    // the first pass compares all disks
     ReplicaCheck check{};     // when the delta is complete
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.previous, s.pass, s.next, s.sizes, s.round, s.compares, s.check);
-    }
+    CLUSTERD_FIELDS(s.previous, s.pass, s.next, s.sizes, s.round, s.compares, s.check);
   };
   struct Round {
     PutPart put;  // the first part, without its data

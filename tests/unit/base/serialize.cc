@@ -1,5 +1,6 @@
 // Tests the sized layout, which lets versions with more or fewer fields read each other's data.
 #include "clusterd/base/serialize.h"
+#include "clusterd/base/fields.h"
 
 #include "clusterd/base/frames.h"
 #include "clusterd/model/ids.h"
@@ -15,10 +16,7 @@ struct Older {
   std::uint32_t a = 1;
   NodeBoot host;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.a, s.host);
-  }
+  CLUSTERD_FIELDS(s.a, s.host);
 };
 
 struct Newer {
@@ -27,10 +25,7 @@ struct Newer {
   std::optional<OpId> more;
   std::string text = "not known";
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.a, s.host, s.more, s.text);
-  }
+  CLUSTERD_FIELDS(s.a, s.host, s.more, s.text);
 };
 
 template <class To, class From>

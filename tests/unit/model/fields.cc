@@ -9,6 +9,7 @@
 #include <typeinfo>
 #include <utility>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/model/api/report.h"
@@ -118,10 +119,7 @@ struct Forgetful {
   int kept = 0;
   std::optional<OpId> forgotten;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.kept);
-  }
+  CLUSTERD_FIELDS(s.kept);
 };
 static_assert(members<Forgetful>() == 2);
 static_assert(members<Components>() > 20);

@@ -4,6 +4,7 @@
 #include <optional>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/admin/tasks/task_status.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/state.h"
@@ -15,36 +16,24 @@ struct WaitForVm {
   VmCommandKind kind = VmCommandKind::start;
   std::optional<NodeId> to;  // migrate: the requested target
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.kind, s.to);
-  }
+  CLUSTERD_FIELDS(s.vm, s.kind, s.to);
 };
 
 // Waits until every VM that can leave the node has left it.
 struct WaitForDrain {
   NodeId node;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.node);
-  }
+  CLUSTERD_FIELDS(s.node);
 };
 
 // Waits until every managed VM is stopped.
 struct WaitForShutdown {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Waits until every synced member has repeated its resource checks.
 struct WaitForChecks {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 // Waits for the task that the command has opened, joined or cancelled.
@@ -52,18 +41,12 @@ struct WaitForTask {
   TaskGoal goal = TaskGoal::result;
   std::optional<TaskId> task = {};  // set when the command is applied, unless it concerns no task
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.goal, s.task);
-  }
+  CLUSTERD_FIELDS(s.goal, s.task);
 };
 
 // Waits only until the log entry is durable.
 struct WaitForCommit {
-  template <class Self, class F>
-  static void fields(Self&, F&& f) {
-    f();
-  }
+  CLUSTERD_FIELDS();
 };
 
 using WaitCondition = std::variant<WaitForCommit, WaitForVm, WaitForDrain, WaitForShutdown,

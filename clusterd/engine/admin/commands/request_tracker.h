@@ -9,6 +9,7 @@
 #include <string>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/admin/commands/request_outcome.h"
 #include "clusterd/engine/admin/commands/state_copy.h"
 #include "clusterd/engine/cluster/membership/membership.h"
@@ -29,19 +30,13 @@ struct Proposing {
   std::uint32_t stale_count = 0;
   Instant next_reminder = {};  // for the client, while the command is held back
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.prepared, s.sent, s.stale_count, s.next_reminder);
-  }
+  CLUSTERD_FIELDS(s.prepared, s.sent, s.stale_count, s.next_reminder);
 };
 
 struct Rejected {
   Notice reason;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.reason);
-  }
+  CLUSTERD_FIELDS(s.reason);
 };
 
 // The entry took effect on this replica.
@@ -53,10 +48,7 @@ struct Accepted {
   std::optional<Notice> progress = {};  // the last one that the client received
   Instant progress_at = {};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.index, s.note, s.durable, s.checked, s.progress, s.progress_at);
-  }
+  CLUSTERD_FIELDS(s.index, s.note, s.durable, s.checked, s.progress, s.progress_at);
 };
 
 }  // namespace command_phase
@@ -89,10 +81,7 @@ class RequestTracker {
     return bootstrap_ ? &bootstrap_->name : nullptr;
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.commands_, s.next_command_, s.bootstrap_, s.deciding_since_);
-  }
+  CLUSTERD_FIELDS(s.commands_, s.next_command_, s.bootstrap_, s.deciding_since_);
 
  private:
   using Proposing = command_phase::Proposing;
@@ -107,19 +96,13 @@ class RequestTracker {
     ControlReply earlier;      // the merged results of the same client's finished commands
     std::set<VmId> sharing{};  // the VMs whose shared instant a failover uses by default
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.client, s.body, s.condition, s.phase, s.earlier, s.sharing);
-    }
+    CLUSTERD_FIELDS(s.client, s.body, s.condition, s.phase, s.earlier, s.sharing);
   };
   struct BootstrapRequest {
     ClientId client;
     std::string name;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.client, s.name);
-    }
+    CLUSTERD_FIELDS(s.client, s.name);
   };
 
   void request_bootstrap(StepContext& context, ClientId client, const InitCluster& request,

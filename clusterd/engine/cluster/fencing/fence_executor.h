@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -27,10 +28,7 @@ class FenceExecutor {
 
   [[nodiscard]] bool is_idle() const { return operations_.empty(); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.operations_);
-  }
+  CLUSTERD_FIELDS(s.operations_);
 
  private:
   struct LocalOperation {
@@ -38,10 +36,7 @@ class FenceExecutor {
     Instant ended_at;
     LogIndex barrier;  // of the Tick that follows a successful fence; {} until it is applied
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.result, s.ended_at, s.barrier);
-    }
+    CLUSTERD_FIELDS(s.result, s.ended_at, s.barrier);
   };
 
   void begin(StepContext& context, NodeId target, const NodeState& node);

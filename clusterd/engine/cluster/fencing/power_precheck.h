@@ -11,6 +11,7 @@
 #include <variant>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -23,29 +24,20 @@ class PowerPrecheck {
   // Begins, continues and ends pre-checks, and proposes their results.
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.silent_, s.checks_);
-  }
+  CLUSTERD_FIELDS(s.silent_, s.checks_);
 
  private:
   struct Scheduled {
     Instant at;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.at);
-    }
+    CLUSTERD_FIELDS(s.at);
   };
 
   struct Querying {
     OpId op;
     Instant since;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.op, s.since);
-    }
+    CLUSTERD_FIELDS(s.op, s.since);
   };
 
   // A device reported "on": the host runs, and only its links have failed.
@@ -56,10 +48,7 @@ class PowerPrecheck {
     Instant at;
     Epoch reported_in;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.devices, s.at, s.reported_in);
-    }
+    CLUSTERD_FIELDS(s.devices, s.at, s.reported_in);
   };
 
   struct Check {
@@ -68,10 +57,7 @@ class PowerPrecheck {
     std::optional<Instant> first_off;  // when this level first reported "off"
     std::variant<Scheduled, Querying, PoweredOn, ConfirmedOff> phase;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.boot, s.level, s.first_off, s.phase);
-    }
+    CLUSTERD_FIELDS(s.boot, s.level, s.first_off, s.phase);
   };
 
   [[nodiscard]] bool is_responsible(const StepContext& context) const;

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -18,10 +19,7 @@ class HeartbeatMonitor {
   void skip_entry(StepContext& context, const Position& before);
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.observed_, s.configuration_, s.current_at_);
-  }
+  CLUSTERD_FIELDS(s.observed_, s.configuration_, s.current_at_);
 
  private:
   using Statuses = std::map<std::string, StorageStatus>;

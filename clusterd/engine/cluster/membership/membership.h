@@ -9,6 +9,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/event.h"
 
@@ -19,10 +20,7 @@ struct ReceivedHello {
   Hello hello;
   Incarnation incarnation;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.hello, s.incarnation);
-  }
+  CLUSTERD_FIELDS(s.hello, s.incarnation);
 };
 using Hellos = FlatMap<NodeId, ReceivedHello>;
 

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -26,10 +27,7 @@ struct PingSource {
   bool provisional = false;
   Instant first;  // when the first ping of this boot arrived; earlier pings were from other boots
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.boot, s.sent, s.at, s.provisional, s.first);
-  }
+  CLUSTERD_FIELDS(s.boot, s.sent, s.at, s.provisional, s.first);
 };
 
 struct LeaseTracker {
@@ -47,11 +45,8 @@ struct LeaseTracker {
   std::uint32_t nodes = 0;   // the cluster size; half of these nodes renew the lease
   bool warned = false;       // the warning about the expiring lease was logged
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.peers, s.acknowledged, s.sent, s.next_ping, s.watchdog, s.length, s.timeout, s.until,
-      s.wanted, s.closing, s.serial, s.nodes, s.warned);
-  }
+  CLUSTERD_FIELDS(s.peers, s.acknowledged, s.sent, s.next_ping, s.watchdog, s.length, s.timeout,
+                  s.until, s.wanted, s.closing, s.serial, s.nodes, s.warned);
 
   // Records a ping from another node, and its acknowledgement of a ping from `self`.
   void receive(NodeId sender, const Ping& ping, const NodeBoot& self, Instant now);

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/step_context.h"
 
@@ -28,10 +29,7 @@ class WatchdogLease {
   [[nodiscard]] bool is_open() const { return lease_.watchdog.open; }
   [[nodiscard]] bool is_expired(Instant now) const { return is_open() && lease_.until <= now; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.lease_, s.started_, s.port_reported_);
-  }
+  CLUSTERD_FIELDS(s.lease_, s.started_, s.port_reported_);
 
  private:
   void send_ping(StepContext& context);

@@ -5,6 +5,7 @@
 #include <optional>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/data/backup/guest_thawer.h"
 #include "clusterd/engine/kernel/step_context.h"
 
@@ -36,10 +37,7 @@ class BackupExecutor {
   // Returns whether a job is being cancelled or a guest thawed. A daemon that stops waits for that.
   [[nodiscard]] bool is_releasing() const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.jobs_, s.thawer_, s.cleanup_since_, s.cleaned_up_, s.removed_, s.removed_at_);
-  }
+  CLUSTERD_FIELDS(s.jobs_, s.thawer_, s.cleanup_since_, s.cleaned_up_, s.removed_, s.removed_at_);
 
  private:
   // A job that this daemon has begun or declined.
@@ -56,11 +54,8 @@ class BackupExecutor {
     Instant next_report = {};
     std::optional<EndBackupJob> end = {};  // is proposed until the log has closed the job
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.task, s.since, s.running, s.freezes, s.disks_read, s.sealing, s.cancelled, s.cancelled_at,
-        s.progress, s.next_report, s.end);
-    }
+    CLUSTERD_FIELDS(s.task, s.since, s.running, s.freezes, s.disks_read, s.sealing, s.cancelled,
+                    s.cancelled_at, s.progress, s.next_report, s.end);
   };
 
   void try_begin(StepContext& context, const OpId& id, const BackupJob& job);

@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -25,10 +26,7 @@ class GuestThawer {
   // frozen the VM or may still do so; that job thaws it. Takes O(intents).
   void reconcile(StepContext& context, const std::function<bool(const VmId&)>& may_freeze);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.guests_);
-  }
+  CLUSTERD_FIELDS(s.guests_);
 
  private:
   struct Guest {
@@ -38,10 +36,7 @@ class GuestThawer {
     std::uint32_t failures = 0;
     Instant next_try = {};
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.job, s.thawed, s.requested, s.failures, s.next_try);
-    }
+    CLUSTERD_FIELDS(s.job, s.thawed, s.requested, s.failures, s.next_try);
   };
 
   std::map<VmId, Guest> guests_;

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 
@@ -24,10 +25,7 @@ class RepositoryMonitor {
   // O(repositories).
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.watched_, s.requested_);
-  }
+  CLUSTERD_FIELDS(s.watched_, s.requested_);
 
  private:
   struct Watched {
@@ -39,10 +37,7 @@ class RepositoryMonitor {
     Instant due{};
     Instant open_due{};
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.declaration, s.result, s.inputs, s.running, s.urgent, s.due, s.open_due);
-    }
+    CLUSTERD_FIELDS(s.declaration, s.result, s.inputs, s.running, s.urgent, s.due, s.open_due);
   };
 
   void follow_declarations(const ClusterState& state, NodeId self);

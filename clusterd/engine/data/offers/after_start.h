@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/step_context.h"
 
@@ -26,10 +27,7 @@ class AfterStartRunner {
   // Takes O(pending commands).
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.runs_);
-  }
+  CLUSTERD_FIELDS(s.runs_);
 
  private:
   struct Run {
@@ -40,10 +38,7 @@ class AfterStartRunner {
     std::uint32_t failures = 0;
     std::optional<ReportAfterStart> outcome{};  // of the last attempt
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.since, s.agent_due, s.next_try, s.running, s.failures, s.outcome);
-    }
+    CLUSTERD_FIELDS(s.since, s.agent_due, s.next_try, s.running, s.failures, s.outcome);
   };
 
   static void begin(StepContext& context, const VmId& id, bool has_agent, Run& run);

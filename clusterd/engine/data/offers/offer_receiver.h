@@ -5,6 +5,7 @@
 #include <map>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -14,10 +15,7 @@ class OfferReceiver {
   void on(StepContext&, const OffersReceived& event) { received_[event.site] = event; }
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.received_, s.next_round_);
-  }
+  CLUSTERD_FIELDS(s.received_, s.next_round_);
 
  private:
   std::map<std::string, OffersReceived> received_;  // the latest one from each site

@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -16,10 +17,7 @@ class SiteTestExecutor {
   // `observed` has the replicas of all plans.
   void reconcile(StepContext& context, const std::map<VmId, VmReplication>& observed);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.tests_);
-  }
+  CLUSTERD_FIELDS(s.tests_);
 
  private:
   struct LocalTest {
@@ -27,10 +25,7 @@ class SiteTestExecutor {
     SiteTestProgress progress{};
     bool ending = false;  // EndSiteTest has been emitted
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.id, s.progress, s.ending);
-    }
+    CLUSTERD_FIELDS(s.id, s.progress, s.ending);
   };
 
   void begin(StepContext& context, const std::string& plan, const OpenSiteTest& open,

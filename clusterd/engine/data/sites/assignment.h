@@ -6,6 +6,7 @@
 #include <set>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -19,10 +20,7 @@ struct AssignedVm {
   Generation run{};
   PlanGeneration term{};  // as in KeptVm
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.plan, s.generation, s.kept, s.active, s.run, s.term);
-  }
+  CLUSTERD_FIELDS(s.plan, s.generation, s.kept, s.active, s.run, s.term);
   friend bool operator==(const AssignedVm&, const AssignedVm&) = default;
 };
 
@@ -31,10 +29,7 @@ struct Assignment {
   std::map<std::string, std::uint64_t> bandwidth;  // the node's share by site, in KiB/s
   Digest inputs;  // covers all else that replication_request() takes from the state
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms, s.bandwidth, s.inputs);
-  }
+  CLUSTERD_FIELDS(s.vms, s.bandwidth, s.inputs);
   friend bool operator==(const Assignment&, const Assignment&) = default;
 };
 

@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -27,10 +28,7 @@ class ReplicationBoard {
   [[nodiscard]] const std::map<VmId, VmReplication>& own() const { return own_; }
   [[nodiscard]] const std::map<VmId, VmReplication>& all() const { return all_; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.own_, s.all_, s.unshared_, s.shared_in_, s.next_share_);
-  }
+  CLUSTERD_FIELDS(s.own_, s.all_, s.unshared_, s.shared_in_, s.next_share_);
 
  private:
   std::map<VmId, VmReplication> own_;

@@ -7,6 +7,7 @@
 #include <set>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/data/sites/assignment.h"
 #include "clusterd/engine/data/sites/replication_board.h"
 #include "clusterd/engine/kernel/step_context.h"
@@ -37,12 +38,9 @@ class ReplicationExecutor {
   // Returns the latest observations of all nodes.
   [[nodiscard]] const std::map<VmId, VmReplication>& observed() const { return board_.all(); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.assigned_, s.assigned_at_, s.configured_, s.informed_, s.revision_, s.confirmed_,
-      s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_, s.reads_, s.read_count_,
-      s.receiving_nodes_);
-  }
+  CLUSTERD_FIELDS(s.assigned_, s.assigned_at_, s.configured_, s.informed_, s.revision_,
+                  s.confirmed_, s.configured_at_, s.leaving_, s.tasks_, s.board_, s.changing_,
+                  s.reads_, s.read_count_, s.receiving_nodes_);
 
  private:
   struct Task {
@@ -51,10 +49,7 @@ class ReplicationExecutor {
     bool unreported = false;
     Instant retry_at{};
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.id, s.report, s.unreported, s.retry_at);
-    }
+    CLUSTERD_FIELDS(s.id, s.report, s.unreported, s.retry_at);
   };
 
   struct Read {
@@ -62,10 +57,7 @@ class ReplicationExecutor {
     std::uint64_t number = 0;  // see Tick::reads
     std::optional<LogIndex> barrier{};
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.event, s.number, s.barrier);
-    }
+    CLUSTERD_FIELDS(s.event, s.number, s.barrier);
   };
 
   void choose_role(StepContext& context);
@@ -74,7 +66,7 @@ class ReplicationExecutor {
   void accept_reads(StepContext& context);
   void report_points(StepContext& context);
 
-  Assignment assigned_;  // by the state at `assigned_at_`
+  Assignment assigned_;                            // by the state at `assigned_at_`
   std::map<std::string, NodeId> receiving_nodes_;  // as chosen in that state, by plan
   Position assigned_at_;
   Assignment configured_;  // the part of it that the port has
@@ -87,7 +79,7 @@ class ReplicationExecutor {
   std::set<std::string> leaving_;
   std::map<VmId, Task> tasks_;
   ReplicationBoard board_;
-  std::set<VmId> changing_;  // the VMs of the configurations since the last confirmed one
+  std::set<VmId> changing_;     // the VMs of the configurations since the last confirmed one
   std::map<VmId, Read> reads_;  // that wait for AcceptRead
   std::uint64_t read_count_ = 0;
 };

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -26,10 +27,7 @@ class SiteMessenger {
   // undecodable message since its last view. Cannot fail.
   [[nodiscard]] std::vector<Notice> alarms() const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.links_, s.configured_, s.current_at_);
-  }
+  CLUSTERD_FIELDS(s.links_, s.configured_, s.current_at_);
 
  private:
   struct Link {
@@ -43,17 +41,14 @@ class SiteMessenger {
     std::optional<PublishSiteView> pending{};  // that message, until its state is durable
     bool published = false;
     std::string decode_error{};
-    Instant ask_at{};  // when to ask the members whether the state of `pending` is durable
-    Instant renew_at{};                              // no step of a renewal is taken earlier
-    Instant create_at{};                             // no further certificate is requested earlier
+    Instant ask_at{};     // when to ask the members whether the state of `pending` is durable
+    Instant renew_at{};   // no step of a renewal is taken earlier
+    Instant create_at{};  // no further certificate is requested earlier
     std::optional<RenewSiteCertificates> created{};  // until it is proposed
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error, s.error_reported,
-        s.content, s.pending, s.published, s.decode_error, s.ask_at, s.renew_at, s.create_at,
-        s.created);
-    }
+    CLUSTERD_FIELDS(s.contact_at, s.last_contact, s.unlogged, s.next_report, s.error,
+                    s.error_reported, s.content, s.pending, s.published, s.decode_error, s.ask_at,
+                    s.renew_at, s.create_at, s.created);
   };
 
   void configure(StepContext& context);

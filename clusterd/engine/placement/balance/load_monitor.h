@@ -11,6 +11,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -28,11 +29,8 @@ class LoadMonitor {
   // The result is never null and never changes. It is copied at most once for each message.
   [[nodiscard]] std::shared_ptr<const LoadSamples> samples() const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.interval_, s.previous_, s.count_, s.cpu_pressure_, s.memory_pressure_, s.domains_,
-      s.received_);
-  }
+  CLUSTERD_FIELDS(s.interval_, s.previous_, s.count_, s.cpu_pressure_, s.memory_pressure_,
+                  s.domains_, s.received_);
 
  private:
   struct Series {
@@ -42,20 +40,14 @@ class LoadMonitor {
     void add(std::uint32_t value);
     [[nodiscard]] std::uint32_t median() const;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.values);
-    }
+    CLUSTERD_FIELDS(s.values);
   };
   struct DomainSeries {
     Series cpu;
     Series memory;
     std::uint32_t absent = 0;  // the number of samples since the domain was last active here
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.cpu, s.memory, s.absent);
-    }
+    CLUSTERD_FIELDS(s.cpu, s.memory, s.absent);
   };
 
   void record_domains(const StepContext& context, const LoadSampled& event);

@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 
 namespace clusterd {
@@ -34,10 +35,7 @@ class MigrationHandler final : public VmOperationHandler {
                                                   DomainState found) const override;
   bool retry(StepContext& context, const OpId& op, const LocalVmOperation& local) override;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.progress_);
-  }
+  CLUSTERD_FIELDS(s.progress_);
 
  private:
   void begin_copy(StepContext& context, const VmId& id, const VmState& vm);

@@ -6,6 +6,7 @@
 #include <map>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 
@@ -21,10 +22,7 @@ class DeviceTracker {
   // Returns true while the VM's absence must not be reported, because the log lacks a change.
   [[nodiscard]] bool has_unlogged_changes(const VmId& id) const { return unlogged_.contains(id); }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.unlogged_, s.kept_, s.held_, s.unfinished_, s.could_act_);
-  }
+  CLUSTERD_FIELDS(s.unlogged_, s.kept_, s.held_, s.unfinished_, s.could_act_);
 
  private:
   void track(StepContext& context, const VmId& id, const VmState& vm, const CachedDomain& domain);

@@ -5,6 +5,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 
@@ -19,10 +20,7 @@ class DiskMonitor {
   // depends on them, on the open operations and on the entries that are not yet logged.
   void reconcile(StepContext& context, const VmScope& changed);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.watches_, s.unlogged_, s.releasing_, s.results_);
-  }
+  CLUSTERD_FIELDS(s.watches_, s.unlogged_, s.releasing_, s.results_);
 
  private:
   struct Watch {
@@ -30,10 +28,7 @@ class DiskMonitor {
     std::optional<DiskStatuses> observed;
     bool qemu_hung = false;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.generation, s.observed, s.qemu_hung);
-    }
+    CLUSTERD_FIELDS(s.generation, s.observed, s.qemu_hung);
   };
 
   void unwatch(StepContext& context, const VmId& vm);
@@ -43,7 +38,7 @@ class DiskMonitor {
   void report_releases(StepContext& context);
 
   std::map<VmId, Watch> watches_;
-  VmScope unlogged_;                       // their observation may differ from the log
+  VmScope unlogged_;                      // their observation may differ from the log
   std::map<VmId, Generation> releasing_;  // the WatchedDisks::generation whose locks were requested
   std::map<VmId, LocksReleased> results_;  // not yet logged
 };

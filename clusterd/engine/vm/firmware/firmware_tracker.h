@@ -8,6 +8,7 @@
 #include <optional>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 
@@ -40,20 +41,14 @@ class FirmwareTracker {
   // `virsh snapshot-revert` can replace a domain without ending the run.
   void on_active(const VmId& id);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.followed_, s.copies_, s.changed_, s.pending_, s.with_snapshots_);
-  }
+  CLUSTERD_FIELDS(s.followed_, s.copies_, s.changed_, s.pending_, s.with_snapshots_);
 
  private:
   struct Key {
     VmId vm;
     FileSet set = FileSet::firmware;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.vm, s.set);
-    }
+    CLUSTERD_FIELDS(s.vm, s.set);
     friend auto operator<=>(const Key&, const Key&) = default;
   };
 
@@ -73,11 +68,8 @@ class FirmwareTracker {
     [[nodiscard]] Instant allowed_at() const;
     void capture_by(Instant at);
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.paths, s.due, s.query, s.report, s.paid_until, s.limited, s.was_limited, s.failures,
-        s.flushed, s.unfinished);
-    }
+    CLUSTERD_FIELDS(s.paths, s.due, s.query, s.report, s.paid_until, s.limited, s.was_limited,
+                    s.failures, s.flushed, s.unfinished);
   };
 
   [[nodiscard]] bool has_files(const ClusterState& state, const Key& key) const;

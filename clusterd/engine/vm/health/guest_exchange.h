@@ -7,6 +7,7 @@
 #include <optional>
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 
 namespace clusterd {
@@ -26,10 +27,7 @@ class GuestExchange {
   // The details of a node are copied at most once for each of its messages.
   [[nodiscard]] SharedGuests received() const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.own_, s.undelivered_, s.complete_in_, s.last_sent_, s.received_);
-  }
+  CLUSTERD_FIELDS(s.own_, s.undelivered_, s.complete_in_, s.last_sent_, s.received_);
 
  private:
   [[nodiscard]] GuestDetails own(const VmId& vm) const;

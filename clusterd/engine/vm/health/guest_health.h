@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/model/outcome.h"
 #include "clusterd/model/vm/guest_details.h"
 #include "clusterd/model/vm/health.h"
@@ -25,10 +26,7 @@ struct CheckState {
   std::uint32_t failures = 0;        // consecutive
   std::string detail;                // of the last failure, or why the result is unknown
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.has_passed, s.last, s.failures, s.detail);
-  }
+  CLUSTERD_FIELDS(s.has_passed, s.last, s.failures, s.detail);
 };
 
 // The progress of the repair command of a watch.
@@ -41,10 +39,7 @@ struct HealthStatus {
   Health health = Health::none;
   std::optional<Notice> reason;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.health, s.reason);
-  }
+  CLUSTERD_FIELDS(s.health, s.reason);
   friend bool operator==(const HealthStatus&, const HealthStatus&) = default;
 };
 
@@ -65,11 +60,8 @@ struct GuestWatch {
   bool is_default = false;         // `policy` is from default_policy(), and `status` is unused
   std::optional<std::vector<std::string>> addresses;  // nullopt until they are tracked
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.number, s.name, s.policy, s.since, s.checks, s.inherited, s.status, s.repair,
-      s.healthy_since, s.silent_boots, s.next_evaluation, s.is_default, s.addresses);
-  }
+  CLUSTERD_FIELDS(s.number, s.name, s.policy, s.since, s.checks, s.inherited, s.status, s.repair,
+                  s.healthy_since, s.silent_boots, s.next_evaluation, s.is_default, s.addresses);
 };
 
 // Returns the policy that runs the default check of `declared`, which must have no checks itself.

@@ -14,6 +14,7 @@
 #include <string>
 #include <utility>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/health/guest_exchange.h"
 #include "clusterd/engine/vm/health/guest_health.h"
@@ -60,11 +61,8 @@ class HealthMonitor {
   [[nodiscard]] std::optional<Notice> recovery(const VmId& id, Cause cause) const;
   [[nodiscard]] DiagnosticsRequest diagnostics(const VmId& id, const VmState& vm) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_, s.logged_reboots_,
-      s.paused_, s.due_, s.exchange_);
-  }
+  CLUSTERD_FIELDS(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_,
+                  s.logged_reboots_, s.paused_, s.due_, s.exchange_);
 
  private:
   // A guest that an I/O error has paused. It is resumed with an exponential back-off.
@@ -74,10 +72,7 @@ class HealthMonitor {
     bool resuming = false;                // GuestResumed has not arrived yet
     std::optional<Instant> last_attempt;  // see try_last_resume()
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.next_resume, s.delay, s.resuming, s.last_attempt);
-    }
+    CLUSTERD_FIELDS(s.next_resume, s.delay, s.resuming, s.last_attempt);
   };
 
   // Returns whether a watch has begun.

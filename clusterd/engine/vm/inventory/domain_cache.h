@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 
@@ -22,10 +23,7 @@ struct CachedDomain {
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.state, s.agent, s.cause, s.generation, s.external, s.devices);
-  }
+  CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices);
 };
 
 // A ListDomains request that has no reply yet.
@@ -33,10 +31,7 @@ struct PendingListing {
   std::uint64_t id = 0;
   std::map<VmId, Generation> generations;  // the VMs for which the reply will still be valid
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.id, s.generations);
-  }
+  CLUSTERD_FIELDS(s.id, s.generations);
 };
 
 // The time between two queries for a domain whose state libvirt did not report.
@@ -85,12 +80,9 @@ class DomainCache {
   [[nodiscard]] bool has_facts() const { return has_facts_; }
   [[nodiscard]] const HostFacts& facts() const { return facts_; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.domains_, s.queries_, s.stop_causes_, s.listing_, s.listing_needed_, s.next_listing_,
-      s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_, s.defined_, s.matched_,
-      s.changed_);
-  }
+  CLUSTERD_FIELDS(s.domains_, s.queries_, s.stop_causes_, s.listing_, s.listing_needed_,
+                  s.next_listing_, s.connected_, s.facts_, s.has_facts_, s.changed_during_listing_,
+                  s.defined_, s.matched_, s.changed_);
 
  private:
   struct PendingQuery {
@@ -99,10 +91,7 @@ class DomainCache {
     bool repeat = false;           // the domain changed after the query was sent
     std::optional<Instant> retry;  // if set, no query is in flight and the next one is due then
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.id, s.generation, s.repeat, s.retry);
-    }
+    CLUSTERD_FIELDS(s.id, s.generation, s.repeat, s.retry);
   };
 
   void send_query(StepContext& context, const VmId& vm, Generation generation, bool describe);

@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 
@@ -25,10 +26,7 @@ class HookGuards {
   // Returns every VM that may have run on this node since the daemon started, deleted ones too.
   [[nodiscard]] const std::set<VmId>& ever_protected() const { return ever_protected_; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.protected_, s.ever_protected_, s.unexamined_);
-  }
+  CLUSTERD_FIELDS(s.protected_, s.ever_protected_, s.unexamined_);
 
  private:
   std::set<VmId> protected_;  // VMs whose file was found or requested

@@ -9,6 +9,7 @@
 #include <set>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/inventory/hook_guards.h"
 
@@ -19,10 +20,7 @@ class FencedNodeNotifier {
  public:
   void reconcile(StepContext& context);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.notified_at_);
-  }
+  CLUSTERD_FIELDS(s.notified_at_);
 
  private:
   std::map<NodeId, Instant> notified_at_;
@@ -48,37 +46,25 @@ class LocalCleanup {
   void reconcile(StepContext& context);
   [[nodiscard]] bool is_active() const { return phase_ != Phase::inactive; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.phase_, s.vms_);
-  }
+  CLUSTERD_FIELDS(s.phase_, s.vms_);
 
  private:
   struct Scheduled {
     Instant at;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.at);
-    }
+    CLUSTERD_FIELDS(s.at);
   };
 
   struct Querying {
     std::uint64_t id = 0;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.id);
-    }
+    CLUSTERD_FIELDS(s.id);
   };
 
   struct Destroying {
     OpId op;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.op);
-    }
+    CLUSTERD_FIELDS(s.op);
   };
 
   using Absent = std::monostate;

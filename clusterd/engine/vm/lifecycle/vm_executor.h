@@ -11,6 +11,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
 #include "clusterd/engine/vm/health/health_monitor.h"
@@ -41,11 +42,8 @@ struct LocalVmOperation {
   std::optional<ObservedDevices> final_devices;  // set if the result is that the domain is absent
   bool awaits_guest = false;  // a stop that may be waiting for the guest to shut down
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vm, s.kind, s.phase, s.result, s.query, s.next_query, s.query_delay, s.cancel_at,
-      s.cancel_reason, s.final_devices, s.awaits_guest);
-  }
+  CLUSTERD_FIELDS(s.vm, s.kind, s.phase, s.result, s.query, s.next_query, s.query_delay,
+                  s.cancel_at, s.cancel_reason, s.final_devices, s.awaits_guest);
 };
 
 class VmOperationHandler {
@@ -105,10 +103,7 @@ class VmExecutor {
   // Ensures that the operation can no longer take effect, and queries its outcome (R23).
   static void revoke_and_query(StepContext& context, const OpId& op, LocalVmOperation& local);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.operations_);
-  }
+  CLUSTERD_FIELDS(s.operations_);
 
  private:
   // Returns nullptr for starts and stops.

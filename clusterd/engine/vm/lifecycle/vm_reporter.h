@@ -4,6 +4,7 @@
 
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/firmware/firmware_tracker.h"
@@ -27,10 +28,7 @@ class VmReporter {
   // The inventory, with which the node begins to accept VMs, is completed only if `may_accept_vms`.
   void reconcile(StepContext& context, bool may_accept_vms = true);
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.dirty_, s.resend_at_, s.devices_, s.changed_, s.unsettled_);
-  }
+  CLUSTERD_FIELDS(s.dirty_, s.resend_at_, s.devices_, s.changed_, s.unsettled_);
 
  private:
   enum class Progress {

@@ -9,6 +9,7 @@
 #include <set>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/state.h"
 
@@ -24,10 +25,7 @@ class DiskUsers {
   // not depend on how many other needs only read the same template.
   [[nodiscard]] std::vector<Digest> conflicts(Digest need, const ResourceResult& result) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.writers_, s.readers_);
-  }
+  CLUSTERD_FIELDS(s.writers_, s.readers_);
 
  private:
   using Index = std::map<Digest, std::set<Digest>>;  // needs, by file or device

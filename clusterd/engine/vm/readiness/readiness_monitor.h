@@ -8,6 +8,7 @@
 #include <string>
 #include <variant>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/kernel/vm_scope.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
@@ -36,12 +37,9 @@ class ReadinessMonitor {
   // (ResourceResult::file_system). Takes O(needs).
   [[nodiscard]] std::set<VmId> vms_on(const std::set<std::uint64_t>& file_systems) const;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_, s.unreported_,
-      s.resend_at_, s.requested_, s.first_results_due_, s.has_first_results_, s.blocked_,
-      s.deferred_, s.defer_until_, s.disk_users_);
-  }
+  CLUSTERD_FIELDS(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_,
+                  s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
+                  s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -56,11 +54,8 @@ class ReadinessMonitor {
     bool waiting = false;  // for a node
     bool huge_pages = false;
 
-    template <class Self, class F>
-    static void fields(Self& s, F&& f) {
-      f(s.needs, s.shareable, s.version, s.recorder, s.failed_starts, s.held, s.active, s.waiting,
-        s.huge_pages);
-    }
+    CLUSTERD_FIELDS(s.needs, s.shareable, s.version, s.recorder, s.failed_starts, s.held, s.active,
+                    s.waiting, s.huge_pages);
   };
 
   void follow_changes(StepContext& context);

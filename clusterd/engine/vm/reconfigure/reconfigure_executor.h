@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 
@@ -23,10 +24,7 @@ class ReconfigureExecutor {
     return kind == VmOpKind::migrate && begun_.contains(vm);
   }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.begun_);
-  }
+  CLUSTERD_FIELDS(s.begun_);
 
  private:
   void begin(StepContext& context, const VmId& id, const VmState& vm);

@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/resources/holders.h"
 
@@ -27,11 +28,8 @@ struct LocalResource {
   Instant next_stop;
   Instant next_monitor;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.declaration, s.state, s.claim, s.problem, s.running, s.untouched, s.stops_failed,
-      s.next_stop, s.next_monitor);
-  }
+  CLUSTERD_FIELDS(s.declaration, s.state, s.claim, s.problem, s.running, s.untouched,
+                  s.stops_failed, s.next_stop, s.next_monitor);
 };
 
 class ResourceManager {
@@ -42,10 +40,7 @@ class ResourceManager {
   // Returns whether the last round found a resource that is being stopped or is about to be.
   [[nodiscard]] bool is_releasing() const { return releasing_; }
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.resources_, s.releasing_, s.idle_at_, s.idle_until_);
-  }
+  CLUSTERD_FIELDS(s.resources_, s.releasing_, s.idle_at_, s.idle_until_);
 
  private:
   class Round;

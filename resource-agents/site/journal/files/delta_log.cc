@@ -12,6 +12,7 @@
 #include <set>
 #include <utility>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/frames.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/trusted_path.h"
@@ -31,10 +32,7 @@ struct UploadNote {
   std::uint64_t length = 0;  // with `unpacked`, as in PointRecord
   std::uint64_t unpacked = 0;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.upload, s.length, s.unpacked);
-  }
+  CLUSTERD_FIELDS(s.upload, s.length, s.unpacked);
 };
 
 // The checksum covers `number`, so a file is valid only under its own name.

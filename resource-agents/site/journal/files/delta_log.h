@@ -20,6 +20,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
@@ -42,11 +43,8 @@ struct PointRecord {
   std::uint64_t unpacked = 0;  // the bytes of memory that the changes of the delta need
   bool is_shared = false;      // `time` names an instant of the plan, whose content this is (V9)
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length, s.check,
-      s.received, s.unpacked, s.is_shared);
-  }
+  CLUSTERD_FIELDS(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length,
+                  s.check, s.received, s.unpacked, s.is_shared);
 };
 
 // A disk that belongs to the replica, and may therefore be overwritten.
@@ -55,10 +53,7 @@ struct DiskClaim {
   std::string format;
   std::string definition{};  // domain XML with only this disk; opens it when it is not declared
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.location, s.format, s.definition);
-  }
+  CLUSTERD_FIELDS(s.location, s.format, s.definition);
   friend bool operator==(const DiskClaim& one, const DiskClaim& other) {
     return one.location == other.location && one.format == other.format;
   }
@@ -69,10 +64,7 @@ struct Rewind {
   DiskSizes from;
   std::vector<DeltaFile> deltas;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.from, s.deltas);
-  }
+  CLUSTERD_FIELDS(s.from, s.deltas);
 };
 
 struct ReplicaRecord {
@@ -95,11 +87,9 @@ struct ReplicaRecord {
   std::optional<Rewind> reversal{};
   std::optional<Rewind> rewind{};  // must be completed before anything else uses the disks
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.firmware, s.awaits_seed, s.damaged,
-      s.activated, s.outdated, s.spare, s.oldest, s.reversal, s.rewind);
-  }
+  CLUSTERD_FIELDS(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.firmware,
+                  s.awaits_seed, s.damaged, s.activated, s.outdated, s.spare, s.oldest, s.reversal,
+                  s.rewind);
 };
 
 struct JournalContent {
@@ -140,10 +130,7 @@ struct Upload {
   std::string resume;
   DiskSizes base_disks;
 
-  template <class Self, class F>
-  static void fields(Self& s, F&& f) {
-    f(s.manifest, s.next_part, s.resume, s.base_disks);
-  }
+  CLUSTERD_FIELDS(s.manifest, s.next_part, s.resume, s.base_disks);
 };
 
 struct FreeSpace {
