@@ -38,6 +38,7 @@
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/flat_map.h"
 #include "clusterd/base/journal.h"
+#include "clusterd/base/large_variant.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/base/shared_map.h"
 #include "clusterd/base/strong_id.h"
@@ -85,6 +86,8 @@ template <class T>
 struct is_variant : std::false_type {};
 template <class... Ts>
 struct is_variant<std::variant<Ts...>> : std::true_type {};
+template <class Types>
+struct is_variant<LargeVariant<Types>> : std::true_type {};
 
 // Each encoded enum needs an enum_last() overload, so that decoding can check its range.
 template <class T>

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_variant.h"
 #include "clusterd/model/event.h"
 
 namespace clusterd {
@@ -33,19 +34,23 @@ struct LogLine {
   CLUSTERD_FIELDS(s.notice);
 };
 
-using Effect =
-    std::variant<Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot,
-                 Protect, DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains,
-                 DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
-                 UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
-                 FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
-                 ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
-                 CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices, RunBackupJob,
-                 CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups, ConfigureSiteLink,
-                 PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest, RunSiteTest,
-                 EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
-                 CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
-                 DispatchReconfiguration, WatchMirror, RunMirrorAction>;
+struct EffectTypes {
+  using Variant =
+      std::variant<Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot,
+                   Protect, DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains,
+                   DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
+                   UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
+                   FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
+                   ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
+                   CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices,
+                   RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
+                   ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask,
+                   RunInGuest, RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead,
+                   RemoveBitmaps, CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
+                   DispatchReconfiguration, WatchMirror, RunMirrorAction>;
+};
+using Effect = LargeVariant<EffectTypes>;
+extern template class LargeVariant<EffectTypes>;
 using Effects = std::vector<Effect>;
 
 }  // namespace clusterd

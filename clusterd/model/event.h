@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_variant.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/cluster/store.h"
 #include "clusterd/model/message.h"
@@ -56,17 +57,23 @@ struct StopRequested {
   CLUSTERD_FIELDS();
 };
 
-using Event = std::variant<
-    ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced, SnapshotArrived,
-    DomainChanged, DomainQueried, DomainsListed, VmOperationEnded, HypervisorConnection,
-    PowerOperationEnded, FenceTestEnded, ClientRequest, ClientGone, StopRequested, MessageRejected,
-    PeersSilent, GuestChecked, GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed,
-    StorageObserved, CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
-    FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased, BackupJobProgressed,
-    DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp, SiteContacted, SiteUnreachable,
-    ReplicationConfigured, ReplicationObserved, ReplicationTaskEnded, OffersReceived,
-    GuestCommandEnded, SiteTestProgressed, SnapshotProgressed, LoadSampled, WallClockRead,
-    CertificatesRead, StoppedVmRead, FaultsObserved, RepositoryChecked, SiteCertificateCreated,
-    GuestAddressesChanged, ReconfigurationEnded, MirrorObserved, InputsPending, GroupStalled>;
+struct EventTypes {
+  using Variant =
+      std::variant<ViewChanged, QuorumChanged, Delivered, InputsDrained, StoreSynced,
+                   SnapshotArrived, DomainChanged, DomainQueried, DomainsListed, VmOperationEnded,
+                   HypervisorConnection, PowerOperationEnded, FenceTestEnded, ClientRequest,
+                   ClientGone, StopRequested, MessageRejected, PeersSilent, GuestChecked,
+                   GuestRepaired, GuestRebooted, WatchdogChanged, GuestResumed, StorageObserved,
+                   CopyProgress, ResourceAgentEnded, FirmwareCaptured, FirmwareChanged,
+                   FirmwareKeysChanged, ResourcesChecked, ReportDisks, LocksReleased,
+                   BackupJobProgressed, DisksRead, GuestThawed, BackupJobEnded, BackupsCleanedUp,
+                   SiteContacted, SiteUnreachable, ReplicationConfigured, ReplicationObserved,
+                   ReplicationTaskEnded, OffersReceived, GuestCommandEnded, SiteTestProgressed,
+                   SnapshotProgressed, LoadSampled, WallClockRead, CertificatesRead, StoppedVmRead,
+                   FaultsObserved, RepositoryChecked, SiteCertificateCreated, GuestAddressesChanged,
+                   ReconfigurationEnded, MirrorObserved, InputsPending, GroupStalled>;
+};
+using Event = LargeVariant<EventTypes>;
+extern template class LargeVariant<EventTypes>;
 
 }  // namespace clusterd

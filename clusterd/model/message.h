@@ -9,6 +9,7 @@
 #include <variant>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_variant.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/cluster/condition.h"
@@ -38,20 +39,24 @@
 namespace clusterd {
 
 // The index of an alternative is its tag on the wire and on disk, so append new types at the end.
-using Body = std::variant<
-    Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
-    InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
-    ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
-    ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
-    WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
-    ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
-    StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
-    ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
-    AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
-    SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
-    GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
-    ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
-    ReconfigurationEnded, ReportMirror, MirrorCommandEntry>;
+struct BodyTypes {
+  using Variant = std::variant<
+      Hello, Ack, Snapshot, InstallView, Leave, SnapshotBarrier, Synced, Demote, Tick, ReportVm,
+      InventoryDone, StartVm, StopVm, OperatePower, VmOperationResult, PowerOperationResult,
+      ChangeConfiguration, VmCommandEntry, NodeCommandEntry, AcceptState, CommitView,
+      ClusterCommandEntry, FoundOff, NotifyFenced, MigrateVm, AdmitVm, Ping, ReportWatchdog,
+      WatchdogExpired, ReportStorage, CopyProgress, ReportResource, ReportFirmware, ReportReadiness,
+      ReportDisks, LocksReleased, ReportDevices, RestoreCommandEntry, BackupCommandEntry,
+      StartBackupJob, ReportBackupJob, EndBackupJob, ReportThawed, ShareReplication,
+      ReportSiteContact, ReportSiteSilent, ChangeReceivingNode, ReportPoints, ReportSiteTask,
+      AdvancePlan, SiteCommandEntry, ApplyOffer, ReportOfferStatus, ReportAfterStart, PairSiteEntry,
+      SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
+      GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
+      ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
+      ReconfigurationEnded, ReportMirror, MirrorCommandEntry>;
+};
+using Body = LargeVariant<BodyTypes>;
+extern template class LargeVariant<BodyTypes>;
 
 struct Message {
   Epoch epoch;              // the sender's active epoch; an entry of another epoch is ignored (R4)

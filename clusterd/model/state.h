@@ -15,6 +15,7 @@
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/journal.h"
+#include "clusterd/base/large_struct.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/cluster/condition.h"
@@ -83,7 +84,7 @@ struct NodeState {
                   s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
                   s.external_faults, s.daemon_died);
-  friend bool operator==(const NodeState&, const NodeState&) = default;
+  CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
 struct ClusterState {
@@ -133,7 +134,7 @@ struct ClusterState {
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors);
-  friend bool operator==(const ClusterState&, const ClusterState&) = default;
+  CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 
 // A node that leaves this often within this time without a clean shutdown is quarantined.

@@ -81,7 +81,9 @@ struct LoggedCluster : ClusterBuilder {
   // Adds a node that is declared and in corosync.conf, but whose daemon has never joined.
   void never_joined(const std::string& name) {
     state().view.members.erase(node(name).node_id(name));
-    node_state(name) = NodeState{name};
+    NodeState& record = node_state(name);
+    record = NodeState();
+    record.name = name;
   }
 
   NodeCommandEntry forced(NodeCommandKind kind, const std::string& name) {

@@ -121,7 +121,8 @@ std::optional<std::string> image_lookup_error(const Options& options, const std:
 std::vector<Finding> check_new_images(const Options& options, const Declarations& applied,
                                       Json& consequences) {
   std::vector<Finding> warnings;
-  const Configuration with_mirrors{.mirrors = applied.mirrors};
+  Configuration with_mirrors;
+  with_mirrors.mirrors = applied.mirrors;
   for (Json& step : consequences) {
     const auto text_at = [&](const std::string& path) {
       return step.value(Json::json_pointer("/reason" + path), std::string());

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_variant.h"
 #include "clusterd/base/notice.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/credential.h"
@@ -244,13 +245,18 @@ struct OpenConsole {
   CLUSTERD_FIELDS(s.vm);
 };
 
-using ControlRequest =
-    std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
-                 ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
-                 ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration, ExportDomain,
-                 RestoreRequest, BackupCommand, CancelBackup, SiteCommand, CheckPlan, PairSite,
-                 SiteTestRequest, GetTasks, CancelTask, CredentialCommand, GetCredentials, GetAudit,
-                 ReportAction, GetConfigurationHistory, OpenConsole, MirrorCommand>;
+struct ControlRequestTypes {
+  using Variant =
+      std::variant<GetStatus, GetConfiguration, ExplainVm, GetHistory, GetFailovers, InitCluster,
+                   ApplyConfiguration, VmCommand, NodeCommand, RecoverCluster, TestFencing, WhatIf,
+                   ClusterCommand, DescribeDomain, GetDiagnostics, ExportConfiguration,
+                   ExportDomain, RestoreRequest, BackupCommand, CancelBackup, SiteCommand,
+                   CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
+                   GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
+                   MirrorCommand>;
+};
+using ControlRequest = LargeVariant<ControlRequestTypes>;
+extern template class LargeVariant<ControlRequestTypes>;
 
 // Returns the log entry for a request, without its Decision (see engine/admin/commands/proposal.h).
 [[nodiscard]] inline ChangeConfiguration change_of(const ApplyConfiguration& apply) {

@@ -14,6 +14,7 @@
 #include "clusterd/base/compressed_text.h"
 #include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_struct.h"
 #include "clusterd/base/shared_map.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/backup.h"
@@ -562,7 +563,7 @@ struct Declarations {
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
                 Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
-  friend bool operator==(const Declarations&, const Declarations&) = default;
+  CLUSTERD_LARGE_STRUCT(Declarations);
 };
 
 struct KnownRelations;
@@ -593,7 +594,7 @@ struct Configuration {
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
                 Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
-  friend bool operator==(const Configuration&, const Configuration&) = default;
+  CLUSTERD_LARGE_STRUCT(Configuration);
 };
 
 }  // namespace clusterd

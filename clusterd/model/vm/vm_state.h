@@ -7,6 +7,7 @@
 #include <string>
 
 #include "clusterd/base/fields.h"
+#include "clusterd/base/large_struct.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/data/site_state.h"
@@ -73,7 +74,7 @@ struct VmState {
                   s.eligible_since, s.last_host, s.failover, s.failures, s.stops_failed,
                   s.next_stop, s.migration, s.restraints, s.definition, s.stale_target, s.hold,
                   s.firmware, s.readiness, s.disks, s.live);
-  friend bool operator==(const VmState&, const VmState&) = default;
+  CLUSTERD_LARGE_STRUCT(VmState);
 };
 
 // Returns the state that an operator commanded, or else the declared state. A tombstone is
