@@ -1,4 +1,5 @@
 #include "clusterd/engine/whatif/forecast.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 
 #include <algorithm>
 #include <map>
@@ -19,9 +20,7 @@
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/disks.h"
@@ -154,9 +153,9 @@ class Projection {
     const auto* waits = std::get_if<Waits>(&placement.result);
     if (waits == nullptr) return std::nullopt;
     const VmState& vm = state_.vms.at(placement.vm);
-    const auto holder = node_keeping_resources(state_, vm);
+    const auto holder = vm_storage().keeping_node(state_, vm);
     if (!holder || *holder == waits->node) return std::nullopt;
-    return resource_blocker(state_, vm.definition.resources, waits->node);
+    return vm_storage().held_elsewhere(state_, vm, waits->node, VmRun::current);
   }
 
   [[nodiscard]] bool is_stranded(const VmId& id) const {
@@ -284,7 +283,8 @@ class Projection {
       const auto vms = synced_member(state_, node) != nullptr ? unplanned_vms(state_, node, planned)
                                                               : unconfirmed_vms(state_, node);
       result.drain_problems.insert(result.drain_problems.end(), vms.begin(), vms.end());
-      for (Notice& vm : vms_needing_copies(state_, node)) {
+      RemainingStorage storage = vm_storage().remaining_on(state_, node);
+      for (Notice& vm : storage.needed) {
         result.drain_problems.push_back(std::move(vm));
       }
     }
@@ -348,20 +348,6 @@ class Projection {
     return true;
   }
 
-  // After a failure of its own disk, a guest runs on the copy of another node.
-  [[nodiscard]] std::optional<Notice> lost_mirror(const VmState& vm) const {
-    for (const std::string& name : mirrors_of(state_, vm)) {
-      const Mirror* mirror = find_mirror(state_, name);
-      if (mirror == nullptr || mirror->phase == MirrorPhase::undecided) continue;
-      const bool is_lost = std::ranges::all_of(mirror->copies, [&](const auto& copy) {
-        return !is_current(*mirror, copy.first) || unconfirmed_.contains(copy.first) ||
-               last_observation(state_, *mirror, copy.first) == nullptr;
-      });
-      if (is_lost) return notice::forecast_mirror_lost(name);
-    }
-    return std::nullopt;
-  }
-
   void collect_unplaced(Forecast& result) {
     const Relations relations = relations_of(state_);
     for (Placement& placement : plan_.placements) {
@@ -374,7 +360,8 @@ class Projection {
     // The planner omits a VM whose disks block its start (R31).
     for (const auto& [id, vm] : state_.vms) {
       if (!should_run(vm) || is_stranded(id)) continue;
-      auto unsafe = vm.holders.empty() ? disk_blocker(state_, id, vm) : lost_mirror(vm);
+      auto unsafe = vm.holders.empty() ? disk_blocker(state_, id, vm)
+                                       : vm_storage().loss(state_, vm, unconfirmed_);
       if (!unsafe) continue;
       const bool guaranteed = !is_preemptible(state_, relations, id);
       if (guaranteed) result.feasible = false;

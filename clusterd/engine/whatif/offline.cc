@@ -1,4 +1,5 @@
 #include "clusterd/engine/whatif/offline.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 
 #include <algorithm>
 
@@ -308,7 +309,7 @@ class Offline {
   // A copy counts as usable unless the saved status shows that it is not.
   void add_mirrors() {
     if (std::ranges::count(out_.findings, Severity::error, &Finding::severity) != 0) return;
-    assume_healthy_mirrors(out_.state);
+    vm_storage().assume_healthy(out_.state);
     if (saved_ == nullptr) return;
     for (const MirrorReport& saved : saved_->mirrors) {
       const auto mirror = out_.state.mirrors.find(saved.name);

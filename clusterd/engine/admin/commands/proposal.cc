@@ -15,7 +15,8 @@
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/mirrors/assumed_mirrors.h"
+#include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -48,7 +49,7 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     change(after);
     for (const auto& [id, vm] : after.vms.in(VmSet::awaiting)) after.vms.at(id).awaiting.clear();
     project_instant_restores(after);
-    assume_healthy_mirrors(after);
+    vm_storage().assume_healthy(after);
     after.settle();
     // The reserve ignores a VM that waits for room, although that VM will use capacity.
     const auto with_room = after_making_room(after, now);
@@ -56,7 +57,7 @@ std::optional<AdmissionDenial> check_reserve(const ClusterState& before, Cluster
     if (!projects && !with_room) return check_admission(before, after, now);
     ClusterState admitted = before;
     project_instant_restores(admitted);
-    assume_healthy_mirrors(admitted);
+    vm_storage().assume_healthy(admitted);
     if (!with_room) return check_admission(admitted, after, now);
     admitted.settle();
     const auto admitted_with_room = after_making_room(admitted, now);

@@ -13,7 +13,7 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/requests.h"
@@ -197,7 +197,7 @@ WaitOutcome shutdown_outcome(const ClusterState& state) {
     unmanaged.push_back(
         notice::reply_domain_on_node(found.domain.name, node_name(state, found.node)));
   }
-  const PendingReleases releases = pending_releases(state, std::nullopt);
+  const RemainingStorage releases = vm_storage().remaining_on(state, std::nullopt);
   if (stopping.empty() && releases.failure) return failure_reply(*releases.failure);
   if (stopping.empty()) stopping = releases.stopping;
   if (stopping.empty()) {

@@ -19,9 +19,8 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
@@ -188,13 +187,8 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
   const Notice cause = operation_cause(state, vm, operation);
   switch (operation.kind) {
     case VmOpKind::start: {
-      if (const auto role = promotion_blocker(state, vm, operation.executor.node)) {
-        return {VmStatus::starting, join_reasons(cause, *role)};
-      }
-      const Activation activation = activation_of(state, vm, operation.executor.node);
-      if (activation.phase != Activation::Phase::pending) return {VmStatus::starting, cause};
-      return {VmStatus::starting,
-              join_reasons(cause, notice::resource_starting(activation.resource))};
+      const auto pending = vm_storage().progress(state, vm, operation.executor.node).pending;
+      return {VmStatus::starting, pending ? join_reasons(cause, *pending) : cause};
     }
     case VmOpKind::stop:
       return {VmStatus::stopping, cause};

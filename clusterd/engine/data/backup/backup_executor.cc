@@ -9,8 +9,9 @@
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/data/capture_plan.h"
+#include "clusterd/notices/restore.h"
 
 namespace clusterd {
 namespace {
@@ -145,12 +146,18 @@ void BackupExecutor::try_begin_restore(StepContext& context, const OpId& id, con
   if (auto* reason = std::get_if<Notice>(&dispatch)) {
     return decline(context, id, job, BackupError::other, std::move(*reason));
   }
-  // The primary role follows the holder, which this node has become with the restore (M5).
+  // The storage follows the holder, which this node has become with the restore (M5, R35).
   const VmState& vm = context.state().vms.at(*job.task.vm);
-  if (auto closed = mirror_access_blocker(context.state(), vm, context.self().node)) {
-    const ClusterTime limit = job.run->since + kPromotionTimeout;
-    if (context.cluster_now() < limit) return context.wake_at(limit);
-    return decline(context, id, job, BackupError::other, std::move(*closed));
+  auto [pending, limit, failure] = vm_storage().progress(context.state(), vm, context.self().node);
+  if (failure) {
+    return decline(context, id, job, BackupError::other,
+                   notice::restore_resource_failed(failure->resource, failure->problem));
+  }
+  if (pending) {
+    if (!limit) return;
+    const ClusterTime end = job.run->since + *limit;
+    if (context.cluster_now() < end) return context.wake_at(end);
+    return decline(context, id, job, BackupError::other, std::move(*pending));
   }
   if (!context.begin_once(job.run->intent)) {
     return decline(context, id, job, BackupError::interrupted);

@@ -16,7 +16,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -201,7 +201,7 @@ class BackupPlanner {
   // disks. Only the primary can read a mirror, whatever the placement rules are.
   bool can_read(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
     const bool is_allowed =
-        !mirrors_of(state_, vm).empty() ||
+        vm_storage().limits_nodes(state_, vm) ||
         !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
                             node_declaration(state_, node), Detail::omit);
     return is_allowed && !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);

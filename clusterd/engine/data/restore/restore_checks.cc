@@ -10,10 +10,9 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/restore.h"
@@ -82,7 +81,7 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
   for (const auto& [host, observed] : vm.holders) {
     if (host != executor) return notice::vm_may_run_elsewhere(vm.name, node_name(state, host.node));
   }
-  if (auto blocker = resource_blocker(state, vm.definition.resources, executor.node)) {
+  if (auto blocker = vm_storage().held_elsewhere(state, vm, executor.node, VmRun::current)) {
     return blocker;
   }
   if (!vm.holders.empty()) return std::nullopt;
@@ -157,7 +156,7 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
     return std::tuple(restore.overlay_node != node,
                       state.backups.is_unusable(restore.order.repository, node),
                       check_constraints(state, id, node, now).has_value(), readiness_on(vm, node),
-                      mirror_access_blocker(state, vm, node).has_value(), !ran_here,
+                      vm_storage().closed_on(state, vm, node).has_value(), !ran_here,
                       capacity_of(state, node).memory_used);
   };
   std::optional<NodeBoot> best;

@@ -10,8 +10,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
-#include "clusterd/engine/vm/resources/apply_resources.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
 
@@ -61,7 +60,7 @@ void begin_restore(ApplyContext& entry, const VmId& id, const NodeBoot& executor
   vm.holders.try_emplace(executor);
   vm.disks.changed_blocks.clear();
   vm.definition.disks.insert(disks.begin(), disks.end());
-  claim_resources(state, vm, executor.node);
+  vm_storage().claim(state, vm, executor.node);
   // The time that a job takes depends on the size of the disks, so this operation has no deadline.
   vm.operation = new_operation(entry, VmOpKind::restore, executor, Cause::desired, Duration(0));
   // The writer and the partial disks must be known even after all other nodes crash.
@@ -76,13 +75,8 @@ RestoreDispatch restore_dispatch(const ClusterState& state, const VmId& id) {
   if (view_blocker(state)) return std::monostate{};
   if (vm.holders.size() != 1) return notice::start_found_other_holder();
   if (auto problem = check_order(state, id, restore.order)) return std::move(*problem);
-  if (auto blocker = resource_blocker(state, vm.definition.resources, node)) {
-    return std::move(*blocker);
-  }
-  const Activation activation = activation_of(state, vm, node);
-  if (activation.phase == Activation::Phase::pending) return std::monostate{};
-  if (activation.phase == Activation::Phase::failed) {
-    return notice::restore_resource_failed(activation.resource, activation.problem);
+  if (auto held = vm_storage().held_elsewhere(state, vm, node, VmRun::current)) {
+    return std::move(*held);
   }
   return RestoreTask{.order = restore.order,
                      .firmware = vm.firmware.files,

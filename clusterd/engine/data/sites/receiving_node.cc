@@ -9,9 +9,9 @@
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/disk_access.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/standby_rules.h"
@@ -129,7 +129,7 @@ std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState
     if (auto alias = alias_write_blocker(state, vm->second)) return alias;
     if (plan.receiving_node) {
       const NodeId node = plan.receiving_node->node;
-      if (const auto closed = mirror_access_blocker(state, vm->second, node)) {
+      if (const auto closed = vm_storage().closed_on(state, vm->second, node)) {
         return notice::replica_out_of_reach(vm->second.name, node_name(state, node), *closed);
       }
     }

@@ -14,7 +14,7 @@
 #include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/reserve.h"
 
 namespace clusterd {
@@ -244,7 +244,7 @@ class Balancer {
            rule_exclusion(*rules, migration.to, to, node_declaration(state_, migration.to),
                           Detail::omit) ||
            storage_exclusion(state_, *rules, migration.to, Detail::omit) ||
-           mirror_migration_blocker(state_, vm, migration.to) ||
+           vm_storage().unshared_with(state_, vm, migration.to) ||
            relation_exclusion(state_, input.relations.of(migration.vm), input.assignments,
                               migration.vm, migration.to, Detail::omit) ||
            room_exclusion(migration.to, input.capacity.of(migration.to), need, Detail::omit);

@@ -13,9 +13,7 @@
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/apply_resources.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/room.h"
@@ -54,8 +52,7 @@ std::optional<Notice> check_migration(const ApplyContext& entry, const MigrateVm
     }
     if (!member->inventory_done) return notice::inventory_incomplete(node_name(state, host.node));
   }
-  if (auto blocker = resource_blocker(state, vm.definition.resources, body.to.node)) return blocker;
-  if (auto blocker = mirror_migration_blocker(state, vm, body.to.node)) return blocker;
+  if (auto blocker = vm_storage().migration_guard(state, vm, body.to.node)) return blocker;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
   const auto violated = check_destination(state, body.vm, body.to.node, state.time, body.cause);
   return violated ? std::optional(describe(state, *violated)) : std::nullopt;
@@ -230,11 +227,11 @@ std::optional<Notice> on(ApplyContext& entry, const MigrateVm& body) {
   VmState& vm = state.vms.at(body.vm);
   vm.generation = vm.generation.next();
   vm.holders[body.to] = ObservedState{};
-  claim_resources(state, vm, body.to.node);
+  vm_storage().claim(state, vm, body.to.node);
   ignore_departures_from(state, body.vm, vm, body.to.node);
   vm.operation = new_operation(
       entry, VmOpKind::migrate, body.from, body.cause,
-      activation_timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
+      vm_storage().timeout(state, vm) + migration_timeout(state, vm) + start_timeout(state, vm));
   vm.operation->migration = MigrationOperation{body.to};
   open_task(state, TaskKind::migration, vm.name, body.vm);
   const bool balances = body.cause == Cause::balance;

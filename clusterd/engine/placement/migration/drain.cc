@@ -6,10 +6,8 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
-#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/tasks.h"
@@ -49,18 +47,6 @@ Notice describe_drain(const ClusterState& state, const Task& task, ClusterTime n
   auto outcome = drain_outcome(state, *task.status->node, now);
   if (auto* progress = std::get_if<Notice>(&outcome)) return std::move(*progress);
   return std::get<ControlReply>(outcome).notices.front();
-}
-
-// Returns whether a mirror of the VM is being resynchronized, which will give the VM a target.
-bool awaits_second_copy(const ClusterState& state, const VmState& vm) {
-  return std::ranges::any_of(mirrors_of(state, vm), [&](const std::string& name) {
-    const Mirror* mirror = find_mirror(state, name);
-    return mirror != nullptr && std::ranges::any_of(mirror->copies, [&](const auto& copy) {
-             const CopyObservation* seen = last_observation(state, *mirror, copy.first);
-             return copy.second.state == CopyState::stale && seen != nullptr &&
-                    seen->facts.is_connected() && seen->facts.disk != MirrorDisk::diskless;
-           });
-  });
 }
 
 }  // namespace
@@ -116,18 +102,6 @@ std::vector<Notice> unconfirmed_vms(const ClusterState& state, NodeId node) {
   return vms;
 }
 
-std::vector<Notice> vms_needing_copies(const ClusterState& state, NodeId node) {
-  std::vector<Notice> vms;
-  for (const auto& [name, mirror] : state.mirrors) {
-    if (!mirror.vm || !state.vms.contains(*mirror.vm) || !is_current(mirror, node)) continue;
-    const VmState& vm = state.vms.at(*mirror.vm);
-    const auto host = active_on(vm);
-    if (!host || host->node == node || is_usable(state, mirror, host->node)) continue;
-    vms.push_back(notice::drain_mirror_needed(vm.name, name, node_name(state, node)));
-  }
-  return vms;
-}
-
 std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, NodeId node,
                                                  ClusterTime now) {
   const std::string name = node_name(state, node);
@@ -159,7 +133,7 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     planned.insert(relocation.vm);
     const std::string& vm = state.vms.at(relocation.vm).name;
     const auto* none = std::get_if<NoCandidate>(&relocation.result);
-    if (none != nullptr && !awaits_second_copy(state, state.vms.at(relocation.vm))) {
+    if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm))) {
       blocked = blocked || !none->excluded.empty();
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
     } else {
@@ -173,10 +147,10 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     blocked = true;
     remaining.push_back(std::move(vm));
   }
-  const PendingReleases releases = pending_releases(state, node);
-  if (releases.failure) return drain_reply(false, *releases.failure);
+  const RemainingStorage storage = vm_storage().remaining_on(state, node);
+  if (storage.failure) return drain_reply(false, *storage.failure);
   // Resources stop when the last VM has left, so they matter only if no VM remains.
-  if (leaving.empty() && remaining.empty()) leaving = releases.stopping;
+  if (leaving.empty() && remaining.empty()) leaving = storage.stopping;
   if (!leaving.empty()) {
     if (auto disarmed = disarm_notice(state)) return drain_reply(false, std::move(*disarmed));
     const Notice progress = notice::progress_drain(name, leaving);
@@ -189,9 +163,7 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   if (!work.ending.empty()) return notice::progress_drain_work(name, work.ending);
   remaining.insert(remaining.end(), work.kept.begin(), work.kept.end());
   blocked = blocked || !work.kept.empty();
-  if (const auto needing = vms_needing_copies(state, node); !blocked && !needing.empty()) {
-    return drain_reply(false, needing.front());
-  }
+  if (!blocked && !storage.needed.empty()) return drain_reply(false, storage.needed.front());
   if (remaining.empty()) return drain_reply(true, notice::reply_drain_done(name));
   // The reply is kept in the cluster state. `clusterctl get vms` shows the other VMs.
   constexpr std::size_t kListed = 20;

@@ -42,7 +42,4 @@ struct NodeWork {
 // Returns an entry for each open drain that has its result.
 [[nodiscard]] std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now);
 
-// Describes the VMs that run on another node, but whose only usable copy of a mirror is on `node`.
-[[nodiscard]] std::vector<Notice> vms_needing_copies(const ClusterState& state, NodeId node);
-
 }  // namespace clusterd

@@ -3,8 +3,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/disks/change_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/resources.h"
 
@@ -29,12 +28,7 @@ std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm
     return notice::migration_abort_target_not_synced(node_name(state, target));
   }
   if (node.facts.no_quorum) return notice::migration_abort_quorum_lost(node_name(state, target));
-  const Activation activation = activation_of(state, vm, target);
-  if (activation.phase == Activation::Phase::failed) {
-    return notice::resource_not_started(activation.resource, node_name(state, target),
-                                        activation.problem);
-  }
-  return mirror_migration_blocker(state, vm, target);
+  return vm_storage().migration_failure(state, vm, target);
 }
 
 // Repeats the request every second, because libvirt may not have begun the migration yet.
@@ -73,7 +67,7 @@ void resume_or_destroy_copy(StepContext& context, const VmId& vm, const VmOperat
   const ClusterState& state = context.state();
   const VmState& arrived = state.vms.at(vm);
   if (kind == VmOpKind::migrate_finish && context.cluster_now() <= operation.deadline &&
-      is_primary_of_all(state, arrived, context.self().node)) {
+      vm_storage().may_resume_on(state, arrived, context.self().node)) {
     context.emit(FinishMigration{operation.id, vm, start_timeout(state, arrived),
                                  arrived.disks.changed_blocks});
   } else {
@@ -154,7 +148,7 @@ void MigrationHandler::begin_copy(StepContext& context, const VmId& id, const Vm
   const NodeId target = operation.migration->target.node;
   std::optional<Notice> blocker = copy_blocker(context, vm);
   if (!blocker && !operation.migration->admitted) {
-    const ClusterTime limit = operation.since + kAdmissionTimeout + activation_timeout(state, vm);
+    const ClusterTime limit = operation.since + kAdmissionTimeout + vm_storage().timeout(state, vm);
     if (context.cluster_now() < limit) return context.wake_at(limit);
     blocker = notice::migration_abort_not_admitted(node_name(state, target));
   }
@@ -181,13 +175,11 @@ void MigrationHandler::admit(StepContext& context, const VmId& id, const VmOpera
   if (operation.migration->admitted || view_blocker(context.state())) return;
   // A ResumeGuest from the VM's earlier run on this node must not reach the incoming copy.
   if (health_.is_resuming(id)) return;
-  const Activation activation =
-      activation_of(context.state(), context.state().vms.at(id), context.self().node);
-  if (activation.phase != Activation::Phase::done) return;
-  if (promotion_blocker(context.state(), context.state().vms.at(id), context.self().node)) return;
+  const VmState& vm = context.state().vms.at(id);
+  if (!vm_storage().progress(context.state(), vm, context.self().node).is_ready()) return;
   if (!executor_.has_begun(operation.id)) {
     executor_.begin(context, id, operation);
-    const FirmwareFiles& firmware = context.state().vms.at(id).firmware.files;
+    const FirmwareFiles& firmware = vm.firmware.files;
     context.emit(AdmitMigration{operation.id, id, without_content(firmware)});
   }
   context.propose(AdmitVm{operation.id, id});

@@ -6,7 +6,7 @@
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/placement/protection/failure_model.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
-#include "clusterd/engine/vm/mirrors/mirror_status.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 
 namespace clusterd {
 
@@ -83,9 +83,9 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
       ++counts[Exposure::alone];
     } else if (const auto found = exposed.find(host->node); found != exposed.end()) {
       ++counts[found->second];
-    } else if (const MirrorCondition worst = worst_mirror_condition(state, vm);
-               !has_two_copies(worst)) {
-      ++counts[worst == MirrorCondition::resyncing ? Exposure::resyncing : Exposure::one_copy];
+    } else if (const Redundancy copies = vm_storage().redundancy(state, vm);
+               copies != Redundancy::full) {
+      ++counts[copies == Redundancy::resyncing ? Exposure::resyncing : Exposure::one_copy];
     } else if (const Readiness best = ready_nodes.best(vm); best != Readiness::ready) {
       ++counts[best == Readiness::unknown ? Exposure::unverified : Exposure::not_ready];
     }

@@ -8,8 +8,8 @@
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -57,7 +57,7 @@ std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
   const VmId& vm_id = vm_declaration(state_, vm)->domain.uuid;
   for (const NodeId id : accepting_) {
     if (host_exclusion(vm_id, vm, id, state_.nodes.at(id), Detail::omit)) continue;
-    if (mirror_blocker(state_, vm, id)) continue;
+    if (vm_storage().unusable_on(state_, vm, id)) continue;
     const NodeDeclaration* declaration = node_declaration(state_, id);
     if (rule_exclusion(*rules, id, state_.nodes.at(id), declaration, Detail::omit)) continue;
     nodes.push_back(id);
@@ -66,7 +66,7 @@ std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
 }
 
 Readiness ReadyNodes::best(const VmState& vm) const {
-  bool restricted = vm.readiness.needs != Digest{} || !mirrors_of(state_, vm).empty();
+  bool restricted = vm.readiness.needs != Digest{} || vm_storage().limits_nodes(state_, vm);
   if (const VmDeclaration* declaration = vm_declaration(state_, vm)) {
     const VmId& id = declaration->domain.uuid;
     if (disk_blocker(state_, id, vm)) return Readiness::failed;

@@ -9,7 +9,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/room_model.h"
 #include "clusterd/engine/vm/constraints/violations.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/room.h"
 
 namespace clusterd {
@@ -284,7 +284,7 @@ class RoomPlanner {
       const VmState& vm = state_.vms.at(entry.request.vm);
       if (entry.request.from || !is_served(entry.request, vm)) continue;
       if (direct_node(*entry.result)) {
-        if (!node_keeping_resources(state_, vm)) direct.push_back(&entry);
+        if (!vm_storage().keeping_node(state_, vm)) direct.push_back(&entry);
       } else if (entry.needs_room) {
         (lacks_node(*entry.result) ? starts.unplaced : starts.placed).push_back(&entry);
       }

@@ -10,8 +10,8 @@
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
 
 namespace clusterd {
@@ -220,9 +220,9 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
         if (host_exclusion(id, vm, other, host, Detail::omit)) barred.insert(other);
       }
     }
-    if (!mirrors_of(state, vm).empty()) {
+    if (vm_storage().limits_nodes(state, vm)) {
       for (const auto& [other, host] : state.nodes) {
-        if (mirror_blocker(state, vm, other)) barred.insert(other);
+        if (vm_storage().unusable_on(state, vm, other)) barred.insert(other);
       }
     }
     // No node may start a VM whose disks are unsafe (R31).

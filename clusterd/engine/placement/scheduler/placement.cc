@@ -13,7 +13,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/placement_detail.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -173,7 +173,7 @@ Score score(const PlacementInput& input, const PlacementGroup& group, const Plac
   const PlacementRequest& leader = group.members.front();
   // On any other node, the VM would wait for a resource that is not released (R35).
   if (leader.demand.stay_on == node.id &&
-      node_keeping_resources(input.state, *leader.state) == node.id) {
+      vm_storage().keeping_node(input.state, *leader.state) == node.id) {
     return {};
   }
   const std::uint64_t rank = prefer_rank(leader.rules.placement, node.state->name);
@@ -508,7 +508,7 @@ class Plan {
       const auto victims = preempted_.find(node);
       wait(member, node, WaitKind::preemption, notice::start_waits_for_preemption(),
            victims == preempted_.end() ? std::vector<VmId>{} : victims->second);
-    } else if (auto held = resource_blocker(state_, member.rules.resources, node)) {
+    } else if (auto held = vm_storage().held_elsewhere(state_, *member.state, node, VmRun::next)) {
       wait(member, node, WaitKind::delayed, std::move(*held));
     } else {
       start_or_queue(member, node);

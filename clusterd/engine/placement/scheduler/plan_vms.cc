@@ -9,7 +9,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -166,7 +166,7 @@ std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& i
   StartDemand wanted;
   wanted.vm = id;
   wanted.cause = vm.next_cause;
-  if (const auto holder = node_keeping_resources(state, vm)) {
+  if (const auto holder = vm_storage().keeping_node(state, vm)) {
     wanted.stay_on = holder;
   } else if (vm.migration.requested && vm.migration.requested->to) {
     wanted.stay_on = vm.migration.requested->to;

@@ -12,8 +12,8 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -64,7 +64,7 @@ StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& req
                     notice::excluded_cpu_pool(node_name(input.state, relocation.from.node))};
     } else if (!node.excluded && relocation.live) {
       auto blocker =
-          mirror_migration_blocker(input.state, input.state.vms.at(relocation.vm), node.id);
+          vm_storage().unshared_with(input.state, input.state.vms.at(relocation.vm), node.id);
       if (blocker) node.excluded = Exclusion{node.id, ExclusionKind::not_ready, std::move(blocker)};
     }
   }

@@ -10,8 +10,7 @@
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 
 namespace clusterd {
 namespace {
@@ -163,7 +162,7 @@ std::vector<RoomModel::Index> RoomModel::eligible_bins(const RoomRequest& reques
     // No VM migrates for a start that is expected to fail again.
     if (start_exclusion(state, vm, node.id, input_.now, Detail::omit)) continue;
     if (!request.from && !may_preempt_on(state, vm, node.id, input_.now)) continue;
-    if (request.live && mirror_migration_blocker(state, vm, node.id)) continue;
+    if (request.live && vm_storage().unshared_with(state, vm, node.id)) continue;
     if (request.live &&
         !is_cpu_compatible(*rules, state.nodes.at(*request.from).facts, node.state->facts)) {
       continue;
@@ -186,7 +185,7 @@ std::vector<RoomModel::Index> RoomModel::destinations(Index item) const {
   std::erase_if(bins, [&](Index bin) {
     const PlacementNode& node = input_.nodes[bin];
     return quarantined_until(*node.state, input_.now) || avoids(vm, node.id, input_.now) ||
-           resource_blocker(state, vm.definition.resources, node.id);
+           vm_storage().held_elsewhere(state, vm, node.id, VmRun::current);
   });
   const auto rank = [&](Index bin) {
     const PlacementNode& node = input_.nodes[bin];

@@ -14,8 +14,8 @@
 #include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/firmware/records.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/firmware.h"
@@ -217,7 +217,7 @@ std::optional<Exclusion> storage_exclusion(const ClusterState& state, const Reso
 
 std::optional<Exclusion> mirror_exclusion(const ClusterState& state, const VmState& vm,
                                           NodeId node) {
-  auto blocker = mirror_blocker(state, vm, node);
+  auto blocker = vm_storage().unusable_on(state, vm, node);
   if (!blocker) return std::nullopt;
   return Exclusion{node, ExclusionKind::not_ready, std::move(blocker)};
 }

@@ -4,8 +4,8 @@
 #include <vector>
 
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -27,7 +27,7 @@ std::optional<Exclusion> disk_access_exclusion(const ClusterState& state, const 
   }
   if (access == DiskAccess::own) {
     if (auto unusable = mirror_exclusion(state, vm, node)) return unusable;
-  } else if (auto closed = mirror_access_blocker(state, vm, node)) {
+  } else if (auto closed = vm_storage().closed_on(state, vm, node)) {
     return Exclusion{node, ExclusionKind::not_ready, std::move(closed)};
   }
   const bool needs_proof = access == DiskAccess::copy && !has_current_disks(state, vm, node);

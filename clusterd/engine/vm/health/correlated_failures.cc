@@ -5,9 +5,8 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/health.h"
-#include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
 namespace {
@@ -194,9 +193,8 @@ bool update_correlated_failures(ClusterState& state, const VmId& vm, const NodeB
 HealthBlocker HealthBlockers::of(const VmId& vm, const NodeBoot& host) {
   // A VM is not stopped for a restart if it could not start again (R31).
   if (auto unsafe = disk_blocker(state_, vm, state_.vms.at(vm))) return {std::move(unsafe)};
-  // QEMU cannot exit while DRBD holds its requests.
-  if (has_held_writes(state_, state_.vms.at(vm), host.node)) {
-    return {notice::mirror_writes_held(node_name(state_, host.node))};
+  if (auto held = vm_storage().held_io(state_, state_.vms.at(vm), host.node)) {
+    return {std::move(held)};
   }
   HealthBlocker result;
   if (const auto& failure = state_.nodes.at(host.node).correlated_failure) {

@@ -8,9 +8,7 @@
 #include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/apply_resources.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/notices/vm.h"
 
@@ -37,9 +35,7 @@ std::optional<Notice> check_start(const ApplyContext& entry, const StartVm& body
   }
   if (active_on(vm)) return notice::vm_already_active(vm.name);
   if (auto blocker = disk_blocker(state, body.vm, vm)) return blocker;
-  if (auto blocker = mirror_blocker(state, vm, body.on.node)) return blocker;
-  const auto& resources = resources_of(state.config, *vm_declaration(state, vm));
-  if (auto blocker = resource_blocker(state, resources, body.on.node)) return blocker;
+  if (auto held = vm_storage().start_guard(state, vm, body.on.node, VmRun::next)) return held;
   // Check the hard placement constraints again: the state may have changed since the plan (S4).
   if (const auto violated = check_constraints(state, body.vm, body.on.node, state.time)) {
     return notice::start_violates_constraint(vm.name, node_name(state, body.on.node),
@@ -149,9 +145,9 @@ std::optional<Notice> on(ApplyContext& entry, const StartVm& body) {
   begin_run(state, body.vm, vm);
   vm.disks.run_lineage = vm.disks.lineage;
   vm.definition.resources = resources_of(state.config, declaration);
-  claim_resources(state, vm, body.on.node);
+  vm_storage().claim(state, vm, body.on.node);
   vm.operation = new_operation(entry, VmOpKind::start, body.on, body.cause,
-                               activation_timeout(state, vm) + start_timeout(state, vm) * 2);
+                               vm_storage().timeout(state, vm) + start_timeout(state, vm) * 2);
   // After a failure of the VM itself, or an operator's choice, the node is not a mere substitute.
   const bool placed_freely = body.cause == Cause::desired || body.cause == Cause::preempted;
   if (placed_freely && first_attempt && !vm.migration.requested) {

@@ -9,8 +9,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
-#include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -26,18 +25,11 @@ bool is_own_start(const StepContext& context, const VmOperation& operation) {
          operation.executor_incarnation == context.self().incarnation;
 }
 
-// Returns the progress of the resources for which a start waits (R35). Other operations, and starts
-// that will not call libvirt, wait for nothing.
-Activation awaited_activation(const StepContext& context, const VmState& vm) {
-  const VmOperation& operation = *vm.operation;
-  if (!is_own_start(context, operation)) return {};
-  return activation_of(context.state(), vm, operation.executor.node);
-}
-
-// Returns why the mirrors of a start that will call libvirt cannot be opened yet (M1).
-std::optional<Notice> awaited_promotion(const StepContext& context, const VmState& vm) {
-  if (!is_own_start(context, *vm.operation)) return std::nullopt;
-  return promotion_blocker(context.state(), vm, context.self().node);
+// Returns the progress of the storage for which a start waits (M1, R35). Other operations, and
+// starts that will not call libvirt, wait for nothing.
+StorageProgress awaited_storage(const StepContext& context, const VmState& vm) {
+  if (!is_own_start(context, *vm.operation)) return {};
+  return vm_storage().progress(context.state(), vm, context.self().node);
 }
 
 // Ends the wait for the guest if `vm stop --force` or the loss of its plan (P3) has followed the
@@ -211,23 +203,19 @@ bool VmExecutor::await_storage(StepContext& context, const VmId& id, const VmSta
   const ClusterState& state = context.state();
   const VmOperation& operation = *vm.operation;
   const NodeId self = context.self().node;
-  const Activation activation = awaited_activation(context, vm);
-  const std::optional<Notice> unpromoted = awaited_promotion(context, vm);
-  std::optional<Notice> conflict = resource_blocker(state, vm.definition.resources, self);
-  if (!conflict) conflict = mirror_blocker(state, vm, self);
-  if (activation.phase == Activation::Phase::done && !unpromoted && !conflict) return true;
+  const auto [pending, limit, failure] = awaited_storage(context, vm);
+  const auto conflict = vm_storage().start_guard(state, vm, self, VmRun::current);
+  if (!pending && !failure && !conflict) return true;
 
-  const bool failed = activation.phase == Activation::Phase::failed;
-  const ClusterTime limit = operation.since + kPromotionTimeout;
-  const bool overdue = unpromoted && context.cluster_now() >= limit;
-  if (!failed && !overdue && !conflict && !context.stopping() && should_run(vm)) {
-    if (unpromoted) context.wake_at(limit);
+  const bool overdue = limit && context.cluster_now() >= operation.since + *limit;
+  if (!failure && !overdue && !conflict && !context.stopping() && should_run(vm)) {
+    if (limit) context.wake_at(operation.since + *limit);
     return false;
   }
   LocalVmOperation& local = begin(context, id, operation);
-  local.result.reason = conflict ? conflict : unpromoted;
-  if (failed || overdue) local.result.start_error = StartError::storage_unavailable;
-  if (failed) local.result.detail = "resource " + activation.resource + ": " + activation.problem;
+  if (conflict || limit) local.result.reason = conflict ? conflict : pending;
+  if (failure || overdue) local.result.start_error = StartError::storage_unavailable;
+  if (failure) local.result.detail = "resource " + failure->resource + ": " + failure->problem;
   std::ignore = context.begin_once(operation.id);
   revoke_and_query(context, operation.id, local);
   return false;

@@ -281,16 +281,6 @@ std::optional<Notice> mirror_access_blocker(const ClusterState& state, const VmS
   return std::nullopt;
 }
 
-std::optional<Notice> promotion_blocker(const ClusterState& state, const VmState& vm, NodeId node) {
-  if (auto reason = mirror_access_blocker(state, vm, node)) return reason;
-  if (has_held_writes(state, vm, node)) return notice::mirror_writes_held(node_name(state, node));
-  return std::nullopt;
-}
-
-Duration promotion_timeout(const ClusterState& state, const VmState& vm) {
-  return mirrors_of(state, vm).empty() ? Duration(0) : kPromotionTimeout;
-}
-
 bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node) {
   return std::ranges::all_of(opened_mirrors(state, vm), [&](const std::string& name) {
     const Mirror* mirror = find_mirror(state, name);

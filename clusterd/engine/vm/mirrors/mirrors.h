@@ -1,5 +1,5 @@
-// Pure queries on mirrored disks (model/vm/mirror.h). This module includes no other module of its
-// area, so all of them may use it. A query about a VM takes constant time if there is no mirror.
+// Pure queries on mirrored disks (model/vm/mirror.h). Other modules reach the mirrors of a VM
+// through vm/storage/vm_storage.h. A query about a VM takes constant time if there is no mirror.
 #pragma once
 
 #include <optional>
@@ -9,9 +9,6 @@
 #include "clusterd/model/state.h"
 
 namespace clusterd {
-
-// How long a start or a migration waits for the primary role.
-inline constexpr Duration kPromotionTimeout{60000};
 
 // ---- One mirror ----
 
@@ -100,14 +97,6 @@ inline constexpr Duration kPromotionTimeout{60000};
 // failure of its own disk, that is the data of its peer.
 [[nodiscard]] std::optional<Notice> mirror_access_blocker(const ClusterState& state,
                                                           const VmState& vm, NodeId node);
-
-// Like mirror_access_blocker(), and also blocks while DRBD holds the I/O. An open start or
-// migration waits for this before it creates the domain.
-[[nodiscard]] std::optional<Notice> promotion_blocker(const ClusterState& state, const VmState& vm,
-                                                      NodeId node);
-
-// Returns kPromotionTimeout, or zero if the VM has no mirror.
-[[nodiscard]] Duration promotion_timeout(const ClusterState& state, const VmState& vm);
 
 // Returns whether `node` is Mirror::primary of all mirrors that the VM may have open (M5).
 [[nodiscard]] bool is_primary_of_all(const ClusterState& state, const VmState& vm, NodeId node);

@@ -8,13 +8,11 @@
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/resources/holders.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/disk_identity.h"
-#include "clusterd/model/config/mirror_queries.h"
-#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/reconfigure.h"
 
@@ -103,7 +101,8 @@ class ChangeRules {
     }
     if (change.disk_size == 0) return need_blocker(key);
     if (!change.from) return notice::live_disk_not_attached();
-    return growth_blocker(change.from->source);
+    // QEMU cannot enlarge a device, and a failed change would wait for a restart.
+    return vm_storage().pending_growth(state_, change.from->source, host_.node);
   }
 
  private:
@@ -154,17 +153,6 @@ class ChangeRules {
     const auto excluded =
         disk_access_exclusion(state_, vm_, host_.node, DiskAccess::use, Detail::full);
     return excluded ? std::optional(describe(*excluded)) : std::nullopt;
-  }
-
-  // QEMU cannot enlarge a device, and a failed change would wait for a restart.
-  std::optional<Notice> growth_blocker(const std::string& source) const {
-    const std::string* name = mirror_at(state_.config, source);
-    const Mirror* mirror = name == nullptr ? nullptr : find_mirror(state_, *name);
-    if (mirror == nullptr) return std::nullopt;
-    const CopyObservation* observed = last_observation(state_, *mirror, host_.node);
-    const std::uint64_t declared = state_.config.mirrors.at(*name).size.value_or(0);
-    if (observed != nullptr && observed->facts.size >= declared) return std::nullopt;
-    return notice::live_mirror_growing(*name);
   }
 
   // Only the node's check finds a disk that another VM has under another name.

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/resources.h"
 
 namespace clusterd {
@@ -87,15 +86,6 @@ Activation activation_of(const ClusterState& state, const VmState& vm, NodeId no
   return {};
 }
 
-Duration activation_timeout(const ClusterState& state, const VmState& vm) {
-  Duration total = promotion_timeout(state, vm);
-  for (const std::string& name : vm.definition.resources) {
-    const auto found = state.config.resources.find(name);
-    if (found != state.config.resources.end()) total += found->second.start_timeout;
-  }
-  return total;
-}
-
 ResourceDemand resource_demand(const ClusterState& state, NodeId id) {
   ResourceDemand demand;
   const NodeState& node = state.nodes.at(id);
@@ -143,20 +133,6 @@ std::optional<NodeId> node_keeping_resources(const ClusterState& state, const Vm
     }
   }
   return std::nullopt;
-}
-
-PendingReleases pending_releases(const ClusterState& state, std::optional<NodeId> only) {
-  PendingReleases pending;
-  for (const auto& [id, member] : state.view.members) {
-    if ((only && id != *only) || !state.nodes.contains(id)) continue;
-    for (const auto& [name, from] : resource_demand(state, id).unused) {
-      const HeldResource& held = *held_resource(state, id, name);
-      pending.stopping.push_back(name);
-      if (held.state != ResourceState::stop_failed) continue;
-      pending.failure = notice::resource_stop_failed(name, node_name(state, id), held.problem);
-    }
-  }
-  return pending;
 }
 
 }  // namespace clusterd

@@ -30,9 +30,6 @@ struct Activation {
 };
 [[nodiscard]] Activation activation_of(const ClusterState& state, const VmState& vm, NodeId node);
 
-// Returns how long the VM's resources may take to start, and its mirrors to be promoted.
-[[nodiscard]] Duration activation_timeout(const ClusterState& state, const VmState& vm);
-
 // What the VMs require of the resources that one node holds.
 struct ResourceDemand {
   std::set<std::string> needed;  // a VM that uses them may be active on the node
@@ -50,14 +47,5 @@ struct ResourceDemand {
 // The VM can start only there.
 [[nodiscard]] std::optional<NodeId> node_keeping_resources(const ClusterState& state,
                                                            const VmState& vm);
-
-// The unused resources that a drain or a cluster shutdown waits for.
-struct PendingReleases {
-  std::vector<std::string> stopping;
-  std::optional<Notice> failure;  // of a stop
-};
-// Examines one member of the view, or all of them if `only` is unset.
-[[nodiscard]] PendingReleases pending_releases(const ClusterState& state,
-                                               std::optional<NodeId> only);
 
 }  // namespace clusterd
