@@ -57,6 +57,9 @@ CLUSTERD_NOTICE(excluded_vcpus, (needed, free, group_size),
                 "not enough vCPUs ({needed} needed{group_size:? for an affinity group of % VMs}, "
                 "{free} free)");
 CLUSTERD_NOTICE(excluded_start_failed, (error), "the last start on the node failed [{error}]");
+CLUSTERD_NOTICE(excluded_quarantined, (), "the node is quarantined");
+CLUSTERD_NOTICE(excluded_after_failures, (), "the VM has recently failed too often on the node");
+CLUSTERD_NOTICE(excluded_from_disk_work, (), "the node is drained, is leaving or has a problem");
 CLUSTERD_NOTICE(excluded_stale_target, (),
                 "the node has not yet cleaned up after the VM's last migration");
 

@@ -15,6 +15,7 @@
 
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/placement/scheduler/placement.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "tests/support/cluster_builder.h"
 
 // ---- memory in use, counted at every allocation ------------------------------------------------

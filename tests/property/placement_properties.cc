@@ -7,6 +7,7 @@
 #include "clusterd/base/prng.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/placement.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -11,6 +11,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/balance.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "tests/support/cases.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -5,6 +5,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "tests/sim/nemesis.h"
 

@@ -1,6 +1,7 @@
 #include "clusterd/engine/log/start_queue.h"
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 namespace clusterd {
 namespace {
@@ -10,9 +11,7 @@ bool is_still_valid(const ClusterState& state, const StartVm& start, ClusterTime
   if (vm == state.vms.end() || vm->second.generation != start.generation) return false;
   if (!in_view(state, start.on) || !is_start_due(state, start.vm, now)) return false;
   // Only a plan can establish that no better node is left than one whose checks have failed (R33).
-  const NodeId node = start.on.node;
-  return !last_resort_exclusion(state, vm->second, node, Detail::omit) &&
-         !check_constraints(state, start.vm, node, now);
+  return !check_constraints(state, start.vm, start.on.node, now, NodePurpose::start, Fit::avoid);
 }
 
 }  // namespace

@@ -13,9 +13,9 @@
 #include "clusterd/engine/placement/reserve/admission.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/repair_status.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/admin.h"
 

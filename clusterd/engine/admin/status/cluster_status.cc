@@ -18,6 +18,7 @@
 #include "clusterd/engine/placement/scheduler/repair_status.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
@@ -123,7 +124,8 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
   } else if (const auto exclusion = check_constraints(state, id, node, now)) {
     candidate.fits = false;
     candidate.reason = describe(*exclusion);
-  } else if (const auto doubt = last_resort_exclusion(state, vm, node, Detail::full)) {
+  } else if (const auto doubt =
+                 check_constraints(state, id, node, now, NodePurpose::start, Fit::avoid)) {
     candidate.fits = false;
     candidate.reason = describe(*doubt);
   } else if (readiness_on(vm, node) != Readiness::ready) {

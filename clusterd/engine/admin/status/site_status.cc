@@ -14,7 +14,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/point_guard.h"

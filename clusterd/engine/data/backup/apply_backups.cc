@@ -13,7 +13,7 @@
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/data/backup/slots.h"
 #include "clusterd/engine/data/restore/restore_job.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
@@ -133,8 +133,7 @@ std::optional<Notice> check_job_intent(const ApplyContext& entry, const StartBac
   if (vm.generation != body.generation) return notice::stale_generation(vm.name);
   if (vm.holders.contains(body.on)) return std::nullopt;
   if (!vm.holders.empty()) return notice::backup_job_stale();
-  const auto excluded =
-      disk_access_exclusion(state, vm, body.on.node, DiskAccess::copy, Detail::full);
+  const auto excluded = hard_exclusion(state, vm, body.on.node, NodePurpose::send);
   return excluded ? std::optional(describe(*excluded)) : std::nullopt;
 }
 

@@ -5,7 +5,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -42,9 +42,7 @@ bool may_select(const std::string& selector, const std::string& point) {
 
 bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRun& run) {
   const VmState& vm = state.vms.at(id);
-  if (disk_access_exclusion(state, vm, run.executor.node, DiskAccess::use, Detail::omit)) {
-    return true;
-  }
+  if (hard_exclusion(state, vm, run.executor.node, NodePurpose::open)) return true;
   if (is_retrying_start(vm, run)) return false;
   // A start with virsh adds a holder, but leaves the generation unchanged.
   return vm.generation != run.generation || !vm.holders.empty() || read_blocker(state, id);

@@ -14,9 +14,7 @@
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/constraints.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/backup.h"
 
 namespace clusterd {
@@ -154,23 +152,23 @@ class BackupPlanner {
     const bool captures = task.kind == BackupJobKind::backup;
     std::vector<NodeBoot> hosts = hosts_;
     std::optional<NodeId> preferred;
-    std::set<NodeId> lacking_disks;
+    std::map<NodeId, Fitness> results;
     if (captures || task.kind == BackupJobKind::test) {
       const VmState& vm = state_.vms.at(*task.vm);
       if (captures && !vm.holders.empty()) {
         const NodeBoot& holder = vm.holders.begin()->first;
         return can_take_jobs(state_, holder) ? std::vector{holder} : std::vector<NodeBoot>();
       }
-      const ResolvedVm rules = *resolved(state_, vm);
+      const PlacementVm checked(state_, vm);
+      const NodePurpose purpose = captures ? NodePurpose::read : NodePurpose::test;
+      for (const NodeBoot& host : hosts) {
+        results[host.node] = fitness(checked, {state_, host.node, now_}, purpose, Detail::omit);
+      }
       std::erase_if(hosts, [&](const NodeBoot& host) {
-        return !(captures ? can_read(vm, rules, host.node) : can_test(vm, rules, host.node));
+        return results[host.node].fit == Fit::excluded ||
+               (!captures && test_memory(host.node) < vm.size.memory);
       });
       if (captures && vm.last_host) preferred = vm.last_host->node;
-      for (const NodeBoot& host : hosts) {
-        if (captures && disk_readiness(state_, vm, host.node) == Readiness::failed) {
-          lacking_disks.insert(host.node);
-        }
-      }
     }
     // If all nodes fail the check, the job still runs, and so reports the cause.
     const auto is_unusable = [&](const NodeBoot& host) {
@@ -182,8 +180,8 @@ class BackupPlanner {
     const BackupSeries* series = series_of(state_, task);
     const auto failed = series && series->failure ? series->failure->node : std::nullopt;
     const auto rank = [&](const NodeBoot& host) {
-      return std::tuple(lacking_disks.contains(host.node), host.node == failed,
-                        host.node != preferred, host.node);
+      return std::tuple(results[host.node].fit, host.node == failed, host.node != preferred,
+                        host.node);
     };
     std::sort(hosts.begin(), hosts.end(),
               [&](const NodeBoot& a, const NodeBoot& b) { return rank(a) < rank(b); });
@@ -195,23 +193,6 @@ class BackupPlanner {
       if (auto blocker = disk_copy_blocker(state_, state_.vms.at(*task.vm))) return *blocker;
     }
     return notice::backup_no_node();
-  }
-
-  // A node that cannot run the guest, for lack of a bridge or a CPU model, can still read its
-  // disks. Only the primary can read a mirror, whatever the placement rules are.
-  bool can_read(const VmState& vm, const ResolvedVm& rules, NodeId node) const {
-    const bool is_allowed =
-        vm_storage().limits_nodes(state_, vm) ||
-        !declared_exclusion(rules.requires_, rules.placement, node, state_.nodes.at(node).name,
-                            node_declaration(state_, node), Detail::omit);
-    return is_allowed && !disk_access_exclusion(state_, vm, node, DiskAccess::copy, Detail::omit);
-  }
-
-  // The copy reads the restore point, and never the disks of the VM.
-  bool can_test(const VmState& vm, const ResolvedVm& rules, NodeId node) {
-    return !rule_exclusion(rules, node, state_.nodes.at(node), node_declaration(state_, node),
-                           Detail::omit) &&
-           test_memory(node) >= vm.size.memory;
   }
 
   // Returns the memory that the running and the planned tests leave on the node.

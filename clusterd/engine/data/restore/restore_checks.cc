@@ -8,7 +8,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
@@ -87,7 +87,7 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
   if (!vm.holders.empty()) return std::nullopt;
   // Only its check reveals that a newly declared disk belongs to another VM.
   if (is_check_pending(vm, executor.node)) return notice::need_not_checked();
-  const auto violated = check_constraints(state, id, executor.node, now);
+  const auto violated = check_constraints(state, id, executor.node, now, NodePurpose::restore);
   if (!violated || lacks_only_room(*violated)) return std::nullopt;
   // No other node may have the overlays, and their merge starts no guest.
   const bool has_overlays = vm.disks.restore->overlay_node == executor.node;
@@ -153,11 +153,11 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
   // The overlay of a block device exists only on its node. Smaller keys are better.
   const auto key = [&](NodeId node) {
     const bool ran_here = vm.last_host && vm.last_host->node == node;
-    return std::tuple(restore.overlay_node != node,
-                      state.backups.is_unusable(restore.order.repository, node),
-                      check_constraints(state, id, node, now).has_value(), readiness_on(vm, node),
-                      vm_storage().closed_on(state, vm, node).has_value(), !ran_here,
-                      capacity_of(state, node).memory_used);
+    return std::tuple(
+        restore.overlay_node != node, state.backups.is_unusable(restore.order.repository, node),
+        check_constraints(state, id, node, now, NodePurpose::restore).has_value(),
+        fitness({state, vm}, {state, node, now}, NodePurpose::restore, Detail::omit).rank,
+        !ran_here, capacity_of(state, node).memory_used);
   };
   std::optional<NodeBoot> best;
   std::vector<Notice> reasons;

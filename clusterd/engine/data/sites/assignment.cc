@@ -11,7 +11,7 @@
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
 #include "clusterd/engine/kernel/plan_queries.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 namespace clusterd {
 namespace {
@@ -25,20 +25,18 @@ const VmState* declared_member(const ClusterState& state, const VmId& id) {
 // A stopped VM is preferably read where it last ran, because that node has its newest firmware
 // files. A drained node reads it if no other node is known to have its current disks.
 std::optional<NodeId> reading_node(const ClusterState& state, const VmState& vm) {
-  const auto rank = [&](NodeId node) {
-    const bool ran_here = vm.last_host && vm.last_host->node == node;
-    return std::tuple(disk_readiness(state, vm, node) == Readiness::failed,
-                      !is_fit_for_replication(state, node), !ran_here);
-  };
-  std::optional<NodeId> best;
+  const PlacementVm checked(state, vm);
+  std::optional<std::tuple<std::uint32_t, bool, NodeId>> best;
   for (const auto& [node, member] : state.view.members) {
-    if (member.phase != MemberPhase::synced ||
-        disk_access_exclusion(state, vm, node, DiskAccess::copy, Detail::omit)) {
-      continue;
-    }
-    if (!best || rank(node) < rank(*best)) best = node;
+    if (member.phase != MemberPhase::synced) continue;
+    const Fitness result =
+        fitness(checked, {state, node, state.time}, NodePurpose::send, Detail::omit);
+    if (result.fit == Fit::excluded) continue;
+    const bool ran_here = vm.last_host && vm.last_host->node == node;
+    const std::tuple rank(result.rank, !ran_here, node);
+    if (!best || rank < *best) best = rank;
   }
-  return best;
+  return best ? std::optional(std::get<NodeId>(*best)) : std::nullopt;
 }
 
 std::optional<NodeId> sending_node(const ClusterState& state, const VmId& id, const VmState& vm) {

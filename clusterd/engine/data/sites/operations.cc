@@ -11,7 +11,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
@@ -192,8 +192,7 @@ bool is_task_current(const ApplyContext& entry, const PlanState& plan, const Rep
   }
   return plan.operation->kind == SiteOpKind::switchover && plan.is_owner() &&
          vm->second.holders.empty() && vm->second.generation == body.run && !vm->second.tombstone &&
-         !disk_access_exclusion(entry.state, vm->second, entry.sender, DiskAccess::use,
-                                Detail::omit);
+         !hard_exclusion(entry.state, vm->second, entry.sender, NodePurpose::open);
 }
 
 // Returns why no node works on the disks of a member, although the open operation needs that.

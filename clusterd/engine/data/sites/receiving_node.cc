@@ -8,7 +8,7 @@
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
@@ -21,15 +21,15 @@ namespace clusterd {
 namespace {
 
 std::optional<Exclusion> replica_exclusion(const ClusterState& state, const PlanState& plan,
-                                           const VmId& id, NodeId node, Detail detail) {
+                                           const VmId& id, NodeId node) {
   const auto vm = state.vms.find(id);
   if (vm == state.vms.end() || vm->second.tombstone || !is_kept(plan, plan.vms.at(id))) return {};
-  return disk_access_exclusion(state, vm->second, node, DiskAccess::own, detail);
+  return hard_exclusion(state, vm->second, node, NodePurpose::receive);
 }
 
 std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& plan, NodeId node) {
   return static_cast<std::size_t>(std::ranges::count_if(plan.vms, [&](const auto& member) {
-    return replica_exclusion(state, plan, member.first, node, Detail::omit).has_value();
+    return replica_exclusion(state, plan, member.first, node).has_value();
   }));
 }
 
@@ -47,7 +47,7 @@ using PlanCounts = std::map<NodeId, std::size_t>;  // for each member that may r
 // Lower is better, and {0, false} is the best.
 std::pair<std::size_t, bool> receiving_handicap(const ClusterState& state, const PlanState& plan,
                                                 NodeId node) {
-  return {count_excluded_replicas(state, plan, node), !is_fit_for_replication(state, node)};
+  return {count_excluded_replicas(state, plan, node), !is_fit_for_disk_work(state, node)};
 }
 
 bool is_unsteady(const ClusterState& state, NodeId node) {
@@ -87,13 +87,6 @@ bool awaits_journal(const ClusterState& state, const std::string& plan, const Pl
   const auto declared = state.config.recovery_plans.find(plan);
   return member.origin == ReplicaOrigin::handed_over && is_replica(member.disks) &&
          declared != state.config.recovery_plans.end() && declared->second.storage_adapter.empty();
-}
-
-bool is_fit_for_replication(const ClusterState& state, NodeId node) {
-  if (synced_member(state, node) == nullptr) return false;
-  const NodeState& record = state.nodes.at(node);
-  return !record.maintenance && !record.clean_shutdown && !record.facts.no_quorum &&
-         record.facts.problem.empty();
 }
 
 std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) {
@@ -139,7 +132,7 @@ std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState
   const PlanMember& member = plan.vms.at(id);
   if (!plan.receiving_node || (member.disks == DiskRole::replica && !member.has_point)) return {};
   const NodeId node = plan.receiving_node->node;
-  const auto excluded = replica_exclusion(state, plan, id, node, Detail::full);
+  const auto excluded = replica_exclusion(state, plan, id, node);
   if (!excluded) return std::nullopt;
   return notice::replica_out_of_reach(state.vms.at(id).name, node_name(state, node),
                                       describe(*excluded));

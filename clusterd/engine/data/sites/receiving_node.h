@@ -18,9 +18,6 @@ namespace clusterd {
 // report of their journal: once deltas may have been applied, they are no point without it.
 [[nodiscard]] bool awaits_journal(const ClusterState& state, const std::string& plan,
                                   const PlanMember& member);
-// Returns whether a synced member is fit for work with disks: it is neither drained nor leaving,
-// and has no problem.
-[[nodiscard]] bool is_fit_for_replication(const ClusterState& state, NodeId node);
 // Returns the node that is to take or to keep the role, for each plan that needs one. That is a
 // synced member that can open the most replicas, preferably a fit one, and then the one with the
 // fewest plans. Takes O(members of all plans), times the nodes for a plan whose node changes.

@@ -14,7 +14,6 @@
 #include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/reserve.h"
 
 namespace clusterd {
@@ -234,17 +233,13 @@ class Balancer {
     const VmState& vm = state_.vms.at(migration.vm);
     const auto rules = resolved(state_, vm);
     const NodeState& from = state_.nodes.at(migration.from);
-    const NodeState& to = state_.nodes.at(migration.to);
+    const PlacementNode to(state_, migration.to, now_);
     Demand need;
     need.add(rules->size);
-    return !may_share_pool(from.facts, to.facts) || quarantined_until(to, now_) ||
-           avoids(vm, migration.to, now_) ||
-           host_exclusion(migration.vm, vm, migration.to, to, Detail::omit) ||
-           last_resort_exclusion(state_, vm, migration.to, Detail::omit) ||
-           rule_exclusion(*rules, migration.to, to, node_declaration(state_, migration.to),
-                          Detail::omit) ||
-           storage_exclusion(state_, *rules, migration.to, Detail::omit) ||
-           vm_storage().unshared_with(state_, vm, migration.to) ||
+    return !may_share_pool(from.facts, to.state->facts) ||
+           fitness({state_, vm, &*rules}, to, NodePurpose::optional_migration, Detail::omit,
+                   Fit::avoid)
+               .reason ||
            relation_exclusion(state_, input.relations.of(migration.vm), input.assignments,
                               migration.vm, migration.to, Detail::omit) ||
            room_exclusion(migration.to, input.capacity.of(migration.to), need, Detail::omit);

@@ -6,10 +6,8 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
-#include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -46,7 +44,8 @@ Readiness best_of(const ClusterState& state, const VmState& vm, const std::vecto
 
 ReadyNodes::ReadyNodes(const ClusterState& state, ClusterTime now) : state_(state) {
   for (const auto& [id, node] : state.nodes) {
-    if (!node_exclusion(state, id, std::max(now, node.settle_until))) accepting_.push_back(id);
+    PlacementNode host(state, id, std::max(now, node.settle_until));
+    if (!host.excluded) accepting_.push_back(std::move(host));
   }
 }
 
@@ -54,26 +53,21 @@ std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
   std::vector<NodeId> nodes;
   const auto rules = resolved(state_, vm);
   if (!rules) return nodes;
-  const VmId& vm_id = vm_declaration(state_, vm)->domain.uuid;
-  for (const NodeId id : accepting_) {
-    if (host_exclusion(vm_id, vm, id, state_.nodes.at(id), Detail::omit)) continue;
-    if (vm_storage().unusable_on(state_, vm, id)) continue;
-    const NodeDeclaration* declaration = node_declaration(state_, id);
-    if (rule_exclusion(*rules, id, state_.nodes.at(id), declaration, Detail::omit)) continue;
-    nodes.push_back(id);
+  const PlacementVm checked(state_, vm, &*rules);
+  for (const PlacementNode& node : accepting_) {
+    if (!fitness(checked, node, NodePurpose::standby, Detail::omit).reason)
+      nodes.push_back(node.id);
   }
   return nodes;
 }
 
 Readiness ReadyNodes::best(const VmState& vm) const {
-  bool restricted = vm.readiness.needs != Digest{} || vm_storage().limits_nodes(state_, vm);
+  bool restricted = vm.readiness.needs != Digest{};
   if (const VmDeclaration* declaration = vm_declaration(state_, vm)) {
-    const VmId& id = declaration->domain.uuid;
-    if (disk_blocker(state_, id, vm)) return Readiness::failed;
-    restricted =
-        restricted || std::ranges::any_of(accepting_, [&](NodeId node) {
-          return host_exclusion(id, vm, node, state_.nodes.at(node), Detail::omit).has_value();
-        });
+    if (disk_blocker(state_, declaration->domain.uuid, vm)) return Readiness::failed;
+    const PlacementVm checked(state_, vm);
+    restricted = restricted || checked.has_limited_storage() ||
+                 !unfit_nodes(checked, accepting_, NodePurpose::standby, Fit::fit).empty();
   }
   return restricted ? best_of(state_, vm, candidates(vm)) : Readiness::ready;
 }

@@ -4,6 +4,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/state.h"
 
@@ -17,7 +18,7 @@ class ReadyNodes {
 
   // Returns the best readiness among the nodes on which the VM is not active; `failed` if there is
   // no such node or if its disks block its next start (R31). A VM without needs is `ready` on
-  // every node that host_exclusion() allows.
+  // every node that is fit for NodePurpose::standby.
   [[nodiscard]] Readiness best(const VmState& vm) const;
   // Returns nullopt for a VM without needs.
   [[nodiscard]] std::optional<ReadinessReport> report(const VmState& vm) const;
@@ -29,7 +30,7 @@ class ReadyNodes {
   [[nodiscard]] std::vector<NodeId> candidates(const VmState& vm) const;
 
   const ClusterState& state_;
-  std::vector<NodeId> accepting_;
+  std::vector<PlacementNode> accepting_;
 };
 
 // Returns an alarm if the VM should run and the checks of all other nodes have failed.

@@ -6,12 +6,8 @@
 
 #include "clusterd/base/assert.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/conditions/conditions.h"
-#include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
-#include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
 
 namespace clusterd {
@@ -38,6 +34,10 @@ PackingRules::Vm read_vm_rules(const Configuration& config, const std::string& n
   out.priority = priority != nullptr ? *priority : kDefaultPriority;
   out.may_stop = preemptible != nullptr && *preemptible;
   return out;
+}
+
+NodePurpose purpose_of(ModelUse use) {
+  return use == ModelUse::proof ? NodePurpose::reserve : NodePurpose::start;
 }
 
 std::vector<Index> indices(const std::vector<PackingRules::Vm>& vms, const std::vector<VmId>& ids) {
@@ -94,20 +94,25 @@ PackingRules::PackingRules(const Configuration& config) {
 
 PackingModel::PackingModel(const ClusterState& state, ClusterTime now, ModelUse use,
                            const PackingRules& rules, const std::map<VmId, NodeId>& planned) {
-  read_nodes(state, now, use);
+  std::vector<PlacementNode> hosts;
+  hosts.reserve(state.nodes.size());
+  for (const auto& [id, node] : state.nodes) {
+    hosts.emplace_back(state, id, use == ModelUse::proof ? std::max(now, node.settle_until) : now);
+  }
+  read_nodes(state, hosts);
   read_partitions(state, rules);
-  read_kinds(state, rules);
-  read_vms(state, now, use, rules, planned);
+  read_kinds(state, hosts, purpose_of(use), rules);
+  read_vms(state, hosts, now, use, rules, planned);
   for (Index vm = 0; vm < vms_.size(); ++vm) add_to_nodes(vm);
 }
 
-void PackingModel::read_nodes(const ClusterState& state, ClusterTime now, ModelUse use) {
-  nodes_.reserve(state.nodes.size());
-  for (const auto& [id, node] : state.nodes) {
+void PackingModel::read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts) {
+  nodes_.reserve(hosts.size());
+  for (const PlacementNode& host : hosts) {
+    const NodeState& node = *host.state;
     ModelNode one;
-    one.id = id;
-    const ClusterTime at = use == ModelUse::proof ? std::max(now, node.settle_until) : now;
-    one.online = !node_exclusion(state, id, at);
+    one.id = host.id;
+    one.online = !host.excluded;
     const NodeCapacity offer = offer_of(state, node);
     one.offer = {std::min(offer.memory, kHugeSize - 1), std::min(offer.vcpus, kHugeSize - 1)};
     one.degraded_memory = std::min(offer.degraded_memory, kHugeSize - 1);
@@ -143,16 +148,14 @@ void PackingModel::read_places(const ClusterState& state, const VmState& vm,
   out.on.insert(std::lower_bound(out.on.begin(), out.on.end(), *planned), *planned);
 }
 
-void PackingModel::read_kinds(const ClusterState& state, const PackingRules& rules) {
+void PackingModel::read_kinds(const ClusterState& state, const std::vector<PlacementNode>& hosts,
+                              NodePurpose purpose, const PackingRules& rules) {
   for (const ResolvedVm& example : rules.kinds) {
     Kind& kind = kinds_.emplace_back();
     kind.allows.assign(nodes_.size(), 0);
+    const PlacementVm vm(state, example);
     for (Index n = 0; n < nodes_.size(); ++n) {
-      const NodeId id = nodes_[n].id;
-      if (!nodes_[n].online) continue;
-      if (rule_exclusion(example, id, state.nodes.at(id), node_declaration(state, id),
-                         Detail::omit) ||
-          storage_exclusion(state, example, id, Detail::omit)) {
+      if (!nodes_[n].online || fitness(vm, hosts[n], purpose, Detail::omit, Fit::avoid).reason) {
         continue;
       }
       kind.allows[n] = 1;
@@ -177,20 +180,15 @@ Index PackingModel::kind_without(Index kind, const FlatSet<NodeId>& barred, Narr
   return entry->second;
 }
 
-void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse use,
-                            const PackingRules& rules, const std::map<VmId, NodeId>& planned) {
+void PackingModel::read_vms(const ClusterState& state, const std::vector<PlacementNode>& hosts,
+                            ClusterTime now, ModelUse use, const PackingRules& rules,
+                            const std::map<VmId, NodeId>& planned) {
   std::vector<Index> vm_of(rules.vms.size(), kNone);
   Index next = 0;  // both lists are sorted by id, so they are merged in one pass
   auto plan = planned.begin();
   vms_.reserve(state.vms.size());
   const auto undeclared = static_cast<Index>(kinds_.size() - 1);
   NarrowedKinds narrowed;
-  const bool any_strays = std::ranges::any_of(
-      state.nodes, [](const auto& host) { return !host.second.facts.stray_definitions.empty(); });
-  FlatSet<NodeId> with_conditions;
-  for (const auto& [id, host] : state.nodes) {
-    if (!host.conditions.empty()) with_conditions.insert(id);
-  }
   for (const auto& [id, vm] : state.vms) {
     ModelVm& one = vms_.emplace_back();
     one.id = id;
@@ -207,23 +205,9 @@ void PackingModel::read_vms(const ClusterState& state, ClusterTime now, ModelUse
     vm_of[next] = static_cast<Index>(vms_.size() - 1);
     one.need = vm.definition.effective ? packing_size(resolved(state, vm)->size) : rule.need;
     one.priority = rule.priority;
-    FlatSet<NodeId> barred;
-    if (use == ModelUse::proof) barred = nodes_with_start_errors(state, vm, now);
-    for (const auto& [other, problems] : vm.readiness.unready) {
-      if (readiness_on(vm, other) > Readiness::unknown) barred.insert(other);
-    }
-    for (const NodeId other : with_conditions) {
-      if (condition_to_avoid(state, vm, other)) barred.insert(other);
-    }
-    if (any_strays || !vm.firmware.files.empty()) {
-      for (const auto& [other, host] : state.nodes) {
-        if (host_exclusion(id, vm, other, host, Detail::omit)) barred.insert(other);
-      }
-    }
-    if (vm_storage().limits_nodes(state, vm)) {
-      for (const auto& [other, host] : state.nodes) {
-        if (vm_storage().unusable_on(state, vm, other)) barred.insert(other);
-      }
+    FlatSet<NodeId> barred = unfit_nodes({state, vm}, hosts, purpose_of(use), Fit::avoid);
+    if (use == ModelUse::proof) {
+      for (const NodeId other : nodes_with_start_errors(state, vm, now)) barred.insert(other);
     }
     // No node may start a VM whose disks are unsafe (R31).
     if (!disk_blocker(state, id, vm)) one.kind = kind_without(rule.kind, barred, narrowed);

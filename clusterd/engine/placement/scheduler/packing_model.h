@@ -1,7 +1,7 @@
 // Translates a ClusterState into bin packing problems (packing.h), for placement and for the check
 // of the failover reserve (reserve.h).
 //
-// The model numbers all nodes and VMs, and evaluates the constraints (constraints.h) only once for
+// The model numbers all nodes and VMs, and evaluates the constraints (fitness.h) only once for
 // each kind of VM, that is, for all VMs with the same RuleKey. This makes it cheap to build a
 // problem for each of many sets of failed nodes. The model does not refer to the state after
 // construction.
@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "clusterd/engine/placement/packing/packing.h"
-#include "clusterd/engine/vm/constraints/capacity.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/model/config/resolve.h"
 
 namespace clusterd {
@@ -158,14 +158,15 @@ class PackingModel {
   };
   static constexpr Index kNone = std::numeric_limits<Index>::max();
 
-  void read_nodes(const ClusterState& state, ClusterTime now, ModelUse use);
+  void read_nodes(const ClusterState& state, const std::vector<PlacementNode>& hosts);
   void read_partitions(const ClusterState& state, const PackingRules& rules);
-  void read_kinds(const ClusterState& state, const PackingRules& rules);
+  void read_kinds(const ClusterState& state, const std::vector<PlacementNode>& hosts,
+                  NodePurpose purpose, const PackingRules& rules);
   // Returns a kind that allows the nodes of `kind`, except those that cannot start one VM.
   using NarrowedKinds = std::map<std::pair<Index, std::vector<NodeId>>, Index>;
   [[nodiscard]] Index kind_without(Index kind, const FlatSet<NodeId>& barred, NarrowedKinds& known);
-  void read_vms(const ClusterState& state, ClusterTime now, ModelUse use, const PackingRules& rules,
-                const std::map<VmId, NodeId>& planned);
+  void read_vms(const ClusterState& state, const std::vector<PlacementNode>& hosts, ClusterTime now,
+                ModelUse use, const PackingRules& rules, const std::map<VmId, NodeId>& planned);
   void read_places(const ClusterState& state, const VmState& vm, std::optional<Index> planned,
                    ModelVm& out) const;
   void read_relations(const PackingRules& rules, const std::vector<Index>& vm_of);

@@ -124,22 +124,36 @@ NodeCapacity room_for(const PlacementInput& input, const PlacementGroup& group, 
   return capacity;
 }
 
-std::optional<Exclusion> group_exclusion(const PlacementInput& input, const PlacementGroup& group,
-                                         const PlacementNode& node, Mode mode, Detail detail) {
-  if (node.excluded) return node.excluded;
-  for (const PlacementRequest& member : group.members) {
-    if (auto no =
-            own_exclusion(input, member.demand.vm, *member.state, member.rules, node, detail)) {
-      return no;
-    }
-    if (auto no = relation_exclusion(input.state, *member.relations, input.assignments,
-                                     member.demand.vm, node.id, detail)) {
-      return no;
-    }
+// Returns the members of the group in their order. They refer to the group.
+std::vector<PlacementVm> checked_members(const PlacementInput& input, const PlacementGroup& group) {
+  std::vector<PlacementVm> vms;
+  vms.reserve(group.members.size());
+  for (const PlacementRequest& one : group.members) {
+    vms.emplace_back(input.state, *one.state, &one.rules);
   }
-  if (auto no = start_exclusion(input, group, node.id, detail)) return no;
-  return room_exclusion(node.id, room_for(input, group, node.id, input.capacity.of(node.id)),
-                        group.need, detail, mode);
+  return vms;
+}
+
+// Returns a reason only if the group cannot be placed on the node. Otherwise the rank combines
+// those of the members, which are in `vms`.
+Fitness group_fitness(const PlacementInput& input, const PlacementGroup& group,
+                      const std::vector<PlacementVm>& vms, const PlacementNode& node, Mode mode,
+                      Detail detail) {
+  Fitness all;
+  for (std::size_t i = 0; i < vms.size(); ++i) {
+    const PlacementRequest& member = group.members[i];
+    Fitness own = fitness(vms[i], node, member.demand.purpose, detail);
+    if (own.fit > input.tolerated) return own;
+    all.rank = std::max(all.rank, own.rank);
+    all.reason = relation_exclusion(input.state, *member.relations, input.assignments,
+                                    member.demand.vm, node.id, detail);
+    if (all.reason) return all;
+  }
+  all.reason = start_exclusion(input, group, node.id, detail);
+  if (all.reason) return all;
+  const NodeCapacity room = room_for(input, group, node.id, input.capacity.of(node.id));
+  all.reason = room_exclusion(node.id, room, group.need, detail, mode);
+  return all;
 }
 
 std::uint64_t count_violations(const PlacementInput& input, const PlacementGroup& group,
@@ -151,25 +165,14 @@ std::uint64_t count_violations(const PlacementInput& input, const PlacementGroup
   return broken;
 }
 
-// A quarantined or avoided node is ranked last but not excluded, because a VM that fits nowhere
-// else should still be tried there.
-bool is_last_resort(const PlacementInput& input, const PlacementGroup& group,
-                    const PlacementNode& node) {
-  return quarantined_until(*node.state, input.now).has_value() ||
-         std::any_of(group.members.begin(), group.members.end(),
-                     [&](const PlacementRequest& member) {
-                       return avoids(*member.state, node.id, input.now);
-                     });
-}
-
-// Compared lexicographically; smaller is better. The retry order, readiness, is_last_resort() and
+// Compared lexicographically; smaller is better. The retry order, the rank from fitness() and
 // `stay_on` come first.
 // Then a failover prefers the backup node, the `prefer` rules and the most free memory.
 // Any other start prefers `prefer.nodes`, then worker nodes, then its previous node.
-using Score = std::array<std::uint64_t, 9>;
+using Score = std::array<std::uint64_t, 8>;
 
 Score score(const PlacementInput& input, const PlacementGroup& group, const PlacementNode& node,
-            Mode mode) {
+            std::uint32_t doubt, Mode mode) {
   const PlacementRequest& leader = group.members.front();
   // On any other node, the VM would wait for a resource that is not released (R35).
   if (leader.demand.stay_on == node.id &&
@@ -183,17 +186,15 @@ Score score(const PlacementInput& input, const PlacementGroup& group, const Plac
   const std::uint64_t left = free - std::min(free, group.need.memory);
   const std::uint64_t moved = leader.demand.stay_on == node.id ? 0 : 1;
   const std::uint64_t broken = count_violations(input, group, node.id);
-  const std::uint64_t last_resort = is_last_resort(input, group, node) ? 1 : 0;
   const std::uint64_t retry = retry_rank(input, group, node.id);
-  const std::uint64_t doubt = readiness_rank(group, node.id);
   if (ended_with_node(leader.demand.cause)) {
-    return {retry, doubt, last_resort, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
+    return {retry, doubt, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
   }
   // The share of free memory in millionths, computed in MiB so that the product fits in 64 bits.
   const std::uint64_t whole = std::max<std::uint64_t>(room.memory >> 20, 1);
   const std::uint64_t share = (left >> 20) * 1000000 / whole;
   const bool last = leader.state->last_host && leader.state->last_host->node == node.id;
-  return {retry, doubt, last_resort, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
+  return {retry, doubt, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const PlacementGroup& group,
@@ -201,9 +202,12 @@ std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const Plac
   if (group.impossible) return NoCandidate{group.impossible, {}};
   const PlacementNode* best = nullptr;
   Score best_score{};
+  const std::vector<PlacementVm> vms = checked_members(input, group);
   for (const PlacementNode& node : input.nodes) {
-    if (node.excluded || group_exclusion(input, group, node, mode, Detail::omit)) continue;
-    const Score here = score(input, group, node, mode);
+    if (node.excluded) continue;
+    const Fitness result = group_fitness(input, group, vms, node, mode, Detail::omit);
+    if (result.reason) continue;
+    const Score here = score(input, group, node, result.rank, mode);
     if (best != nullptr && !(here < best_score)) continue;  // ties go to the lower id
     best = &node;
     best_score = here;
@@ -212,7 +216,7 @@ std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const Plac
   NoCandidate none;
   if (detail == Detail::omit) return none;
   for (const PlacementNode& node : input.nodes) {
-    auto why = group_exclusion(input, group, node, mode, Detail::full);
+    auto why = group_fitness(input, group, vms, node, mode, Detail::full).reason;
     CLUSTERD_ASSERT(why.has_value());
     none.excluded.push_back(std::move(*why));
   }
@@ -367,11 +371,10 @@ class Plan {
 
   // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
   void place_doubtful() {
-    input_.tolerated = Readiness::failed;
-    const bool any_condition = std::ranges::any_of(
-        state_.nodes, [](const auto& node) { return !node.second.conditions.empty(); });
+    input_.tolerated = Fit::last_resort;
     const auto has_findings = [&](const PlacementRequest& one) {
-      return any_condition || !one.state->readiness.unready.empty();
+      const PlacementVm vm(state_, *one.state, &one.rules);
+      return !unfit_nodes(vm, input_.nodes, NodePurpose::start, Fit::avoid).empty();
     };
     for (std::size_t i = 0; i < groups_.size(); ++i) {
       if (choices_[i].node() || std::ranges::none_of(groups_[i].members, has_findings)) continue;
@@ -581,7 +584,8 @@ std::optional<NoCandidate> check_place(const PlacementInput& input, const StartD
   if (group->impossible) return NoCandidate{group->impossible, {}};
   const auto target = std::ranges::find(input.nodes, node, &PlacementNode::id);
   if (target == input.nodes.end()) return NoCandidate{};
-  auto exclusion = group_exclusion(input, *group, *target, Mode::normal, Detail::full);
+  const std::vector<PlacementVm> vms = checked_members(input, *group);
+  auto exclusion = group_fitness(input, *group, vms, *target, Mode::normal, Detail::full).reason;
   if (!exclusion) return std::nullopt;
   return NoCandidate{std::nullopt, {std::move(*exclusion)}};
 }

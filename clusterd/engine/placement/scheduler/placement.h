@@ -1,7 +1,7 @@
 // Chooses the node on which a VM starts. The result is deterministic and does not depend on the
 // order of the input.
 //
-// Placement filters the nodes by the hard constraints (constraints.h), and ranks the remaining ones
+// Placement filters the nodes by the hard constraints (fitness.h), and ranks the remaining ones
 // by a lexicographic integer score. Ties go to the lowest node id. Placement only proposes: `apply`
 // checks again that the VM cannot be active elsewhere (R5) and that the constraints are met.
 #pragma once
@@ -10,7 +10,7 @@
 #include <variant>
 #include <vector>
 
-#include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 namespace clusterd {
 
@@ -29,6 +29,7 @@ struct StartDemand {
   // If set, capacity is reserved for the VM, but the VM does not start yet.
   std::optional<Notice> wait_reason;
   KeptNodes kept{};
+  NodePurpose purpose = NodePurpose::start;  // or a migration, if the demand is for a relocation
 };
 
 struct Chosen {
@@ -114,14 +115,6 @@ struct Placement {
 [[nodiscard]] bool starts_exhausted(const ClusterState& state, const VmState& vm,
                                     const Placement* planned, ClusterTime now);
 
-// The data of one node that is the same for all VMs, and is therefore looked up only once.
-struct PlacementNode {
-  NodeId id;
-  const NodeState* state = nullptr;
-  const NodeDeclaration* declaration = nullptr;  // null if the node is undeclared
-  std::optional<Exclusion> excluded;             // set if the node accepts no VMs
-};
-
 // The working data of one plan. The state must outlive it and must not change.
 struct PlacementInput {
   PlacementInput(const ClusterState& cluster, ClusterTime time);
@@ -136,15 +129,9 @@ struct PlacementInput {
   Capacity capacity;
   Relations relations;
   Assignments assignments;
-  std::vector<PlacementNode> nodes;          // sorted by id
-  // A node that is less ready is excluded. With `failed`, its conditions are tolerated too.
-  Readiness tolerated = Readiness::unknown;
+  std::vector<PlacementNode> nodes;  // sorted by id
+  Fit tolerated = Fit::avoid;        // a node with a worse result is not used
 };
-
-// Checks the constraints between the VM and the node that depend on no other VM.
-[[nodiscard]] std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& id,
-                                                     const VmState& vm, const ResolvedVm& rules,
-                                                     const PlacementNode& node, Detail detail);
 
 // Chooses a node for a single VM, without reserving capacity and ignoring `wait_reason`.
 [[nodiscard]] std::variant<Chosen, NoCandidate> place(const PlacementInput& input,

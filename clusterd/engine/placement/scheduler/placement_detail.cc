@@ -6,7 +6,6 @@
 #include "clusterd/engine/placement/scheduler/packing_model.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
-#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/room.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -155,11 +154,8 @@ PlacementInput::PlacementInput(const ClusterState& cluster, ClusterTime time)
       now(time),
       capacity(cluster),
       relations(relations_of(cluster)),
-      assignments(cluster) {
-  for (const auto& [id, node] : cluster.nodes) {
-    nodes.push_back({id, &node, node_declaration(cluster, id), node_exclusion(cluster, id, time)});
-  }
-}
+      assignments(cluster),
+      nodes(placement_nodes(cluster, time)) {}
 
 void PlacementInput::take(const VmId& vm, const Resources& size, NodeId node) {
   capacity.reserve(size, node);
@@ -169,20 +165,6 @@ void PlacementInput::take(const VmId& vm, const Resources& size, NodeId node) {
 void PlacementInput::give_back(const VmId& vm, const Resources& size, NodeId node) {
   capacity.release(size, node);
   assignments.forget(vm);
-}
-
-std::optional<Exclusion> own_exclusion(const PlacementInput& input, const VmId& id,
-                                       const VmState& vm, const ResolvedVm& rules,
-                                       const PlacementNode& node, Detail detail) {
-  if (auto no = rule_exclusion(rules, node.id, *node.state, node.declaration, detail)) return no;
-  if (auto no = storage_exclusion(input.state, rules, node.id, detail)) return no;
-  if (auto no = mirror_exclusion(input.state, vm, node.id)) return no;
-  auto unready = input.tolerated == Readiness::failed
-                     ? readiness_exclusion(input.state, vm, node.id, input.tolerated, detail)
-                     : last_resort_exclusion(input.state, vm, node.id, detail);
-  if (unready) return unready;
-  if (auto no = stale_target_exclusion(vm, node.id)) return no;
-  return host_exclusion(id, vm, node.id, *node.state, detail);
 }
 
 Notice describe(const ClusterState& state, const NoCandidate& none) {
@@ -206,17 +188,6 @@ bool PlacementGroup::ran_before() const {
   return std::ranges::all_of(members, [](const PlacementRequest& member) {
     return ended_with_node(member.demand.cause) || clusterd::ran_before(*member.state);
   });
-}
-
-std::uint64_t readiness_rank(const PlacementGroup& group, NodeId node) {
-  Readiness worst = Readiness::ready;
-  for (const PlacementRequest& member : group.members) {
-    const Readiness here = readiness_on(*member.state, node);
-    // An unknown result does not overrule the target that an operator has chosen.
-    const bool chosen = member.state->migration.requested && member.demand.stay_on == node;
-    if (!chosen || here != Readiness::unknown) worst = std::max(worst, here);
-  }
-  return static_cast<std::uint64_t>(worst);
 }
 
 // ---- failed starts -----------------------------------------------------------------------------

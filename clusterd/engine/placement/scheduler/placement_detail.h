@@ -33,9 +33,6 @@ struct PlacementGroup {
   [[nodiscard]] bool ran_before() const;
 };
 
-// Returns the worst Readiness of the node for a member of the group, as a number.
-[[nodiscard]] std::uint64_t readiness_rank(const PlacementGroup& group, NodeId node);
-
 // These apply the functions of start_retry.h to a group. A node is excluded only if it is excluded
 // for all requested members, so that one broken VM does not keep the others down.
 [[nodiscard]] std::optional<Exclusion> start_exclusion(const PlacementInput& input,

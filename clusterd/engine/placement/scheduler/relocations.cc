@@ -8,12 +8,10 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/repairs.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
-#include "clusterd/engine/vm/constraints/cpu_pools.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/scheduler.h"
 
@@ -45,7 +43,6 @@ void release_group(PlacementInput& input, const VmId& vm, NodeId from,
 StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& request,
                              const std::set<VmId>& leaving, IoErrorBlockers& disks) {
   const Relocation& relocation = request.relocation;
-  const HostFacts& here = input.state.nodes.at(relocation.from.node).facts;
   FlatSet<NodeId> failing;
   if (relocation.cause == Cause::io_error) {
     failing = disks.failing(relocation.vm, relocation.from.node);
@@ -57,21 +54,13 @@ StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& req
       node.excluded = Exclusion{node.id, ExclusionKind::migration, std::nullopt};
     } else if (!node.excluded && failing.contains(node.id)) {
       node.excluded = Exclusion{node.id, ExclusionKind::requires_, notice::excluded_io_errors()};
-    } else if (!node.excluded && relocation.live &&
-               !is_cpu_compatible(request.rules, here, node.state->facts)) {
-      node.excluded =
-          Exclusion{node.id, ExclusionKind::cpu,
-                    notice::excluded_cpu_pool(node_name(input.state, relocation.from.node))};
-    } else if (!node.excluded && relocation.live) {
-      auto blocker =
-          vm_storage().unshared_with(input.state, input.state.vms.at(relocation.vm), node.id);
-      if (blocker) node.excluded = Exclusion{node.id, ExclusionKind::not_ready, std::move(blocker)};
     }
   }
   release_group(input, relocation.vm, relocation.from.node, leaving);
   StartDemand demand;
   demand.vm = relocation.vm;
   demand.cause = relocation.cause;
+  demand.purpose = purpose_of_move(relocation.cause, relocation.live);
   return demand;
 }
 
@@ -467,21 +456,6 @@ std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState&
 }
 
 }  // namespace
-
-// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
-// target in the same pool. A named model is already covered by the constraints of a start.
-bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
-  switch (rules.cpu.mode) {
-    case CpuMode::none:
-    case CpuMode::custom:
-      return true;
-    case CpuMode::host_model:
-    case CpuMode::host_passthrough:
-    case CpuMode::maximum:
-      return may_share_pool(from, to);
-  }
-  return false;
-}
 
 RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                 const std::vector<Placement>& starts) {

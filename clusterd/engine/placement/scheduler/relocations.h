@@ -44,10 +44,6 @@ struct RelocationPlan {
 [[nodiscard]] RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                               const std::vector<Placement>& starts = {});
 
-// Returns whether the CPU of the running guest allows a live migration between these hosts.
-[[nodiscard]] bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from,
-                                     const HostFacts& to);
-
 // Returns the target for migrating a VM: `to` if it is given and suitable, or else the best node.
 // The constraints of a start apply, and a live migration also needs a compatible CPU. Precondition:
 // the VM is active.

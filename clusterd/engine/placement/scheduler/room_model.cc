@@ -153,20 +153,19 @@ std::vector<RoomModel::Index> RoomModel::eligible_bins(const RoomRequest& reques
   const VmState& vm = state.vms.at(request.vm);
   const auto rules = resolved(state, vm);
   std::vector<Index> bins;
-  for (Index bin = 0; rules && bin < layout_.bins(); ++bin) {
-    const PlacementNode& node = input_.nodes[bin];
-    if (!accepts_vms(node, outages_)) continue;
-    const auto no = own_exclusion(input_, request.vm, vm, *rules, node, Detail::omit);
+  if (!rules) return bins;
+  const PlacementVm checked(state, vm, &*rules, request.from);
+  const NodePurpose purpose = purpose_of_move(request.cause, request.live);
+  for (Index bin = 0; bin < layout_.bins(); ++bin) {
+    if (!accepts_vms(input_.nodes[bin], outages_)) continue;
+    PlacementNode node = input_.nodes[bin];
+    node.excluded.reset();
+    const auto no = fitness(checked, node, purpose, Detail::omit, input_.tolerated).reason;
     // The copy that a failed migration has left on the node is being removed.
     if (no && (no->kind != ExclusionKind::migration || request.cause != Cause::make_room)) continue;
     // No VM migrates for a start that is expected to fail again.
     if (start_exclusion(state, vm, node.id, input_.now, Detail::omit)) continue;
     if (!request.from && !may_preempt_on(state, vm, node.id, input_.now)) continue;
-    if (request.live && vm_storage().unshared_with(state, vm, node.id)) continue;
-    if (request.live &&
-        !is_cpu_compatible(*rules, state.nodes.at(*request.from).facts, node.state->facts)) {
-      continue;
-    }
     bins.push_back(bin);
   }
   return bins;
@@ -183,9 +182,7 @@ std::vector<RoomModel::Index> RoomModel::destinations(Index item) const {
   if (!layout_size(size.memory, size.vcpus).fits_in(layout_.item(item).size)) return {};
   std::vector<Index> bins = eligible_bins(request);
   std::erase_if(bins, [&](Index bin) {
-    const PlacementNode& node = input_.nodes[bin];
-    return quarantined_until(*node.state, input_.now) || avoids(vm, node.id, input_.now) ||
-           vm_storage().held_elsewhere(state, vm, node.id, VmRun::current);
+    return vm_storage().held_elsewhere(state, vm, node_of(bin), VmRun::current).has_value();
   });
   const auto rank = [&](Index bin) {
     const PlacementNode& node = input_.nodes[bin];

@@ -1,38 +1,20 @@
 #include "clusterd/engine/vm/constraints/constraints.h"
 
 #include <algorithm>
-#include <charconv>
-#include <iterator>
 #include <set>
 #include <tuple>
 
 #include "clusterd/base/assert.h"
-#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/conditions/conditions.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
-#include "clusterd/engine/vm/firmware/records.h"
-#include "clusterd/engine/vm/readiness/needs.h"
-#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/model/config/labels.h"
-#include "clusterd/notices/conditions.h"
-#include "clusterd/notices/firmware.h"
 #include "clusterd/notices/plans.h"
-#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
 
 namespace {
-
-// Calls `make_notice` only if the detail is needed.
-template <class MakeNotice>
-Exclusion exclude(NodeId node, ExclusionKind kind, Detail detail, MakeNotice make_notice) {
-  if (detail == Detail::omit) return {node, kind, std::nullopt};
-  return {node, kind, make_notice()};
-}
 
 Exclusion non_member_exclusion(const ClusterState& state, NodeId id, const NodeState& node) {
   if (state.view.daemon_down.contains(id)) {
@@ -99,79 +81,6 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
   return std::nullopt;
 }
 
-namespace {
-
-// ---- rules between a VM and a node -------------------------------------------------------------
-
-// "pc-i440fx-7.2" has the family "pc-i440fx" and the version {7, 2}. Other forms have no version.
-struct MachineType {
-  std::string_view family;
-  std::vector<std::uint64_t> version;
-};
-
-MachineType machine_type(std::string_view name) {
-  MachineType type;
-  const auto dash = name.rfind('-');
-  if (dash == std::string_view::npos) return type;
-  type.family = name.substr(0, dash);
-  const char* at = name.data() + dash + 1;
-  const char* const end = name.data() + name.size();
-  while (at != end) {
-    std::uint64_t number = 0;
-    const auto [rest, problem] = std::from_chars(at, end, number);
-    const bool more = rest != end;
-    if (problem != std::errc() || (more && (*rest != '.' || rest + 1 == end))) return {};
-    type.version.push_back(number);
-    at = more ? rest + 1 : end;
-  }
-  return type;
-}
-
-// Names the node's newest version of the machine type, if the required version is even newer.
-Notice describe_missing_machine(const std::string& wanted, const std::set<std::string>& has) {
-  const MachineType type = machine_type(wanted);
-  std::optional<std::string> newest;
-  std::vector<std::uint64_t> version;
-  for (const std::string& name : has) {
-    MachineType one = machine_type(name);
-    if (one.version.empty() || one.family != type.family || one.version <= version) continue;
-    newest = name;
-    version = std::move(one.version);
-  }
-  if (version >= type.version) newest.reset();
-  return notice::excluded_machine_type(wanted, newest);
-}
-
-bool is_other_vendor(const DomainCpu& cpu, const HostFacts& facts) {
-  return !cpu.vendor.empty() && !facts.cpu_vendor.empty() && cpu.vendor != facts.cpu_vendor;
-}
-
-bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
-  if (cpu.mode != CpuMode::custom || !cpu.checked) return true;
-  if (is_other_vendor(cpu, facts)) return false;
-  return cpu.model.empty() || facts.cpu_models.empty() || facts.cpu_models.count(cpu.model) != 0;
-}
-
-// Checks the machine type and the CPU. The node's facts apply to one virtualization type only: the
-// capabilities of KVM imply nothing about emulation.
-std::optional<Exclusion> host_exclusion(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
-                                        Detail detail) {
-  if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
-  const std::set<std::string>& machines = facts.machines;
-  if (!vm.machine.empty() && !machines.empty() && machines.count(vm.machine) == 0) {
-    return exclude(node, ExclusionKind::machine, detail,
-                   [&] { return describe_missing_machine(vm.machine, machines); });
-  }
-  if (cpu_fits(vm.cpu, facts)) return std::nullopt;
-  return exclude(node, ExclusionKind::cpu, detail, [&] {
-    return is_other_vendor(vm.cpu, facts)
-               ? notice::excluded_cpu_vendor(vm.cpu.vendor, facts.cpu_vendor)
-               : notice::excluded_cpu_model(vm.cpu.model);
-  });
-}
-
-}  // namespace
-
 RuleKey::RuleKey(const Configuration& config, const VmDeclaration& vm)
     : requires_(effective_value(config, vm, &VmPolicy::requires_)),
       placement_(effective_value(config, vm, &VmPolicy::placement)),
@@ -201,62 +110,6 @@ bool RuleKey::operator<(const RuleKey& other) const {
   const bool shared = requires_ == other.requires_ && placement_ == other.placement_;
   if (!shared && rules_of(*this) != rules_of(other)) return rules_of(*this) < rules_of(other);
   return hardware_of(*domain_) < hardware_of(*other.domain_);
-}
-
-std::optional<Exclusion> storage_exclusion(const ClusterState& state, const ResolvedVm& vm,
-                                           NodeId node, Detail detail) {
-  if (state.nodes.at(node).storages.empty()) return std::nullopt;
-  for (const std::string& need : vm.requires_) {
-    const auto* const problem = storage_problem(state, node, need);
-    if (problem == nullptr) continue;
-    return exclude(node, ExclusionKind::requires_, detail,
-                   [&] { return notice::excluded_storage_lost(need, *problem); });
-  }
-  return std::nullopt;
-}
-
-std::optional<Exclusion> mirror_exclusion(const ClusterState& state, const VmState& vm,
-                                          NodeId node) {
-  auto blocker = vm_storage().unusable_on(state, vm, node);
-  if (!blocker) return std::nullopt;
-  return Exclusion{node, ExclusionKind::not_ready, std::move(blocker)};
-}
-
-std::optional<Exclusion> declared_exclusion(const std::set<std::string>& needs,
-                                            const PlacementRules& rules, NodeId node,
-                                            const std::string& name,
-                                            const NodeDeclaration* declaration, Detail detail) {
-  const std::set<std::string> nothing;
-  const std::set<std::string>& provides = declaration ? declaration->provides : nothing;
-  if (!std::includes(provides.begin(), provides.end(), needs.begin(), needs.end())) {
-    return exclude(node, ExclusionKind::requires_, detail, [&] {
-      std::vector<std::string> missing;
-      std::ranges::set_difference(needs, provides, std::back_inserter(missing));
-      return notice::excluded_requires(missing);
-    });
-  }
-  if (!rules.allow.empty() && rules.allow.count(name) == 0) {
-    return exclude(node, ExclusionKind::allow, detail,
-                   [&] { return notice::excluded_allow(rules.allow); });
-  }
-  if (rules.avoid.count(name) != 0) {
-    return exclude(node, ExclusionKind::avoid, detail, notice::excluded_avoid);
-  }
-  if (declaration != nullptr && declaration->exclusive && rules.allow.count(name) == 0) {
-    return exclude(node, ExclusionKind::exclusive, detail, notice::excluded_exclusive);
-  }
-  if (const std::string* const label = unmatched_label(rules, declaration)) {
-    return exclude(node, ExclusionKind::node_selector, detail, [&] {
-      return notice::excluded_node_selector(*label, rules.node_selector.at(*label));
-    });
-  }
-  return std::nullopt;
-}
-
-std::optional<Exclusion> rule_exclusion(const ResolvedVm& vm, NodeId node, const NodeState& state,
-                                        const NodeDeclaration* declaration, Detail detail) {
-  auto no = declared_exclusion(vm.requires_, vm.placement, node, state.name, declaration, detail);
-  return no ? std::move(no) : host_exclusion(vm, node, state.facts, detail);
 }
 
 std::optional<Exclusion> room_exclusion(NodeId node, const NodeCapacity& capacity,
@@ -372,7 +225,7 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
   return elsewhere;
 }
 
-// ---- soft rules, and the checks for one start --------------------------------------------------
+// ---- soft rules, and dependencies --------------------------------------------------------------
 
 std::uint64_t violated_preferences(const VmRelations& relations, const Assignments& assignments,
                                    NodeId node) {
@@ -396,69 +249,6 @@ std::uint64_t prefer_rank(const PlacementRules& rules, const std::string& node) 
 bool avoids(const VmState& vm, NodeId node, ClusterTime now) {
   const auto until = vm.failures.avoid_until.find(node);
   return until != vm.failures.avoid_until.end() && until->second > now;
-}
-
-std::optional<Exclusion> readiness_exclusion(const ClusterState& state, const VmState& vm,
-                                             NodeId node, Readiness tolerated, Detail detail) {
-  if (readiness_on(vm, node) <= tolerated) return std::nullopt;
-  return exclude(node, ExclusionKind::not_ready, detail,
-                 [&] { return notice::excluded_not_ready(describe_problems(state, vm, node)); });
-}
-
-std::optional<Exclusion> last_resort_exclusion(const ClusterState& state, const VmState& vm,
-                                               NodeId node, Detail detail) {
-  if (auto no = readiness_exclusion(state, vm, node, Readiness::unknown, detail)) return no;
-  const auto key = condition_to_avoid(state, vm, node);
-  if (!key) return std::nullopt;
-  return exclude(node, ExclusionKind::not_ready, detail, [&] {
-    return notice::excluded_condition(describe(*key, state.nodes.at(node).conditions.at(*key)));
-  });
-}
-
-std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm, NodeId node,
-                                        const NodeState& state, Detail detail) {
-  const auto& strays = state.facts.stray_definitions;
-  if (const auto stray = strays.find(id); stray != strays.end()) {
-    return exclude(node, ExclusionKind::not_ready, detail,
-                   [&] { return notice::excluded_stray_definition(stray->second.str()); });
-  }
-  if (!lacks_firmware_key(vm, node, state.facts)) return std::nullopt;
-  return exclude(node, ExclusionKind::not_ready, detail,
-                 [] { return notice::excluded_firmware_key(); });
-}
-
-std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node) {
-  if (!vm.stale_target || vm.stale_target->executor.node != node) return std::nullopt;
-  return Exclusion{node, ExclusionKind::migration, notice::excluded_stale_target()};
-}
-
-std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm, NodeId node,
-                                           ClusterTime now) {
-  if (auto no = node_exclusion(state, node, now)) return no;
-  const auto known = state.vms.find(vm);
-  const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
-  if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
-  if (auto no = stale_target_exclusion(known->second, node)) return no;
-  if (auto no = host_exclusion(vm, known->second, node, state.nodes.at(node), Detail::full)) {
-    return no;
-  }
-  const NodeDeclaration* declaration = node_declaration(state, node);
-  if (auto no = rule_exclusion(*rules, node, state.nodes.at(node), declaration, Detail::full)) {
-    return no;
-  }
-  if (auto no = disk_access_exclusion(state, known->second, node, DiskAccess::own, Detail::full)) {
-    return no;
-  }
-  const Relations relations = relations_on(state, vm, node);
-  const Assignments assignments(state);
-  if (auto no = relation_exclusion(state, relations.of(vm), assignments, vm, node, Detail::full)) {
-    return no;
-  }
-  NodeCapacity capacity = capacity_of(state, node);
-  if (may_be_active_on(state, known->second, node)) capacity.give_back(known->second.size);
-  Demand need;
-  need.add(rules->size);
-  return room_exclusion(node, capacity, need, Detail::full, mode_of(state, relations, vm));
 }
 
 namespace {

@@ -1,4 +1,5 @@
-// The placement constraints that determine whether a VM may start on a node.
+// The constraints on a node as a whole, on its capacity, and between VMs. fitness.h has the checks
+// of one node for one VM.
 //
 // Both placement and `apply` (engine/log/apply.h) call these checks, so they must stay cheap and
 // free of heuristics. That the VM is not active elsewhere (R5) is checked by `apply`, not here.
@@ -19,7 +20,6 @@
 
 namespace clusterd {
 
-// The constraints are checked in this order, and the first violation is reported.
 enum class ExclusionKind : std::uint8_t {
   lost,              // out of the Corosync membership and not confirmed dead
   offline,           // shut down cleanly
@@ -62,6 +62,14 @@ struct Exclusion {
   friend bool operator==(const Exclusion&, const Exclusion&) = default;
 };
 
+// Returns an exclusion, and calls `make_notice` only if the detail is needed.
+template <class MakeNotice>
+[[nodiscard]] Exclusion exclude(NodeId node, ExclusionKind kind, Detail detail,
+                                MakeNotice make_notice) {
+  if (detail == Detail::omit) return {node, kind, std::nullopt};
+  return {node, kind, make_notice()};
+}
+
 // Returns the reason, without the node's name. Precondition: it was not created with Detail::omit.
 [[nodiscard]] Notice describe(const Exclusion& exclusion);
 
@@ -71,54 +79,8 @@ struct Exclusion {
 [[nodiscard]] std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId node,
                                                       ClusterTime now);
 
-// Checks `requires`, `allow`, `avoid`, exclusive nodes, `node_selector`, the machine type and the
-// CPU. `declaration` is null for an undeclared node, which provides nothing. Facts that the node
-// has not reported exclude nothing. Live migration has a stricter CPU requirement (cpu_pools.h).
-[[nodiscard]] std::optional<Exclusion> rule_exclusion(const ResolvedVm& vm, NodeId node,
-                                                      const NodeState& state,
-                                                      const NodeDeclaration* declaration,
-                                                      Detail detail);
-
-// The part of rule_exclusion that depends only on the declarations. `name` is that of the node.
-[[nodiscard]] std::optional<Exclusion> declared_exclusion(const std::set<std::string>& needs,
-                                                          const PlacementRules& rules, NodeId node,
-                                                          const std::string& name,
-                                                          const NodeDeclaration* declaration,
-                                                          Detail detail);
-
-// Checks whether the node has lost a required storage that other nodes can still access. This is
-// separate from rule_exclusion because the condition is temporary.
-[[nodiscard]] std::optional<Exclusion> storage_exclusion(const ClusterState& state,
-                                                         const ResolvedVm& vm, NodeId node,
-                                                         Detail detail);
-
-// Checks whether the node lacks a usable copy of one of the VM's mirrors (M1).
-[[nodiscard]] std::optional<Exclusion> mirror_exclusion(const ClusterState& state,
-                                                        const VmState& vm, NodeId node);
-
-// Checks whether the node's readiness for the VM is worse than `tolerated` (R33).
-[[nodiscard]] std::optional<Exclusion> readiness_exclusion(const ClusterState& state,
-                                                           const VmState& vm, NodeId node,
-                                                           Readiness tolerated, Detail detail);
-
-// Checks whether the VM should start on the node only if no other node can take it, because a check
-// has failed there (R33) or a condition of the node affects the VM (R36).
-[[nodiscard]] std::optional<Exclusion> last_resort_exclusion(const ClusterState& state,
-                                                             const VmState& vm, NodeId node,
-                                                             Detail detail);
-
-// Checks whether the node has a persistent definition with the VM's UUID or name, or cannot decrypt
-// its firmware state. Unlike a readiness check, neither can be a false alarm, so the node is never
-// tried as a last resort.
-[[nodiscard]] std::optional<Exclusion> host_exclusion(const VmId& id, const VmState& vm,
-                                                      NodeId node, const NodeState& state,
-                                                      Detail detail);
-
-// Checks whether a failed migration left a copy of the VM on the node that is not yet destroyed.
-[[nodiscard]] std::optional<Exclusion> stale_target_exclusion(const VmState& vm, NodeId node);
-
-// The attributes of a VM that rule_exclusion reads. VMs with equal keys have the same result. The
-// configuration must outlive the key.
+// The attributes of a VM that its placement rules and its hardware consist of. VMs with equal keys
+// have the same result in those checks. The configuration must outlive the key.
 class RuleKey {
  public:
   RuleKey(const Configuration& config, const VmDeclaration& vm);
@@ -192,11 +154,6 @@ class Assignments {
 [[nodiscard]] std::uint64_t prefer_rank(const PlacementRules& rules, const std::string& node);
 // Returns whether the VM avoids the node because it recently failed there too often.
 [[nodiscard]] bool avoids(const VmState& vm, NodeId node, ClusterTime now);
-
-// Returns the first hard constraint that a start on `node` would violate, or nullopt. `apply` calls
-// this for every start, so that a wrong plan cannot break a constraint (S4).
-[[nodiscard]] std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm,
-                                                         NodeId node, ClusterTime now);
 
 // Returns the `start_after` dependency that the VM has to wait for. Returns nullopt if all of them
 // are up or not meant to run, or if start_after_timeout has passed since `since`, the time at which

@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
+#include "clusterd/engine/vm/constraints/node_checks.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/scheduler.h"
@@ -24,7 +25,10 @@ struct AffinityMember {
     if (with_copies && !with_copies->contains(node.name)) {
       return Exclusion{id, ExclusionKind::not_ready, notice::excluded_no_mirror_copy()};
     }
-    return rule_exclusion(rules, id, node, declaration, detail);
+    auto excluded = node_checks::check_declarations(rules.requires_, rules.placement, id, node.name,
+                                                    declaration, detail);
+    if (excluded) return excluded;
+    return node_checks::check_hardware(rules, id, node.facts, detail);
   }
 };
 

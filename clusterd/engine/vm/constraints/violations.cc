@@ -1,4 +1,5 @@
 #include "clusterd/engine/vm/constraints/violations.h"
+#include "clusterd/engine/vm/constraints/node_checks.h"
 
 #include <algorithm>
 #include <tuple>
@@ -14,7 +15,7 @@
 namespace clusterd {
 namespace {
 
-// The kinds that declared_exclusion() returns have the same order as the first hard rules.
+// The kinds that check_declarations() returns have the same order as the first hard rules.
 constexpr HardRule rule_of(ExclusionKind kind) {
   return static_cast<HardRule>(static_cast<int>(kind) - static_cast<int>(ExclusionKind::requires_));
 }
@@ -26,7 +27,7 @@ std::optional<Violation> declared_violation(const ClusterState& state, const VmD
   static const PlacementRules no_rules;
   const auto* needs = effective_value(state.config, vm, &VmPolicy::requires_);
   const auto* rules = effective_value(state.config, vm, &VmPolicy::placement);
-  const auto excluded = declared_exclusion(
+  const auto excluded = node_checks::check_declarations(
       needs != nullptr ? *needs : no_needs, rules != nullptr ? *rules : no_rules, node,
       state.nodes.at(node).name, node_declaration(state, node), Detail::full);
   if (!excluded) return std::nullopt;

@@ -1,5 +1,6 @@
 // Applies the intents to start and stop VMs.
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"

@@ -1,10 +1,10 @@
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 #include <algorithm>
 
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
 
@@ -13,12 +13,10 @@ namespace {
 
 bool can_start_elsewhere(const ClusterState& state, const VmId& id, const VmState& vm,
                          ClusterTime now) {
-  const auto rules = resolved(state, vm);
-  if (!rules || !should_run(vm)) return false;
+  if (!should_run(vm)) return false;
   return std::ranges::any_of(state.view.members, [&](const auto& member) {
     const NodeId node = member.first;
-    return node != vm.operation->executor.node && !check_constraints(state, id, node, now) &&
-           !storage_exclusion(state, *rules, node, Detail::omit);
+    return node != vm.operation->executor.node && !check_constraints(state, id, node, now);
   });
 }
 

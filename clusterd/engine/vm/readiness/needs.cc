@@ -61,6 +61,20 @@ Readiness readiness_on(const VmState& vm, NodeId node) {
   return readiness_of(problems->second.front().cause);
 }
 
+Readiness disk_readiness(const ClusterState& state, const VmState& vm, NodeId node) {
+  if (readiness_on(vm, node) == Readiness::ready) return Readiness::ready;
+  Needs disks = needs_of(state, vm);
+  std::erase_if(disks, [](const auto& need) { return !needs_same_storage(need.second); });
+  if (disks.empty()) return Readiness::ready;
+  const auto problems = vm.readiness.unready.find(node);
+  if (problems == vm.readiness.unready.end()) return Readiness::unknown;
+  for (const NeedProblem& problem : problems->second) {
+    if (disks.contains(problem.need)) return readiness_of(problem.cause);
+  }
+  // A full list may omit a problem of a disk.
+  return problems->second.size() < kMaxNeedProblems ? Readiness::ready : Readiness::unknown;
+}
+
 bool is_check_pending(const VmState& vm, NodeId node) {
   const VmReadiness& known = vm.readiness;
   return known.needs != Digest{} && !known.ready.contains(node) && !known.unready.contains(node);

@@ -26,6 +26,8 @@ using Needs = std::map<Digest, Need>;  // by key_of()
 
 // Returns the node's readiness, which is `unknown` if it has not reported. O(log nodes).
 [[nodiscard]] Readiness readiness_on(const VmState& vm, NodeId node);
+// Like readiness_on(), but only for the writable disks that each host resolves by itself.
+[[nodiscard]] Readiness disk_readiness(const ClusterState& state, const VmState& vm, NodeId node);
 // Returns whether the VM has needs on which the node has not reported yet.
 [[nodiscard]] bool is_check_pending(const VmState& vm, NodeId node);
 // Returns the node whose storage is the VM's reference, or nullopt if the VM has none yet.

@@ -1,10 +1,10 @@
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 #include <algorithm>
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/vm/constraints/capacity.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -150,8 +150,7 @@ class ChangeRules {
   std::optional<Notice> storage_blocker() const {
     if (auto unsafe = disk_blocker(state_, id_, vm_)) return unsafe;
     if (auto alias = alias_write_blocker(state_, vm_)) return alias;
-    const auto excluded =
-        disk_access_exclusion(state_, vm_, host_.node, DiskAccess::use, Detail::full);
+    const auto excluded = hard_exclusion(state_, vm_, host_.node, NodePurpose::open);
     return excluded ? std::optional(describe(*excluded)) : std::nullopt;
   }
 

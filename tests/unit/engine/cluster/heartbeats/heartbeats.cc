@@ -4,6 +4,7 @@
 #include "clusterd/engine/admin/status/cluster_status.h"
 #include "clusterd/engine/log/apply.h"
 #include "clusterd/engine/placement/scheduler/placement.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"

@@ -6,6 +6,7 @@
 #include "clusterd/engine/placement/reserve/admission.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/model/config/check.h"
 #include "clusterd/notices/config.h"

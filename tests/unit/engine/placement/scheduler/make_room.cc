@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/notices/room.h"
 #include "tests/support/cases.h"

@@ -1,6 +1,7 @@
 #include "clusterd/engine/vm/constraints/constraints.h"
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"

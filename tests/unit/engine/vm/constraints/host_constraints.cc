@@ -2,6 +2,7 @@
 
 #include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"

@@ -2,6 +2,7 @@
 #include "clusterd/notices/host_devices.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "tests/support/catch.h"

@@ -1,5 +1,6 @@
 // Tests the declarations of mirrors, their changes, and what the other capabilities make of them.
 #include "clusterd/engine/vm/mirrors/mirror_changes.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/config/write_declarations.h"
@@ -8,7 +9,6 @@
 #include "clusterd/domain/domain.h"
 #include "clusterd/engine/admin/commands/proposal.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
-#include "clusterd/engine/vm/constraints/disk_access.h"
 #include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/vm/mirrors/assumed_mirrors.h"
 #include "clusterd/engine/vm/readiness/conclusion.h"
@@ -338,14 +338,14 @@ TEST_CASE("mirrored VM: only the primary opens the device, even below a snapshot
   MirroredVm site(GENERATE(
       device_disk("/dev/drbd7", "<driver type='qcow2'/>"),
       file_disk("/top", "<backingStore type='block'><source dev='/dev/drbd7'/></backingStore>")));
-  const auto may = [&](NodeId node, DiskAccess access) {
-    return !disk_access_exclusion(site.state, site.vm(), node, access, Detail::omit);
+  const auto may = [&](NodeId node, NodePurpose purpose) {
+    return !hard_exclusion(site.state, site.vm(), node, purpose);
   };
-  CHECK(may(site.first, DiskAccess::copy));
-  CHECK(may(site.second, DiskAccess::own));
-  CHECK_FALSE(may(site.second, DiskAccess::use));
-  CHECK_FALSE(may(site.second, DiskAccess::copy));
-  CHECK_FALSE(may(site.outsider, DiskAccess::own));
+  CHECK(may(site.first, NodePurpose::send));
+  CHECK(may(site.second, NodePurpose::receive));
+  CHECK_FALSE(may(site.second, NodePurpose::open));
+  CHECK_FALSE(may(site.second, NodePurpose::send));
+  CHECK_FALSE(may(site.outsider, NodePurpose::receive));
 
   Needs needs = needs_of(site.state, site.vm());
   std::erase_if(needs, [](const auto& need) { return need.second.name != "/dev/drbd7"; });

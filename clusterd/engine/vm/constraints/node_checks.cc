@@ -1,0 +1,294 @@
+#include "clusterd/engine/vm/constraints/node_checks.h"
+
+#include <algorithm>
+#include <charconv>
+#include <iterator>
+#include <utility>
+
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
+#include "clusterd/engine/vm/constraints/cpu_pools.h"
+#include "clusterd/engine/vm/firmware/records.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/model/config/labels.h"
+#include "clusterd/notices/conditions.h"
+#include "clusterd/notices/firmware.h"
+#include "clusterd/notices/readiness.h"
+#include "clusterd/notices/scheduler.h"
+
+namespace clusterd::node_checks {
+namespace {
+
+// "pc-i440fx-7.2" has the family "pc-i440fx" and the version {7, 2}. Other forms have no version.
+struct MachineType {
+  std::string_view family;
+  std::vector<std::uint64_t> version;
+};
+
+MachineType machine_type(std::string_view name) {
+  MachineType type;
+  const auto dash = name.rfind('-');
+  if (dash == std::string_view::npos) return type;
+  type.family = name.substr(0, dash);
+  const char* at = name.data() + dash + 1;
+  const char* const end = name.data() + name.size();
+  while (at != end) {
+    std::uint64_t number = 0;
+    const auto [rest, problem] = std::from_chars(at, end, number);
+    const bool more = rest != end;
+    if (problem != std::errc() || (more && (*rest != '.' || rest + 1 == end))) return {};
+    type.version.push_back(number);
+    at = more ? rest + 1 : end;
+  }
+  return type;
+}
+
+// Names the node's newest version of the machine type, if the required version is even newer.
+Notice describe_missing_machine(const std::string& wanted, const std::set<std::string>& has) {
+  const MachineType type = machine_type(wanted);
+  std::optional<std::string> newest;
+  std::vector<std::uint64_t> version;
+  for (const std::string& name : has) {
+    MachineType one = machine_type(name);
+    if (one.version.empty() || one.family != type.family || one.version <= version) continue;
+    newest = name;
+    version = std::move(one.version);
+  }
+  if (version >= type.version) newest.reset();
+  return notice::excluded_machine_type(wanted, newest);
+}
+
+bool is_other_vendor(const DomainCpu& cpu, const HostFacts& facts) {
+  return !cpu.vendor.empty() && !facts.cpu_vendor.empty() && cpu.vendor != facts.cpu_vendor;
+}
+
+bool cpu_fits(const DomainCpu& cpu, const HostFacts& facts) {
+  if (cpu.mode != CpuMode::custom || !cpu.checked) return true;
+  if (is_other_vendor(cpu, facts)) return false;
+  return cpu.model.empty() || facts.cpu_models.empty() || facts.cpu_models.count(cpu.model) != 0;
+}
+
+// A running guest keeps the CPU that it was started with. A CPU derived from the host's requires a
+// target in the same pool. A named model is already covered by the constraints of a start.
+bool is_cpu_compatible(const ResolvedVm& rules, const HostFacts& from, const HostFacts& to) {
+  switch (rules.cpu.mode) {
+    case CpuMode::none:
+    case CpuMode::custom:
+      return true;
+    case CpuMode::host_model:
+    case CpuMode::host_passthrough:
+    case CpuMode::maximum:
+      return may_share_pool(from, to);
+  }
+  return false;
+}
+
+std::optional<Exclusion> not_ready(const PlacementNode& node, std::optional<Notice> reason) {
+  if (!reason) return std::nullopt;
+  return Exclusion{node.id, ExclusionKind::not_ready, std::move(reason)};
+}
+
+// Returns the results of the node's readiness checks as the reason.
+Exclusion with_findings(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
+  return exclude(node.id, ExclusionKind::not_ready, detail, [&] {
+    return notice::excluded_not_ready(describe_problems(vm.cluster(), vm.state(), node.id));
+  });
+}
+
+// A doubt does not overrule the target that an operator has chosen.
+bool is_requested_target(const PlacementVm& vm, const PlacementNode& node) {
+  const auto& requested = vm.state().migration.requested;
+  return requested && requested->to == node.id;
+}
+
+}  // namespace
+
+// ---- The node ----
+
+std::optional<Exclusion> accepts_vms(const PlacementVm&, const PlacementNode& node, Detail) {
+  return node.excluded;
+}
+
+std::optional<Exclusion> works_on_disks(const PlacementVm& vm, const PlacementNode& node,
+                                        Detail detail) {
+  if (is_fit_for_disk_work(vm.cluster(), node.id)) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_from_disk_work);
+}
+
+// ---- The rules and the hardware ----
+
+std::optional<Exclusion> check_declarations(const std::set<std::string>& needs,
+                                            const PlacementRules& rules, NodeId node,
+                                            const std::string& name,
+                                            const NodeDeclaration* declaration, Detail detail) {
+  const std::set<std::string> nothing;
+  const std::set<std::string>& provides = declaration ? declaration->provides : nothing;
+  if (!std::includes(provides.begin(), provides.end(), needs.begin(), needs.end())) {
+    return exclude(node, ExclusionKind::requires_, detail, [&] {
+      std::vector<std::string> missing;
+      std::ranges::set_difference(needs, provides, std::back_inserter(missing));
+      return notice::excluded_requires(missing);
+    });
+  }
+  if (!rules.allow.empty() && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::allow, detail,
+                   [&] { return notice::excluded_allow(rules.allow); });
+  }
+  if (rules.avoid.count(name) != 0) {
+    return exclude(node, ExclusionKind::avoid, detail, notice::excluded_avoid);
+  }
+  if (declaration != nullptr && declaration->exclusive && rules.allow.count(name) == 0) {
+    return exclude(node, ExclusionKind::exclusive, detail, notice::excluded_exclusive);
+  }
+  if (const std::string* const label = unmatched_label(rules, declaration)) {
+    return exclude(node, ExclusionKind::node_selector, detail, [&] {
+      return notice::excluded_node_selector(*label, rules.node_selector.at(*label));
+    });
+  }
+  return std::nullopt;
+}
+
+// The node's facts apply to one virtualization type only: the
+// capabilities of KVM imply nothing about emulation.
+std::optional<Exclusion> check_hardware(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
+                                        Detail detail) {
+  if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
+  const std::set<std::string>& machines = facts.machines;
+  if (!vm.machine.empty() && !machines.empty() && machines.count(vm.machine) == 0) {
+    return exclude(node, ExclusionKind::machine, detail,
+                   [&] { return describe_missing_machine(vm.machine, machines); });
+  }
+  if (cpu_fits(vm.cpu, facts)) return std::nullopt;
+  return exclude(node, ExclusionKind::cpu, detail, [&] {
+    return is_other_vendor(vm.cpu, facts)
+               ? notice::excluded_cpu_vendor(vm.cpu.vendor, facts.cpu_vendor)
+               : notice::excluded_cpu_model(vm.cpu.model);
+  });
+}
+
+std::optional<Exclusion> declared_rules(const PlacementVm& vm, const PlacementNode& node,
+                                        Detail detail) {
+  const ResolvedVm& rules = vm.rules();
+  return check_declarations(rules.requires_, rules.placement, node.id, node.state->name,
+                            node.declaration, detail);
+}
+
+std::optional<Exclusion> hardware(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
+  return check_hardware(vm.rules(), node.id, node.state->facts, detail);
+}
+
+std::optional<Exclusion> cpu_pool(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
+  const auto source = vm.source();
+  if (!source) return std::nullopt;
+  const HostFacts& from = vm.cluster().nodes.at(*source).facts;
+  if (is_cpu_compatible(vm.rules(), from, node.state->facts)) return std::nullopt;
+  return exclude(node.id, ExclusionKind::cpu, detail,
+                 [&] { return notice::excluded_cpu_pool(node_name(vm.cluster(), *source)); });
+}
+
+// ---- Storage ----
+
+std::optional<Exclusion> required_storage(const PlacementVm& vm, const PlacementNode& node,
+                                          Detail detail) {
+  for (const std::string& need : vm.rules().requires_) {
+    const auto* const problem = storage_problem(vm.cluster(), node.id, need);
+    if (problem == nullptr) continue;
+    return exclude(node.id, ExclusionKind::requires_, detail,
+                   [&] { return notice::excluded_storage_lost(need, *problem); });
+  }
+  return std::nullopt;
+}
+
+std::optional<Exclusion> usable_storage(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  return not_ready(node, vm_storage().unusable_on(vm.cluster(), vm.state(), node.id));
+}
+
+std::optional<Exclusion> shared_storage(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  return not_ready(node, vm_storage().unshared_with(vm.cluster(), vm.state(), node.id));
+}
+
+std::optional<Exclusion> open_storage(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  return not_ready(node, vm_storage().closed_on(vm.cluster(), vm.state(), node.id));
+}
+
+// ---- Readiness ----
+
+std::optional<Exclusion> same_storage(const PlacementVm& vm, const PlacementNode& node,
+                                      Detail detail) {
+  if (readiness_on(vm.state(), node.id) != Readiness::different_storage) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+std::optional<Exclusion> proven_disks(const PlacementVm& vm, const PlacementNode& node,
+                                      Detail detail) {
+  const VmState& state = vm.state();
+  // The reference node cannot prove anything by comparing its storage with itself. It must still
+  // have checked since its boot, because it may have booted without the shared storage.
+  const bool is_reference =
+      reference_node(state).value_or(node.id) == node.id && !is_check_pending(state, node.id);
+  const bool is_proven = disk_readiness(vm.cluster(), state, node.id) == Readiness::ready;
+  if (is_reference || is_proven) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+std::optional<Exclusion> working_disks(const PlacementVm& vm, const PlacementNode& node,
+                                       Detail detail) {
+  if (disk_readiness(vm.cluster(), vm.state(), node.id) != Readiness::failed) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+std::optional<Exclusion> passed_checks(const PlacementVm& vm, const PlacementNode& node,
+                                       Detail detail) {
+  if (readiness_on(vm.state(), node.id) != Readiness::failed) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+std::optional<Exclusion> known_readiness(const PlacementVm& vm, const PlacementNode& node,
+                                         Detail detail) {
+  if (readiness_on(vm.state(), node.id) != Readiness::unknown) return std::nullopt;
+  if (is_requested_target(vm, node)) return std::nullopt;
+  return with_findings(vm, node, detail);
+}
+
+// ---- The state of the host ----
+
+std::optional<Exclusion> no_stray_definition(const PlacementVm& vm, const PlacementNode& node,
+                                             Detail detail) {
+  const auto& strays = node.state->facts.stray_definitions;
+  const auto stray = strays.find(vm_declaration(vm.cluster(), vm.state())->domain.uuid);
+  if (stray == strays.end()) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail,
+                 [&] { return notice::excluded_stray_definition(stray->second.str()); });
+}
+
+std::optional<Exclusion> firmware_key(const PlacementVm& vm, const PlacementNode& node,
+                                      Detail detail) {
+  if (!lacks_firmware_key(vm.state(), node.id, node.state->facts)) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_firmware_key);
+}
+
+std::optional<Exclusion> no_condition(const PlacementVm& vm, const PlacementNode& node,
+                                      Detail detail) {
+  const auto key = condition_to_avoid(vm.cluster(), vm.state(), node.id);
+  if (!key) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, [&] {
+    return notice::excluded_condition(describe(*key, node.state->conditions.at(*key)));
+  });
+}
+
+std::optional<Exclusion> steady(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
+  if (quarantined_until(*node.state, node.now)) {
+    return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_quarantined);
+  }
+  if (!avoids(vm.state(), node.id, node.now)) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_after_failures);
+}
+
+std::optional<Exclusion> no_stale_target(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  if (vm.state().stale_target->executor.node != node.id) return std::nullopt;
+  return Exclusion{node.id, ExclusionKind::migration, notice::excluded_stale_target()};
+}
+
+}  // namespace clusterd::node_checks
