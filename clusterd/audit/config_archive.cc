@@ -6,6 +6,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/model/serialization.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/audit.h"
@@ -41,17 +42,11 @@ Authorship authorship_of(const ClusterState& state) {
 // Each part is a Declarations in the layout that later versions of clusterd can read.
 std::vector<std::string> split_configuration(const Configuration& config) {
   std::map<std::uint64_t, Declarations> parts;
-  parts[kVmParts] = {config.cluster,
-                     config.fence_devices,
-                     config.nodes,
-                     config.profiles,
-                     {},
-                     {},
-                     config.resources,
-                     config.repositories,
-                     config.sites,
-                     config.recovery_plans,
-                     config.mirrors};
+  Declarations& common = parts[kVmParts];
+  common.cluster = config.cluster;
+  for_each_section([&](const auto& row) {
+    if (row.id != ConfigSection::vms) common.*row.declared = config.*row.stored;
+  });
   for (auto vm = config.vms.begin(); vm != config.vms.end(); ++vm) {
     Declarations& part = parts[digest_of(vm->first).value % kVmParts];
     part.vms.adopt(vm);

@@ -8,6 +8,7 @@
 #include "clusterd/config/root_commands.h"
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/model/config/merge.h"
+#include "clusterd/model/config/sections.h"
 
 namespace clusterd::audit {
 namespace {
@@ -181,23 +182,16 @@ struct Describer {
 // Returns the names of the objects that the request deletes, or declares differently from `stored`.
 Json changed_objects(const ApplyConfiguration& request, const Configuration& stored) {
   std::set<std::string> names;
-  const auto add = [&](const auto& declared, const auto& known, const auto& deleted) {
-    for (const std::string& name : deleted) names.insert(sanitize_line(name, limits::kName));
-    for (const auto& [name, object] : declared) {
+  for (const ObjectName& object : request.deletions) {
+    names.insert(sanitize_line(object.name, limits::kName));
+  }
+  for_each_section([&](const auto& row) {
+    const auto& known = stored.*row.stored;
+    for (const auto& [name, object] : request.upsert.*row.declared) {
       if (known.contains(name) && known.at(name) == object) continue;
       names.insert(sanitize_line(name, limits::kName));
     }
-  };
-  const Declarations& upsert = request.upsert;
-  add(upsert.vms, stored.vms, request.delete_vms);
-  add(upsert.nodes, stored.nodes, request.delete_nodes);
-  add(upsert.fence_devices, stored.fence_devices, request.delete_fence_devices);
-  add(upsert.profiles, stored.profiles, request.delete_profiles);
-  add(upsert.resources, stored.resources, request.delete_resources);
-  add(upsert.mirrors, stored.mirrors, request.delete_mirrors);
-  add(upsert.repositories, stored.repositories, request.delete_repositories);
-  add(upsert.sites, stored.sites, request.delete_sites);
-  add(upsert.recovery_plans, stored.recovery_plans, request.delete_recovery_plans);
+  });
   return names;
 }
 
@@ -260,7 +254,7 @@ Json describe(const ControlRequest& request) {
 }
 
 Json describe_change(const ApplyConfiguration& request, const Configuration& current) {
-  Configuration next = with_deletions(merge(current, request.upsert), change_of(request));
+  Configuration next = with_deletions(merge(current, request.upsert), request.deletions);
   if (next.cluster.name.empty()) next.cluster.name = current.cluster.name;
   Declarations changed = request.upsert;
   changed.profiles = next.profiles;

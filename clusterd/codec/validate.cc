@@ -133,6 +133,7 @@ class Validator {
   template <class T>
   void rules(const T&) {}
   void rules(const Message& m) { not_empty(m.incarnation.value == 0, "incarnation"); }
+  void rules(const ObjectName& object) { label(object.name); }
   void rules(const Resources& r) {
     at_most(r.memory, limits::kMemory, "memory");
     at_most(r.vcpus, limits::kVcpus, "vcpus");

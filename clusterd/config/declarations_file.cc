@@ -10,6 +10,7 @@
 #include "clusterd/config/input_files.h"
 #include "clusterd/config/read_sections.h"
 #include "clusterd/config/time_zone.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/model/limits.h"
 
 namespace clusterd::config {
@@ -83,61 +84,23 @@ class Loader {
           "files");
     }
     auto& d = out_.declarations;
-    root.keys({{"cluster",
-                [&](const YamlValue& v) {
-                  if (v.is_null()) return;
-                  claim(v);
-                  read_cluster(v, d.cluster.emplace());
-                }},
-               {"fence_devices", section([&](const std::string& name, const YamlValue& v) {
-                  FenceDevice device;
-                  read_section(v, device);
-                  add(d.fence_devices, name, v, std::move(device));
-                  check_device(v, d.fence_devices.at(name));
-                })},
-               {"resources", section([&](const std::string& name, const YamlValue& v) {
-                  OcfResource resource;
-                  read_section(v, resource);
-                  add(d.resources, name, v, std::move(resource));
-                })},
-               {"mirrors", section([&](const std::string& name, const YamlValue& v) {
-                  MirrorDeclaration mirror;
-                  read_section(v, mirror);
-                  add(d.mirrors, name, v, std::move(mirror));
-                })},
-               {"repositories", section([&](const std::string& name, const YamlValue& v) {
-                  Repository repository;
-                  read_section(v, repository);
-                  add(d.repositories, name, v, std::move(repository));
-                })},
-               {"sites", section([&](const std::string& name, const YamlValue& v) {
-                  Site site;
-                  read_section(v, site);
-                  add(d.sites, name, v, std::move(site));
-                })},
-               {"recovery_plans", section([&](const std::string& name, const YamlValue& v) {
-                  RecoveryPlan plan;
-                  read_section(v, plan);
-                  add(d.recovery_plans, name, v, std::move(plan));
-                })},
-               {"nodes", section([&](const std::string& name, const YamlValue& v) {
-                  NodeDeclaration node;
-                  read_section(v, node);
-                  add(d.nodes, name, v, std::move(node));
-                })},
-               {"profiles", section([&](const std::string& name, const YamlValue& v) {
-                  VmPolicy policy;
-                  read_section(v, policy);
-                  add(d.profiles, name, v, std::move(policy));
-                })},
-               {"vms", section([&](const std::string& name, const YamlValue& v) {
-                  add(d.vms, name, v, read_vm(name, v));
-                })}});
+    YamlValue::Keys readers;
+    readers["cluster"] = [&](const YamlValue& v) {
+      if (v.is_null()) return;
+      claim(v);
+      read_cluster(v, d.cluster.emplace());
+    };
+    for_each_section(
+        [&](const auto& row) { readers[row.key] = this->reader_for(d.*row.declared); });
+    root.keys(readers);
   }
 
-  template <class Entry>
-  static YamlValue::Visit section(Entry entry) {
-    return [entry = std::move(entry)](const YamlValue& v) { v.entries(entry); };
+  template <class Map>
+  YamlValue::Visit reader_for(Map& objects) {
+    return [this, &objects](const YamlValue& section) {
+      section.entries(
+          [&](const std::string& name, const YamlValue& v) { this->add(objects, name, v); });
+    };
   }
 
   // Records an error if another file or document has declared the same object.
@@ -147,10 +110,19 @@ class Loader {
     v.error(fmt::format("already declared at {}:{}", first->second.file, first->second.line));
   }
 
-  template <class Map, class T>
-  void add(Map& into, const std::string& name, const YamlValue& v, T value) {
+  template <class Object>
+  void add(std::map<std::string, Object>& into, const std::string& name, const YamlValue& v) {
+    Object object;
+    read_section(v, object);
     claim(v);
-    into.emplace(name, std::move(value));
+    into.emplace(name, std::move(object));
+    if constexpr (std::is_same_v<Object, FenceDevice>) check_device(v, into.at(name));
+  }
+
+  void add(VmDeclarations& into, const std::string& name, const YamlValue& v) {
+    VmDeclaration vm = read_vm(name, v);
+    claim(v);
+    into.emplace(name, std::move(vm));
   }
 
   VmDeclaration read_vm(const std::string& name, const YamlValue& value) {

@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "clusterd/domain/foreign_domain.h"
+#include "clusterd/model/config/sections.h"
 
 namespace clusterd::config {
 namespace {
@@ -45,48 +46,62 @@ void add_domain_programs(const std::string& path, const std::string& xml,
   }
 }
 
-}  // namespace
-
-std::vector<RootCommand> root_commands(const Declarations& declarations,
-                                       const std::vector<std::string>& changed) {
-  std::vector<RootCommand> found;
-  for (const auto& [name, device] : declarations.fence_devices) {
-    found.push_back({"fence_devices." + name, with_options(device.agent, device.options)});
+// Collects the commands of the objects. Each section of the configuration needs an overload.
+struct RootCommandFinder {
+  void add(const std::string& path, const FenceDevice& device) {
+    found.push_back({path, with_options(device.agent, device.options)});
   }
-  for (const auto& [name, resource] : declarations.resources) {
-    found.push_back({"resources." + name, with_options(resource.agent, resource.parameters)});
+  void add(const std::string&, const NodeDeclaration&) {}
+  void add(const std::string& path, const OcfResource& resource) {
+    found.push_back({path, with_options(resource.agent, resource.parameters)});
   }
-  for (const auto& [name, repository] : declarations.repositories) {
+  void add(const std::string&, const MirrorDeclaration&) {}
+  void add(const std::string& path, const Repository& repository) {
     // A connection string of rclone can name a program.
     if (repository.location.starts_with("rclone:")) {
-      found.push_back({"repositories." + name + ".location", {"restic", repository.location}});
+      found.push_back({path + ".location", {"restic", repository.location}});
     }
     auto programs = repository.options;
     std::erase_if(programs, [](const auto& option) {
       const std::string& key = option.first;
       return !key.ends_with(".command") && !key.ends_with(".program") && !key.ends_with(".args");
     });
-    if (programs.empty()) continue;
-    found.push_back({"repositories." + name + ".options", with_options("restic", programs)});
+    if (!programs.empty()) found.push_back({path + ".options", with_options("restic", programs)});
   }
-  for (const auto& [name, site] : declarations.sites) {
+  void add(const std::string& path, const Site& site) {
     for (const std::string& adapter : site.allow_adapters) {
-      found.push_back({"sites." + name + ".allow_adapters", {adapter}});
+      found.push_back({path + ".allow_adapters", {adapter}});
     }
   }
-  for (const auto& [name, plan] : declarations.recovery_plans) {
-    if (plan.storage_adapter.empty()) continue;
-    found.push_back({"recovery_plans." + name + ".storage_adapter", {plan.storage_adapter}});
+  void add(const std::string& path, const RecoveryPlan& plan) {
+    if (plan.storage_adapter.empty()) return;
+    found.push_back({path + ".storage_adapter", {plan.storage_adapter}});
   }
-  for (const auto& [name, profile] : declarations.profiles) {
-    add_script_probes("profiles." + name, profile, found);
+  void add(const std::string& path, const VmPolicy& profile) {
+    add_script_probes(path, profile, found);
   }
-  for (const auto& [name, vm] : declarations.vms) {
-    add_script_probes("vms." + name, vm.policy, found);
-    const auto xml = declarations.domain_xml.find(vm.domain.xml);
-    if (xml == declarations.domain_xml.end()) continue;
-    add_domain_programs("vms." + name + ".domain.xml", xml->second.text(), found);
+  void add(const std::string& path, const VmDeclaration& vm) {
+    add_script_probes(path, vm.policy, found);
+    const auto xml = domain_xml.find(vm.domain.xml);
+    if (xml == domain_xml.end()) return;
+    add_domain_programs(path + ".domain.xml", xml->second.text(), found);
   }
+
+  const DomainTexts& domain_xml;
+  std::vector<RootCommand>& found;
+};
+
+}  // namespace
+
+std::vector<RootCommand> root_commands(const Declarations& declarations,
+                                       const std::vector<std::string>& changed) {
+  std::vector<RootCommand> found;
+  RootCommandFinder finder{declarations.domain_xml, found};
+  for_each_section([&](const auto& row) {
+    for (const auto& [name, object] : declarations.*row.declared) {
+      finder.add(object_path({row.id, name}), object);
+    }
+  });
   const auto is_within = [](const std::string& path, const std::string& outer) {
     return path.starts_with(outer) &&
            (path.size() == outer.size() || path[outer.size()] == '.' || path[outer.size()] == '[');

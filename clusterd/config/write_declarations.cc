@@ -5,6 +5,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/quantity.h"
+#include "clusterd/model/config/sections.h"
 
 namespace clusterd::config {
 namespace {
@@ -105,11 +106,12 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   std::map<std::string, std::string> files;
   std::map<std::string, YAML::Node> vms;
   // A received plan and its VMs are declared at the other site.
-  std::map<std::string, RecoveryPlan> plans;
+  Configuration own = config;
   std::set<std::string> received;
   for (const auto& [name, plan] : config.recovery_plans) {
-    if (plan.received) received.insert(plan.vms.begin(), plan.vms.end());
-    if (!plan.received) plans.emplace(name, plan);
+    if (!plan.received) continue;
+    received.insert(plan.vms.begin(), plan.vms.end());
+    own.recovery_plans.erase(name);
   }
   for (const auto& [name, vm] : config.vms) {
     if (received.contains(name)) continue;
@@ -124,15 +126,23 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   }
   YAML::Node root;
   root["cluster"] = to_yaml(config.cluster);
-  root["fence_devices"] = to_yaml(config.fence_devices);
-  root["nodes"] = to_yaml(config.nodes);
-  if (!config.resources.empty()) root["resources"] = to_yaml(config.resources);
-  if (!config.mirrors.empty()) root["mirrors"] = to_yaml(config.mirrors);
-  if (!config.repositories.empty()) root["repositories"] = to_yaml(config.repositories);
-  root["profiles"] = to_yaml(config.profiles);
-  root["vms"] = to_yaml(vms);
-  if (!config.sites.empty()) root["sites"] = to_yaml(config.sites);
-  if (!plans.empty()) root["recovery_plans"] = to_yaml(plans);
+  std::vector<std::pair<std::string, YAML::Node>> last;
+  const auto put = [&](const SectionTraits& section, const YAML::Node& objects) {
+    if (objects.size() == 0 && section.in_export != InExport::always) return;
+    if (section.in_export == InExport::last_if_any) {
+      last.emplace_back(section.key, objects);
+    } else {
+      root[std::string(section.key)] = objects;
+    }
+  };
+  for_each_section([&]<class Map>(const SectionRow<Map>& row) {
+    if constexpr (std::is_same_v<Map, VmDeclarations>) {
+      put(row, to_yaml(vms));
+    } else {
+      put(row, to_yaml(own.*row.stored));
+    }
+  });
+  for (const auto& [key, objects] : last) root[key] = objects;
   files["cluster.yaml"] = yaml_text(narrowed_to(scope, root));
   return files;
 }

@@ -59,23 +59,13 @@ struct Decision {
 struct ChangeConfiguration {
   ConfigVersion base;  // the version that the client has read
   Declarations upsert;
-  std::set<std::string> delete_vms;
-  std::set<std::string> delete_nodes;
-  std::set<std::string> delete_fence_devices;
+  std::set<ObjectName> deletions;
   std::uint64_t command = 0;
   std::string by;
-  std::set<std::string> delete_profiles;
   std::optional<Decision> decision = {};
-  std::set<std::string> delete_resources = {};
   std::set<std::string> force_vms = {};  // their recorded changes are discarded (R31)
-  std::set<std::string> delete_repositories = {};
-  std::set<std::string> delete_sites = {};
-  std::set<std::string> delete_recovery_plans = {};
-  std::set<std::string> delete_mirrors = {};
 
-  CLUSTERD_FIELDS(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.command,
-                  s.by, s.delete_profiles, s.decision, s.delete_resources, s.force_vms,
-                  s.delete_repositories, s.delete_sites, s.delete_recovery_plans, s.delete_mirrors);
+  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.command, s.by, s.decision, s.force_vms);
 };
 
 enum class VmCommandKind : std::uint8_t {

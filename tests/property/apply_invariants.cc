@@ -8,6 +8,7 @@
 
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/validate.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/core.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
@@ -531,10 +532,11 @@ void check_records(const Step& step) {
   } else {
     REQUIRE(change->base == step.before.config.version);
     REQUIRE(step.after.config.version == step.before.config.version.next());
-    for (const auto& name : change->delete_vms) REQUIRE_FALSE(step.after.config.vms.contains(name));
+    for (const ObjectName& object : change->deletions) {
+      REQUIRE_FALSE(has_object(step.after.config, object));
+    }
     // A deleted node must not remain the holder of any VM.
-    for (const auto& name : change->delete_nodes) {
-      REQUIRE_FALSE(step.after.config.nodes.contains(name));
+    for (const auto& name : object_names(change->deletions, ConfigSection::nodes)) {
       for (const auto& [id, vm] : step.after.vms) {
         for (const auto& [host, ignored] : vm.holders) {
           REQUIRE(step.after.nodes.at(host.node).name != name);

@@ -389,7 +389,7 @@ ControlRequest Group::some_request(const Daemon& daemon) {
   ApplyConfiguration apply;
   apply.base = daemon.controller->state().config.version;
   if (prng_.chance(100)) {
-    apply.delete_vms = {vm};
+    apply.deletions = {{ConfigSection::vms, vm}};
     return apply;
   }
   for (std::uint32_t id = 1; id <= kNodes; ++id) {

@@ -384,11 +384,11 @@ void Player::add_operator() {
     ApplyConfiguration apply;
     apply.base = at.state().config.version;
     for (std::size_t i = 2; i < words.size(); ++i) {
-      auto& names = at.state().config.recovery_plans.contains(words[i])
-                        ? apply.delete_recovery_plans
-                    : words[i].starts_with("vm") ? apply.delete_vms
-                                                 : apply.delete_nodes;
-      names.insert(words[i]);
+      const ConfigSection section = at.state().config.recovery_plans.contains(words[i])
+                                        ? ConfigSection::recovery_plans
+                                    : words[i].starts_with("vm") ? ConfigSection::vms
+                                                                 : ConfigSection::nodes;
+      apply.deletions.insert({section, words[i]});
     }
     reply_ = cluster().request(at.id(), apply);
   };
@@ -421,7 +421,7 @@ void Player::add_operator() {
     ApplyConfiguration apply;
     apply.base = config.version;
     apply.upsert.vms[word(words, 3)] = config.vms.at(word(words, 2));
-    apply.delete_vms.insert(words[2]);
+    apply.deletions.insert({ConfigSection::vms, words[2]});
     reply_ = cluster().request(at.id(), apply);
   };
 }

@@ -37,7 +37,7 @@ void Player::add_mirrors() {
     const Configuration& config = running_node(word(w, 1)).state().config;
     ApplyConfiguration change{.base = config.version};
     if (w[0] == "delete-mirror") {
-      change.delete_mirrors = {word(w, 2)};
+      change.deletions = {{ConfigSection::mirrors, word(w, 2)}};
     } else {
       change.upsert.nodes = config.nodes;
       change.upsert.mirrors = config.mirrors;

@@ -6,6 +6,7 @@
 
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/cluster/node_name.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/render.h"
 #include "tests/sim/describe_sites.h"
 
@@ -136,7 +137,8 @@ class Describer {
   std::string operator()(const ChangeConfiguration& b) const {
     return fmt::format("change of configuration {}: {} VMs, {} nodes, {} deleted", b.base.value,
                        b.upsert.vms.size(), b.upsert.nodes.size(),
-                       b.delete_vms.size() + b.delete_nodes.size());
+                       object_names(b.deletions, ConfigSection::vms).size() +
+                           object_names(b.deletions, ConfigSection::nodes).size());
   }
   std::string operator()(const VmCommandEntry& b) const {
     return fmt::format("command: {} {}", label(b.kind), vm(b.vm));

@@ -339,7 +339,7 @@ void SiteWorkload::change_plan(Prng& prng) {
     plan.after_start.erase(plan.vms.extract(std::prev(plan.vms.end())).value());
   }
   if (prng.chance(250)) {
-    change.delete_recovery_plans.insert(name);
+    change.deletions.insert({ConfigSection::recovery_plans, name});
   } else {
     change.upsert.recovery_plans[name] = std::move(plan);
   }
@@ -354,9 +354,9 @@ void SiteWorkload::delete_member(Prng& prng) {
   RecoveryPlan plan = home_.declarations().recovery_plans.at(name);
   const std::string vm = plan.vms.extract(std::prev(plan.vms.end())).value();
   plan.after_start.erase(vm);
-  ApplyConfiguration deletion{.delete_vms = {vm}};
+  ApplyConfiguration deletion{.deletions = {{ConfigSection::vms, vm}}};
   if (plan.vms.empty()) {
-    deletion.delete_recovery_plans.insert(name);
+    deletion.deletions.insert({ConfigSection::recovery_plans, name});
   } else {
     deletion.upsert.recovery_plans[name] = std::move(plan);
   }

@@ -220,7 +220,7 @@ void interrupt_merge(Bench& bench) {
 
 ClientId delete_vm(SimSite& site, const SimNode& via) {
   const Configuration& config = via.state().config;
-  ApplyConfiguration change{.base = config.version, .delete_vms = {"vm1"}};
+  ApplyConfiguration change{.base = config.version, .deletions = {{ConfigSection::vms, "vm1"}}};
   (change.upsert.recovery_plans[kPlan] = config.recovery_plans.at(kPlan)).vms.erase("vm1");
   return site.cluster().send(via.id(), change);
 }

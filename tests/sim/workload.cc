@@ -108,8 +108,9 @@ void Workload::change_priority(Prng& prng) {
 void Workload::delete_vm(Prng& prng) {
   ApplyConfiguration change;
   const NodeId id = any_node(prng);
-  change.delete_vms.insert(
-      name_of(vm_id(static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1))));
+  change.deletions.insert(
+      {ConfigSection::vms,
+       name_of(vm_id(static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1)))});
   apply(id, std::move(change));
 }
 

@@ -99,7 +99,7 @@ struct LoggedCluster : ClusterBuilder {
   ChangeConfiguration change() { return {state().config.version}; }
   void delete_vm(const std::string& name) {
     ChangeConfiguration body = change();
-    body.delete_vms = {name};
+    body.deletions = {{ConfigSection::vms, name}};
     must(body);
   }
   // Returns the history events of one kind, oldest first.

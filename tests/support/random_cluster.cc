@@ -345,10 +345,10 @@ RandomCluster::Submission RandomCluster::configure() {
   const std::string node = node_of(any_node().value);
   switch (prng_.below(6)) {
     case 0:
-      change.delete_vms = {vm_of(number)};
+      change.deletions = {{ConfigSection::vms, vm_of(number)}};
       break;
     case 1:
-      change.delete_nodes = {node};
+      change.deletions = {{ConfigSection::nodes, node}};
       break;
     case 2:
       change.upsert.nodes[node].fencing = {{"bmc-" + node}};

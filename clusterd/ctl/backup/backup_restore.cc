@@ -201,7 +201,7 @@ ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmD
   constexpr int kAttempts = 50;
   ApplyConfiguration request;
   if (after == nullptr) {
-    request.delete_vms.insert(vm.name);
+    request.deletions.insert({ConfigSection::vms, vm.name});
   } else {
     request.upsert.vms[vm.name] = *after;
     request.upsert.domain_xml[after->domain.xml] = vm.xml;

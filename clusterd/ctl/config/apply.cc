@@ -22,6 +22,7 @@
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -161,7 +162,8 @@ std::optional<ControlReply> confirm_pruning(const Options& options,
   // A `vm start` during the prompt does not change the version of the configuration.
   const auto status = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
-  const auto error = check_stopped_for_pruning(request.delete_vms, std::get<StatusReport>(status));
+  const auto error = check_stopped_for_pruning(object_names(request.deletions, ConfigSection::vms),
+                                               std::get<StatusReport>(status));
   if (error) return ControlReply{ReplyCode::rejected, {*error}};
   return std::nullopt;
 }
@@ -300,15 +302,8 @@ Commands apply_commands() {
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
-    if (kind == "vm") request.delete_vms = names;
-    if (kind == "node") request.delete_nodes = names;
-    if (kind == "fence-device") request.delete_fence_devices = names;
-    if (kind == "profile") request.delete_profiles = names;
-    if (kind == "resource") request.delete_resources = names;
-    if (kind == "mirror") request.delete_mirrors = names;
-    if (kind == "repository") request.delete_repositories = names;
-    if (kind == "site") request.delete_sites = names;
-    if (kind == "recovery-plan") request.delete_recovery_plans = names;
+    const ConfigSection section = section_of_kind(kind).id;
+    for (const std::string& name : names) request.deletions.insert({section, name});
     return finish_apply(options, review_and_apply(options, std::move(request), {}, dry_run));
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -333,8 +328,7 @@ Commands apply_commands() {
          .target = &kind,
          .help = "Kind of object",
          .required = true,
-         .choices = {"vm", "node", "fence-device", "profile", "resource", "mirror", "repository",
-                     "site", "recovery-plan"}},
+         .choices = object_kinds()},
         {.name = "name", .target = &names, .help = "One or more names", .required = true},
         preview},
        delete_object}};

@@ -1,5 +1,4 @@
 // `clusterctl edit`: opens one stored object in the user's editor, and applies the result.
-#include <algorithm>
 #include <cstdlib>
 #include <fstream>
 #include <sstream>
@@ -9,6 +8,7 @@
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/temporary_directory.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -26,9 +26,7 @@ struct EditArguments {
 
 config::ExportScope scope_to_edit(const EditArguments& edit) {
   if (edit.kind == "cluster") return {edit.kind, {}};
-  std::string section = edit.kind == "repository" ? "repositories" : edit.kind + "s";
-  std::ranges::replace(section, '-', '_');
-  return {section, {edit.name}};
+  return {section_of_kind(edit.kind).key, {edit.name}};
 }
 
 // Returns whether the editor has exited with 0. The shell splits a value such as "code --wait", and
@@ -80,14 +78,15 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
 
 Commands edit_commands() {
   static EditArguments edit;
+  std::vector<std::string> kinds = object_kinds();
+  kinds.insert(kinds.begin(), "cluster");
   return {{"edit",
            "Change a stored object in an editor, and apply it",
            {{.name = "kind",
              .target = &edit.kind,
              .help = "Kind of object",
              .required = true,
-             .choices = {"cluster", "vm", "node", "fence-device", "profile", "resource", "mirror",
-                         "repository", "site", "recovery-plan"}},
+             .choices = kinds},
             {"name", &edit.name, "Name of the object (none for the cluster)"},
             {"--xml", &edit.xml, "Edit the domain XML of the VM instead of its YAML"},
             {"--skip-schema", &edit.skip_schema, kSkipSchemaHelp}},

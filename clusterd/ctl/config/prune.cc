@@ -1,17 +1,16 @@
 #include "clusterd/ctl/config/prune.h"
 
 #include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/ctl_operator.h"
 
 namespace clusterd::ctl {
 namespace {
 
-template <class Map>
-std::set<std::string> undeclared_names(const Map& stored, const Map& declared) {
-  std::set<std::string> names;
-  for (const auto& [name, object] : stored) {
-    if (!declared.contains(name)) names.insert(name);
-  }
+std::set<std::string> undeclared_names(const Configuration& stored, const Declarations& declared,
+                                       ConfigSection section) {
+  std::set<std::string> names = object_names(stored, section);
+  for (const std::string& name : object_names(declared, section)) names.erase(name);
   return names;
 }
 
@@ -30,11 +29,11 @@ Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& store
                          const StatusReport& status) {
   using Names = std::set<std::string>;
   const Declarations& files = request.upsert;
-  if (const Names nodes = undeclared_names(stored.nodes, files.nodes); !nodes.empty()) {
+  if (const Names nodes = undeclared_names(stored, files, ConfigSection::nodes); !nodes.empty()) {
     return {{}, {Finding{"", notice::ctl_prune_incomplete(nodes)}}};
   }
-  Names vms = undeclared_names(stored.vms, files.vms);
-  Names plans = undeclared_names(stored.recovery_plans, files.recovery_plans);
+  Names vms = undeclared_names(stored, files, ConfigSection::vms);
+  Names plans = undeclared_names(stored, files, ConfigSection::recovery_plans);
   for (const auto& [name, plan] : stored.recovery_plans) {
     if (!plan.received) continue;
     plans.erase(name);
@@ -47,32 +46,32 @@ Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& store
   const auto warn = [&](const Notice& warning) {
     result.findings.push_back({"", warning, Severity::warning});
   };
-  const auto prune = [&](const std::string& section, const Names& names, bool declares_none) {
-    if (declares_none && !names.empty()) {
-      warn(notice::ctl_prune_section_empty(section, names.size()));
-      return Names();
-    }
-    for (const std::string& name : names) result.deleted.push_back(section + "." + name);
-    return names;
-  };
-  const auto prune_all = [&](const char* section, const auto& known, const auto& declared) {
-    return prune(section, undeclared_names(known, declared), declared.empty());
-  };
   for (const auto& [name, vm] : stored.vms) {
     if (vm.domain.firmware_state && vms.erase(name) != 0) warn(notice::ctl_prune_firmware(name));
   }
-  request.delete_vms = prune("vms", vms, files.vms.empty());
-  request.delete_profiles = prune_all("profiles", stored.profiles, files.profiles);
-  request.delete_resources = prune_all("resources", stored.resources, files.resources);
-  Names mirrors = undeclared_names(stored.mirrors, files.mirrors);
-  for (const auto& [name, vm] : stored.vms) {
-    if (files.vms.contains(name) || request.delete_vms.contains(name)) continue;
-    for (const std::string& mirror : mirrors_of(stored, vm.domain.devices)) mirrors.erase(mirror);
+  const auto spare_used_mirrors = [&](Names& mirrors) {
+    for (const auto& [name, vm] : stored.vms) {
+      if (files.vms.contains(name) || request.deletions.contains({ConfigSection::vms, name})) {
+        continue;
+      }
+      for (const std::string& mirror : mirrors_of(stored, vm.domain.devices)) mirrors.erase(mirror);
+    }
+  };
+  static_assert(ConfigSection::vms < ConfigSection::mirrors, "the deleted VMs must be known first");
+  for (const SectionTraits& section : all_sections()) {
+    if (section.on_prune == OnPrune::keep) continue;
+    Names names =
+        section.id == ConfigSection::vms ? vms : undeclared_names(stored, files, section.id);
+    if (section.id == ConfigSection::mirrors) spare_used_mirrors(names);
+    if (!names.empty() && object_names(files, section.id).empty()) {
+      warn(notice::ctl_prune_section_empty(section.key, names.size()));
+      continue;
+    }
+    for (const std::string& name : names) {
+      request.deletions.insert({section.id, name});
+      result.deleted.push_back(object_path({section.id, name}));
+    }
   }
-  request.delete_mirrors = prune("mirrors", mirrors, files.mirrors.empty());
-  request.delete_repositories = prune_all("repositories", stored.repositories, files.repositories);
-  request.delete_fence_devices =
-      prune_all("fence_devices", stored.fence_devices, files.fence_devices);
   // Deleting a plan would also delete its standby VMs at the other site.
   if (!plans.empty()) warn(notice::ctl_prune_plans_kept(plans));
 

@@ -8,6 +8,7 @@
 #include "clusterd/domain/xml_diff.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/audit.h"
 
 namespace clusterd::ctl {
@@ -103,15 +104,10 @@ class RollbackPlanner {
     }
     if (cluster != current_.cluster) upsert.cluster = cluster;
     restore_profiles();
-    restore("fence_devices", current_.fence_devices, earlier_.fence_devices, upsert.fence_devices);
-    restore("nodes", current_.nodes, earlier_.nodes, upsert.nodes);
-    restore("resources", current_.resources, earlier_.resources, upsert.resources);
-    restore("mirrors", current_.mirrors, earlier_.mirrors, upsert.mirrors);
-    restore("repositories", current_.repositories, earlier_.repositories, upsert.repositories);
-    restore("sites", current_.sites, earlier_.sites, upsert.sites);
-    restore("recovery_plans", current_.recovery_plans, earlier_.recovery_plans,
-            upsert.recovery_plans);
-    restore("vms", current_.vms, earlier_.vms, upsert.vms);
+    for_each_section([&](const auto& row) {
+      if (row.id == ConfigSection::profiles) return;
+      this->restore(row.key, current_.*row.stored, earlier_.*row.stored, upsert.*row.declared);
+    });
     delete_unused_profiles();
     return std::move(result_);
   }
@@ -164,12 +160,13 @@ class RollbackPlanner {
       if (used.contains(name)) {
         warn("profiles." + name, notice::rollback_keeps_added());
       } else {
-        result_.request.delete_profiles.insert(name);
+        result_.request.deletions.insert({ConfigSection::profiles, name});
       }
     }
   }
 
-  // Each limit() resets the parts of an earlier object that must stay as they are `now`.
+  // Each limit() resets the parts of an earlier object that must stay as they are `now`. Every
+  // section of the configuration needs an overload.
   void limit(const std::string& path, NodeDeclaration& node, const NodeDeclaration& now) {
     keep(path + ".provides", node.provides, now.provides, storage_);
     keep(path + ".mirroring", node.mirroring, now.mirroring, storage_);

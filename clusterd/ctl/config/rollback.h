@@ -15,7 +15,7 @@ struct Rollback {
   std::vector<Finding> kept;   // a warning for each difference that remains
 
   [[nodiscard]] bool changes_nothing() const {
-    return request.upsert == Declarations{} && request.delete_profiles.empty();
+    return request.upsert == Declarations{} && request.deletions.empty();
   }
 };
 

@@ -10,6 +10,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/setup/setup.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/model/vm/firmware.h"
 #include "clusterd/notices/keys.h"
 #include "clusterd/notices/setup.h"
@@ -186,17 +187,16 @@ void add_certificate_replacement(Plan& plan, const Targets& members) {
 
 std::map<std::string, std::vector<std::string>> secret_users(const Configuration& config) {
   std::map<std::string, std::vector<std::string>> users;
-  const auto collect = [&](const char* section, const auto& objects) {
-    for (const auto& [name, object] : objects) {
-      for (const auto& [key, file] : object.secrets) {
-        users[std::filesystem::path(file).lexically_normal()].push_back(
-            fmt::format("{}.{}.secrets.{}", section, name, key));
+  for_each_section([&]<class Map>(const SectionRow<Map>& row) {
+    if constexpr (requires { &Map::mapped_type::secrets; }) {
+      for (const auto& [name, object] : config.*row.stored) {
+        for (const auto& [key, file] : object.secrets) {
+          users[std::filesystem::path(file).lexically_normal()].push_back(
+              fmt::format("{}.{}.secrets.{}", row.key, name, key));
+        }
       }
     }
-  };
-  collect("fence_devices", config.fence_devices);
-  collect("resources", config.resources);
-  collect("repositories", config.repositories);
+  });
   return users;
 }
 

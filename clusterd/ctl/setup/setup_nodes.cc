@@ -132,7 +132,7 @@ Status confirm_departure(const Options& options, const std::string& name) {
 
 ControlReply review_deletion(const Options& options, const std::string& name) {
   ApplyConfiguration request;
-  request.delete_nodes.insert(name);
+  request.deletions.insert({ConfigSection::nodes, name});
   request.dry_run = true;
   return send_request(options, request);
 }

@@ -64,22 +64,12 @@ struct InitCluster {
 struct ApplyConfiguration {
   ConfigVersion base;
   Declarations upsert;
-  std::set<std::string> delete_vms;
-  std::set<std::string> delete_nodes;
-  std::set<std::string> delete_fence_devices;
+  std::set<ObjectName> deletions;
   bool dry_run = false;
-  std::set<std::string> delete_profiles;
-  std::set<std::string> delete_resources = {};
   std::set<std::string> force_vms = {};
-  std::set<std::string> delete_repositories = {};
-  std::set<std::string> delete_sites = {};
-  std::set<std::string> delete_recovery_plans = {};
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
-  std::set<std::string> delete_mirrors = {};
 
-  CLUSTERD_FIELDS(s.base, s.upsert, s.delete_vms, s.delete_nodes, s.delete_fence_devices, s.dry_run,
-                  s.delete_profiles, s.delete_resources, s.force_vms, s.delete_repositories,
-                  s.delete_sites, s.delete_recovery_plans, s.rollback_to, s.delete_mirrors);
+  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to);
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -263,16 +253,8 @@ extern template class LargeVariant<ControlRequestTypes>;
   ChangeConfiguration change;
   change.base = apply.base;
   change.upsert = apply.upsert;
-  change.delete_vms = apply.delete_vms;
-  change.delete_nodes = apply.delete_nodes;
-  change.delete_fence_devices = apply.delete_fence_devices;
-  change.delete_profiles = apply.delete_profiles;
+  change.deletions = apply.deletions;
   change.force_vms = apply.force_vms;
-  change.delete_resources = apply.delete_resources;
-  change.delete_repositories = apply.delete_repositories;
-  change.delete_sites = apply.delete_sites;
-  change.delete_recovery_plans = apply.delete_recovery_plans;
-  change.delete_mirrors = apply.delete_mirrors;
   return change;
 }
 

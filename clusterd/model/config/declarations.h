@@ -4,6 +4,7 @@
 // cluster stores. Profiles are stored unresolved; resolve.h combines a VM with its profile.
 #pragma once
 
+#include <compare>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -543,6 +544,32 @@ struct VmDeclaration {
 
 using VmDeclarations = SharedMap<std::string, VmDeclaration>;
 using DomainTexts = SharedMap<Digest, CompressedText>;  // by the digest of the XML
+
+// The sections of named objects, in the order in which the command line lists them. Each has a row
+// in sections.h. The values are encoded, so new ones go last.
+enum class ConfigSection : std::uint8_t {
+  vms,
+  nodes,
+  fence_devices,
+  profiles,
+  resources,
+  mirrors,
+  repositories,
+  sites,
+  recovery_plans,
+};
+constexpr ConfigSection enum_last(ConfigSection) {
+  return ConfigSection::recovery_plans;
+}
+
+// Identifies one object of the configuration.
+struct ObjectName {
+  ConfigSection section = ConfigSection::vms;
+  std::string name;
+
+  CLUSTERD_FIELDS(s.section, s.name);
+  friend auto operator<=>(const ObjectName&, const ObjectName&) = default;
+};
 
 // Applying declarations adds or replaces the objects that they contain, and removes none.
 struct Declarations {

@@ -6,14 +6,13 @@
 
 namespace clusterd {
 
-struct ChangeConfiguration;
-
 // Returns `stored` with each declared object added, or replacing the whole object of the same name.
 // Removes nothing and keeps the version.
 [[nodiscard]] Configuration merge(const Configuration& stored, const Declarations& declared);
 
-// Returns `config` without the objects that `change` deletes.
-[[nodiscard]] Configuration with_deletions(Configuration config, const ChangeConfiguration& change);
+// Returns `config` without the objects in `deletions`. It ignores those that do not exist.
+[[nodiscard]] Configuration with_deletions(Configuration config,
+                                           const std::set<ObjectName>& deletions);
 
 // Returns a summary for the history, such as "nodes.n7 added, vms.web changed". It lists at most
 // eight objects and counts the others.

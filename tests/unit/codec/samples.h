@@ -61,7 +61,7 @@ inline Declarations sample_declarations() {
 inline ChangeConfiguration sample_change() {
   ChangeConfiguration change;
   change.upsert = sample_declarations();
-  change.delete_vms = {"old"};
+  change.deletions = {{ConfigSection::vms, "old"}};
   change.command = 3;
   change.by = "alice";
   return change;

@@ -33,7 +33,7 @@ struct Versions {
   }
   [[nodiscard]] Configuration result() const {
     const ApplyConfiguration request = plan().request;
-    return with_deletions(merge(current, request.upsert), change_of(request));
+    return with_deletions(merge(current, request.upsert), request.deletions);
   }
   [[nodiscard]] bool warns(const std::string& path, NoticeCode code) const {
     return std::ranges::any_of(

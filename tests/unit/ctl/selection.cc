@@ -90,15 +90,13 @@ TEST_CASE("prune: standby VMs and plans are kept, and a VM that should run is an
   }
   CHECK(prune_undeclared(request, stored, status).findings.at(0).notice ==
         notice::ctl_prune_not_stopped);
-  CHECK(request.delete_vms.empty());
+  CHECK(request.deletions.empty());
 
   for (VmReport& vm : status.vms) vm.desired = DesiredState::stopped;
   const Pruning pruning = prune_undeclared(request, stored, status);
   CHECK(pruning.deleted == std::vector<std::string>{"vms.old"});
   CHECK(pruning.findings.at(0).notice == notice::ctl_prune_plans_kept);
-  CHECK(request.delete_vms == Names{"old"});
-  CHECK(request.delete_sites.empty());
-  CHECK(request.delete_recovery_plans.empty());
+  CHECK(request.deletions == std::set<ObjectName>{{ConfigSection::vms, "old"}});
 
   stored.vms["old"].domain.firmware_state = true;
   CHECK(prune_undeclared(request, stored, status).deleted.empty());

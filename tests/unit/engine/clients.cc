@@ -168,7 +168,7 @@ TEST_CASE("clients: a wait for a VM ends when the VM reaches the state or is del
   REQUIRE_FALSE(bench.control.replies.contains(ClientId(90)));
   ApplyConfiguration gone;
   gone.base = bench.state().config.version;
-  gone.delete_vms = {"web"};
+  gone.deletions = {{ConfigSection::vms, "web"}};
   REQUIRE(code_of(bench, gone) == ReplyCode::done);
   bench.settle();
   CHECK(bench.control.replies.at(ClientId(90)).notices == Notices{notice::reply_vm_deleted()});

@@ -211,8 +211,11 @@ std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& bod
   if (auto conflict = offer_conflict(state, body.site, offer)) return conflict;
   ChangeConfiguration change{state.config.version, offer.declarations};
   const auto stored = state.config.recovery_plans.find(offer.name);
-  if (stored != state.config.recovery_plans.end()) change.delete_vms = stored->second.vms;
-  std::erase_if(change.delete_vms, [&](const auto& vm) { return change.upsert.vms.contains(vm); });
+  if (stored != state.config.recovery_plans.end()) {
+    for (const std::string& vm : stored->second.vms) {
+      if (!change.upsert.vms.contains(vm)) change.deletions.insert({ConfigSection::vms, vm});
+    }
+  }
   // The outdated disks of a VM that has been here before do not matter to its new replica, which
   // never adopts an existing disk. No operator could force this change.
   for (const auto& [name, vm] : offer.declarations.vms) {
@@ -262,11 +265,12 @@ void delete_withdrawn_plans(ClusterState& state) {
   ChangeConfiguration change{state.config.version};
   for (const auto& [name, plan] : state.sites.plans) {
     if (!is_withdrawn(state, name)) continue;
-    change.delete_recovery_plans.insert(name);
-    const auto& vms = state.config.recovery_plans.at(name).vms;
-    change.delete_vms.insert(vms.begin(), vms.end());
+    change.deletions.insert({ConfigSection::recovery_plans, name});
+    for (const std::string& vm : state.config.recovery_plans.at(name).vms) {
+      change.deletions.insert({ConfigSection::vms, vm});
+    }
   }
-  if (change.delete_recovery_plans.empty()) return;
+  if (change.deletions.empty()) return;
   ValidatedChange validated = validate_change(state, change, Purpose::offer);
   if (const Finding* error = first_error(validated.findings)) {
     record(state, EventKind::alarm, std::nullopt, std::nullopt,

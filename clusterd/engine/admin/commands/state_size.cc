@@ -9,6 +9,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/admin.h"
 
@@ -225,19 +226,11 @@ std::size_t snapshot_budget(const ClusterState& state, const Configuration& conf
 
 std::vector<Finding> check_state_limits(const ClusterState& state, const Configuration& next) {
   std::vector<Finding> findings;
-  const auto count = [&](const char* section, auto objects, std::size_t limit) {
-    const std::size_t after = (next.*objects).size();
-    if (after <= std::max(limit, (state.config.*objects).size())) return;
-    findings.push_back({section, notice::state_entry_limit(after, limit)});
-  };
-  // The size limit is reached long before there are too many VMs.
-  count("nodes", &Configuration::nodes, limits::kNodes);
-  count("fence_devices", &Configuration::fence_devices, limits::kElements);
-  count("repositories", &Configuration::repositories, limits::kElements);
-  count("mirrors", &Configuration::mirrors, kMaxMirrors);
-  count("sites", &Configuration::sites, kMaxSites);
-  count("recovery_plans", &Configuration::recovery_plans, kMaxRecoveryPlans);
-  count("profiles", &Configuration::profiles, limits::kElements);
+  for_each_section([&](const auto& row) {
+    const std::size_t after = (next.*row.stored).size();
+    if (!row.limit || after <= std::max(*row.limit, (state.config.*row.stored).size())) return;
+    findings.push_back({row.key, notice::state_entry_limit(after, *row.limit)});
+  });
   const std::size_t stored = stored_size(next);
   if (stored > limits::kDeclarations && stored > stored_size(state.config)) {
     findings.push_back(

@@ -21,6 +21,7 @@
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/ranges.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 
@@ -28,9 +29,7 @@ namespace clusterd {
 namespace {
 
 std::optional<Notice> check_vm_deletion(const ClusterState& state, const std::string& name) {
-  const auto declared = state.config.vms.find(name);
-  if (declared == state.config.vms.end()) return notice::delete_not_declared(name);
-  const auto vm = state.vms.find(declared->second.domain.uuid);
+  const auto vm = state.vms.find(state.config.vms.at(name).domain.uuid);
   if (vm == state.vms.end()) return std::nullopt;
   if (vm->second.operation) return notice::operation_in_progress(name);
   for (const auto& [host, observed] : vm->second.holders) {
@@ -41,7 +40,6 @@ std::optional<Notice> check_vm_deletion(const ClusterState& state, const std::st
 
 // A configuration change must not remove the record of a node that may still run VMs (R25).
 std::optional<Notice> check_node_deletion(const ClusterState& state, const std::string& name) {
-  if (!state.config.nodes.contains(name)) return notice::delete_not_declared(name);
   const auto id = node_by_name(state, name);
   if (!id) return std::nullopt;
   if (member_of(state, *id) != nullptr || state.view.daemon_down.contains(*id)) {
@@ -51,6 +49,13 @@ std::optional<Notice> check_node_deletion(const ClusterState& state, const std::
   // If the state is untrusted, and so may be outdated (R10), the node may have joined unrecorded.
   const bool never_joined = node.boot == BootId{} && state.is_accepted();
   if (!never_joined && !counts_as_dead(state, node)) return notice::delete_node_not_dead(name);
+  return std::nullopt;
+}
+
+std::optional<Notice> check_deletion(const ClusterState& state, const ObjectName& object) {
+  if (!has_object(state.config, object)) return notice::delete_not_declared(object.name);
+  if (object.section == ConfigSection::vms) return check_vm_deletion(state, object.name);
+  if (object.section == ConfigSection::nodes) return check_node_deletion(state, object.name);
   return std::nullopt;
 }
 
@@ -81,7 +86,9 @@ std::vector<Finding> check_against_state(const ClusterState& state,
     if (error) findings.push_back({path, std::move(*error)});
   };
   const Declarations& upsert = change.upsert;
-  for (const auto& name : change.delete_vms) add("vms." + name, check_vm_deletion(state, name));
+  for (const ObjectName& object : change.deletions) {
+    add(object_path(object), check_deletion(state, object));
+  }
   for (const auto& [name, vm] : upsert.vms) {
     const auto stored = state.config.vms.find(name);
     if (stored == state.config.vms.end() || stored->second.domain.uuid == vm.domain.uuid) continue;
@@ -89,41 +96,11 @@ std::vector<Finding> check_against_state(const ClusterState& state,
       add("vms." + name + ".domain", notice::config_uuid_changed(*error));
     }
   }
-  for (const auto& [name, profile] : upsert.profiles) {
-    add("profiles." + name, upgrade_blocker(state, level_of(profile)));
-  }
-  for (const auto& [name, vm] : upsert.vms)
-    add("vms." + name, upgrade_blocker(state, level_of(vm)));
-  for (const auto& name : change.delete_nodes) {
-    add("nodes." + name, check_node_deletion(state, name));
-  }
-  for (const auto& name : change.delete_fence_devices) {
-    if (state.config.fence_devices.contains(name)) continue;
-    add("fence_devices." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_profiles) {
-    if (state.config.profiles.contains(name)) continue;
-    add("profiles." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_resources) {
-    if (state.config.resources.contains(name)) continue;
-    add("resources." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_mirrors) {
-    if (state.config.mirrors.contains(name)) continue;
-    add("mirrors." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_repositories) {
-    if (state.config.repositories.contains(name)) continue;
-    add("repositories." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_sites) {
-    if (!state.config.sites.contains(name)) add("sites." + name, notice::delete_not_declared(name));
-  }
-  for (const auto& name : change.delete_recovery_plans) {
-    if (state.config.recovery_plans.contains(name)) continue;
-    add("recovery_plans." + name, notice::delete_not_declared(name));
-  }
+  for_each_section([&](const auto& row) {
+    for (const auto& [name, object] : upsert.*row.declared) {
+      add(object_path({row.id, name}), upgrade_blocker(state, level_of(object)));
+    }
+  });
   for (const auto& [digest, xml] : upsert.domain_xml) {
     if (xml.digest() != digest) add("vms", notice::config_xml_digest_mismatch());
   }
@@ -229,7 +206,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   Configuration merged = renamed.empty()
                              ? merge(state.config, change.upsert)
                              : merge(with_new_names(state.config, renamed), change.upsert);
-  ValidatedChange result{{}, with_deletions(std::move(merged), change)};
+  ValidatedChange result{{}, with_deletions(std::move(merged), change.deletions)};
   erase_unused_xml(state.config, change.upsert, result.next);
   if (state.cluster == ClusterId{}) {
     result.findings = {{"", notice::config_cluster_not_initialized()}};

@@ -152,7 +152,8 @@ std::vector<Finding> check_outdated_disks(const ClusterState& state,
                                           const ChangeConfiguration& change, Purpose purpose) {
   std::vector<Finding> findings;
   for (const std::string& name : change.force_vms) {
-    if (change.upsert.vms.contains(name) && !change.delete_vms.contains(name)) continue;
+    const bool is_deleted = change.deletions.contains({ConfigSection::vms, name});
+    if (change.upsert.vms.contains(name) && !is_deleted) continue;
     findings.push_back({"vms." + name, notice::config_forced_vm_missing(name)});
   }
   for (const auto& [name, declaration] : change.upsert.vms) {

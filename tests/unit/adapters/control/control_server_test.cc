@@ -167,7 +167,7 @@ class RawSocket {
 ApplyConfiguration dry_run(std::size_t bytes = 1) {
   ApplyConfiguration apply;
   apply.dry_run = true;
-  apply.delete_vms.insert(std::string(bytes, 'x'));
+  apply.deletions.insert({ConfigSection::vms, std::string(bytes, 'x')});
   return apply;
 }
 

@@ -184,7 +184,7 @@ TEST_CASE_METHOD(WatchedGuest, "controller: a deleted VM is no longer watched") 
   post(n2, DomainChanged{kWeb});
   post(n2, DomainQueried{kWeb, last<QueryDomain>(n2).query_id, std::nullopt});
   multicast(n2, ReportVm{kWeb, web().generation, DomainState::absent, StopCause::guest_shutdown});
-  apply({.delete_vms = {"web"}});
+  apply({.deletions = {{ConfigSection::vms, "web"}}});
   REQUIRE(state(n2).vms.empty());
   nodes[n2].busy = false;
   nodes[n2].effects.clear();

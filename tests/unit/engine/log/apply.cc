@@ -512,7 +512,7 @@ TEST_CASE("apply: a configuration that conflicts with the cluster state is rejec
   change.base = lab.state.config.version;
   Notice why;
   SECTION("it deletes an undeclared fence device") {
-    change.delete_fence_devices = {"bmc-n9"};
+    change.deletions = {{ConfigSection::fence_devices, "bmc-n9"}};
     why = notice::config_finding("fence_devices.bmc-n9", notice::delete_not_declared("bmc-n9"));
   }
   SECTION("a domain XML does not match its digest") {

@@ -117,7 +117,7 @@ TEST_CASE_METHOD(Applying, "review: it lists the VMs that change only through th
   change.upsert.profiles["small"].migration = MigrationPolicy::never;
   const std::vector<std::pair<std::string, std::string>> web_alone{{"web", "small"}};
   CHECK(reviewed().through_profile == web_alone);
-  change.delete_profiles = {"large"};  // makes the change invalid
+  change.deletions = {{ConfigSection::profiles, "large"}};  // makes the change invalid
   CHECK(reviewed().through_profile == web_alone);
 }
 
@@ -165,7 +165,7 @@ TEST_CASE("review: a profile can be deleted only when no VM uses it") {
   cluster.state().config.profiles["small"];
   cluster.declaration("web").profile = "small";
   ChangeConfiguration change;
-  change.delete_profiles = {"small"};
+  change.deletions = {{ConfigSection::profiles, "small"}};
   const auto has_error = [&](const std::string& path, const Notice& error) {
     const std::vector<Finding> findings = validate_change(cluster.build(), change).findings;
     return std::ranges::count(findings, Finding{path, error}) > 0;
@@ -174,7 +174,7 @@ TEST_CASE("review: a profile can be deleted only when no VM uses it") {
   cluster.declaration("web").profile.clear();
   CHECK_FALSE(has_error("vms.web.profile", notice::config_unknown_profile("small")));
   CHECK(validate_change(cluster.build(), change).next.profiles.empty());
-  change.delete_profiles = {"large"};
+  change.deletions = {{ConfigSection::profiles, "large"}};
   CHECK(has_error("profiles.large", notice::delete_not_declared("large")));
 }
 

@@ -1,6 +1,7 @@
 // Configuration changes and commands for the whole cluster.
 
 #include "clusterd/engine/admin/commands/validate_change.h"
+#include "clusterd/model/config/sections.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/membership.h"
@@ -50,7 +51,7 @@ TEST_CASE("configuration: a node that has never joined can be deleted without fe
     lab.state().config.nodes["n4"];
   }
   ChangeConfiguration change = lab.change();
-  change.delete_nodes = {"n4"};
+  change.deletions = {{ConfigSection::nodes, "n4"}};
   lab.must(change);
   CHECK_FALSE(lab.state().config.nodes.contains("n4"));
 }
@@ -60,7 +61,7 @@ TEST_CASE("configuration: an untrusted state cannot rule out that a node has joi
   lab.never_joined("n4");
   lab.install_view([](InstallView& next) { next.trusted = false; });
   ChangeConfiguration change = lab.change();
-  change.delete_nodes = {"n4"};
+  change.deletions = {{ConfigSection::nodes, "n4"}};
   CHECK(lab.deliver(change).rejection.value().contains(notice::delete_node_not_dead));
 }
 
@@ -104,7 +105,7 @@ TEST_CASE("configuration: a changed fence device must report \"on\" again") {
   SECTION("another device replaces it") {
     devices["pdu"] = old;
     change.upsert.nodes["n1"].fencing = {{"pdu"}};
-    change.delete_fence_devices = {"bmc-n1"};
+    change.deletions = {{ConfigSection::fence_devices, "bmc-n1"}};
   }
   lab.leaves_ring(n1);
   lab.must(lab.power(PowerOpKind::fence, "n1"));
@@ -207,14 +208,16 @@ TEST_CASE(
 
 TEST_CASE_METHOD(LoggedCluster, "config: a deletion names each object that is not declared") {
   ChangeConfiguration body = change();
-  body.delete_resources = body.delete_repositories = body.delete_sites =
-      body.delete_recovery_plans = {"typo"};
+  std::set<std::string> expected;
+  for (const SectionTraits& section : all_sections()) {
+    body.deletions.insert({section.id, "typo"});
+    expected.insert(std::string(section.key) + ".typo");
+  }
   std::set<std::string> paths;
   for (const Finding& finding : validate_change(state(), body).findings) {
     if (finding.notice == notice::delete_not_declared) paths.insert(finding.path);
   }
-  CHECK(paths == std::set<std::string>{"recovery_plans.typo", "repositories.typo",
-                                       "resources.typo", "sites.typo"});
+  CHECK(paths == expected);
 }
 
 }  // namespace apply_config_test

@@ -37,7 +37,7 @@ TEST_CASE_METHOD(WithSite, "Only another, declared site can be paired") {
 TEST_CASE_METHOD(WithSite, "Deleting a site removes its credentials") {
   must(PairSiteEntry{{"south", credentials("k")}});
   ChangeConfiguration body = change();
-  body.delete_sites = {"south"};
+  body.deletions = {{ConfigSection::sites, "south"}};
   must(body);
   CHECK(state().sites.credentials.empty());
 }

@@ -318,7 +318,7 @@ TEST_CASE("A repository cannot be deleted while a job uses it") {
   bench.request({backup, bench.web, "second"});
   const OpId job = bench.begin_job();
   ChangeConfiguration change = bench.cluster.change();
-  change.delete_repositories = {"second"};
+  change.deletions = {{ConfigSection::repositories, "second"}};
   CHECK(bench.cluster.deliver(change).rejection.value().contains(notice::repository_in_use));
   bench.end_job(job);
   CHECK_FALSE(bench.backups().vms.at(bench.web).backup.success);

@@ -232,7 +232,8 @@ TEST_CASE_METHOD(DeviceBench, "devices: a disk whose XML cannot be recorded bloc
 
 TEST_CASE_METHOD(DeviceBench, "devices: a change cannot both force and delete a VM") {
   ChangeConfiguration change = declaring({{"disk/vda", "/san/base"}});
-  change.force_vms = change.delete_vms = {"web"};
+  change.force_vms = {"web"};
+  change.deletions = {{ConfigSection::vms, "web"}};
   CHECK(check_outdated_disks(state(), change, Purpose::apply).size() == 1);
 }
 

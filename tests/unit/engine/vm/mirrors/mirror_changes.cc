@@ -255,7 +255,7 @@ TEST_CASE_METHOD(MirroredVm, "mirror changes: a mirror stays with a guest that m
   declare('b', device_disk("/dev/drbd/by-res/m"));
   CHECK(rejects(notice::config_mirror_in_use));
   declare('a', "");
-  change.delete_mirrors = {"m"};
+  change.deletions = {{ConfigSection::mirrors, "m"}};
   CHECK(finds(notice::config_mirror_in_use));
   builder.vm_state("a").holders.clear();
   CHECK(is_accepted());
