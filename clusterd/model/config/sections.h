@@ -62,7 +62,7 @@ constexpr void for_each_section(const Visit& visit) {
   visit(SectionRow(S::nodes, "nodes", "node", &D::nodes, &C::nodes, limits::kNodes,
                    InExport::always, OnPrune::keep, ForVms::context));
   visit(SectionRow(S::resources, "resources", "resource", &D::resources, &C::resources,
-                   std::nullopt, InExport::if_any, OnPrune::remove, ForVms::context));
+                   limits::kElements, InExport::if_any, OnPrune::remove, ForVms::context));
   visit(SectionRow(S::mirrors, "mirrors", "mirror", &D::mirrors, &C::mirrors, kMaxMirrors,
                    InExport::if_any, OnPrune::remove, ForVms::context));
   visit(SectionRow(S::repositories, "repositories", "repository", &D::repositories,

@@ -173,6 +173,15 @@ TEST_CASE_METHOD(LoggedCluster, "state size: a change of one VM copies and touch
         std::vector{before.config.vms.at("large1").domain.uuid});
 }
 
+// A snapshot with more elements in one map would be rejected as invalid.
+TEST_CASE("state size: the number of resources is limited") {
+  Configuration next;
+  for (std::size_t i = 0; i <= limits::kElements; ++i) next.resources[std::to_string(i)];
+  const Finding too_many{"resources",
+                         notice::state_entry_limit(limits::kElements + 1, limits::kElements)};
+  CHECK(std::ranges::count(check_state_limits({}, next), too_many) == 1);
+}
+
 TEST_CASE("state size: large failover records displace the oldest ones") {
   ClusterState state;
   const FailoverRecord record = failover_of(2000);
