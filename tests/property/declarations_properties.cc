@@ -4,6 +4,7 @@
 #include "clusterd/model/config/check.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/sections.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_value.h"
 
@@ -16,9 +17,11 @@ using namespace clusterd::test;
 
 // Returns declarations that contain the whole configuration.
 Declarations all_of(const Configuration& config) {
-  return {config.cluster, config.fence_devices,  config.nodes,     config.profiles,
-          config.vms,     config.domain_xml,     config.resources, config.repositories,
-          config.sites,   config.recovery_plans, config.mirrors};
+  Declarations all;
+  all.cluster = config.cluster;
+  all.domain_xml = config.domain_xml;
+  for_each_section([&](const auto& row) { all.*row.declared = config.*row.stored; });
+  return all;
 }
 
 // Gives the objects names from a small set, so that a merge replaces objects as well as adding

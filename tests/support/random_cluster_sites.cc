@@ -46,7 +46,9 @@ Body definition_entry(Prng& prng, const ClusterState& state, const VmId& vm) {
 void RandomCluster::add_plan(const VmDeclaration& vm) {
   Configuration& config = state_.config;
   config.vms[kPlanVm] = vm;
-  state_.vms[vm.domain.uuid] = {.name = kPlanVm, .size = vm.domain.size};
+  VmState& known = state_.vms[vm.domain.uuid] = VmState();
+  known.name = kPlanVm;
+  known.size = vm.domain.size;
   config.sites["south"].addresses = {"192.0.2.1"};
   config.recovery_plans[kPlan] = {.site = "south",
                                   .vms = {kPlanVm},

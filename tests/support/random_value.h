@@ -123,7 +123,7 @@ class RandomValue {
     } else {
       T::fields(value, [this](auto&... members) {
         static_assert(
-            random_detail::HasBase<T> ||
+            !std::is_aggregate_v<T> || random_detail::HasBase<T> ||
                 random_detail::member_count<T>() == sizeof...(members) + random_detail::kMemos<T>,
             "fields() does not list every member");
         (fill(members), ...);

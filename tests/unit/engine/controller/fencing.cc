@@ -87,7 +87,9 @@ TEST_CASE_METHOD(Fenceable,
                  "controller: the power pre-check stops querying a device that was removed") {
   post(n1, PeersSilent{{n3}});
   reply_status(n1, Power::unknown);
-  apply({.upsert = {.nodes = {{"n3", {}}}}});
+  ApplyConfiguration change;
+  change.upsert.nodes["n3"] = {};
+  apply(change);
   wait(2s);
   CHECK(count<DispatchPower>(n1) == 1);
 }

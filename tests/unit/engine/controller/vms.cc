@@ -25,6 +25,12 @@ struct WatchedGuest : ControllerBench {
   Health health() { return web().holders.at(host(n2)).health; }
 };
 
+ApplyConfiguration declaring_web(const VmDeclaration& vm) {
+  ApplyConfiguration change;
+  change.upsert.vms["web"] = vm;
+  return change;
+}
+
 }  // namespace
 
 TEST_CASE_METHOD(ControllerBench,
@@ -157,7 +163,7 @@ TEST_CASE_METHOD(ControllerBench,
                  "controller: a guest that also runs on another node is never resumed") {
   VmDeclaration changed = state().config.vms.at("web");
   changed.policy.on_io_error = OnIoError::relocate;
-  apply({.upsert = {.vms = {{"web", changed}}}});
+  apply(declaring_web(changed));
   set_domain(n2, DomainState::paused_io_error);
   multicast(n1, Tick{});  // so that no Ack of n2 is outstanding while it is busy
   nodes[n2].busy = true;
@@ -221,11 +227,11 @@ TEST_CASE_METHOD(ControllerBench,
 TEST_CASE_METHOD(WatchedGuest, "controller: changing a check discards its earlier success") {
   VmDeclaration changed = state().config.vms.at("web");
   changed.policy.health->probes = {Probe{.name = "app", .port = 80, .failure_threshold = 1}};
-  apply({.upsert = {.vms = {{"web", changed}}}});
+  apply(declaring_web(changed));
   post(n2, GuestChecked{kWeb, watch(), "app", CheckOutcome::passed});
   REQUIRE(web().holders.at(host(n2)).passed_checks.contains("app"));
   changed.policy.health->probes[0].port = 81;
-  apply({.upsert = {.vms = {{"web", changed}}}});
+  apply(declaring_web(changed));
   CHECK(web().holders.at(host(n2)).passed_checks == std::set<std::string>{kAgentCheck});
 }
 
