@@ -104,11 +104,14 @@ clusterd_layer(adapters_store clusterd/adapters/store DEPENDS ${edge} os)
 clusterd_layer(audit clusterd/audit DEPENDS ${edge} codec config domain os adapters_history
   LIBS nlohmann_json::nlohmann_json)
 
-clusterd_layer(agent_libvirt resource-agents/libvirt
-  DEPENDS ${edge} os domain
+# The hook must not call libvirt, so it links only this part of the adapter.
+clusterd_layer(libvirt_files resource-agents/libvirt/files DEPENDS base model domain os
+  LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
+clusterd_layer(agent_libvirt resource-agents/libvirt RECURSIVE EXCLUDE files/*.cc hook/*.cc
+  DEPENDS ${edge} os domain libvirt_files
   LIBS PkgConfig::libvirt PkgConfig::libvirt-qemu PkgConfig::pugixml PNG::PNG Threads::Threads
        PkgConfig::gnutls ZLIB::ZLIB nlohmann_json::nlohmann_json)
-# The probes include resource-agents/libvirt/guest_agent.h, but link nothing from that folder.
+# The probes include libvirt/guest/guest_agent.h, but link nothing from that folder.
 clusterd_layer(agent_probes resource-agents/probes DEPENDS ${edge} os
   LIBS CURL::libcurl nlohmann_json::nlohmann_json Threads::Threads)
 clusterd_layer(agent_disks resource-agents/disks
@@ -245,13 +248,8 @@ endforeach()
 add_dependencies(clusterd-launcher clusterd-dhcp-preload)
 add_dependencies(clusterd-mover nbdkit-clusterd-plugin clusterd-launcher)
 clusterd_program(clusterd-qemu-hook resource-agents/libvirt/hook/main.cc
-  DEPENDS base model domain os os_helper
+  DEPENDS base model domain os os_helper libvirt_files
   LIBS PkgConfig::pugixml nlohmann_json::nlohmann_json)
-target_sources(clusterd-qemu-hook PRIVATE
-  resource-agents/libvirt/external_migration.cc resource-agents/libvirt/guard_files.cc
-  resource-agents/libvirt/qemu_users.cc resource-agents/libvirt/domain_xml.cc
-  resource-agents/libvirt/block_options.cc resource-agents/libvirt/tpm_state.cc
-  resource-agents/libvirt/snapshot_files.cc)
 # The programs that run on a cluster node. The demo builds only these.
 add_custom_target(node_programs
   DEPENDS clusterd clusterctl clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook

@@ -36,7 +36,7 @@ function(clusterd_compile_as target class)
   target_precompile_headers(${target} REUSE_FROM ${headers})
 endfunction()
 
-# clusterd_layer(NAME path [RECURSIVE] [HOT] [DEPENDS layer...] [LIBS target...] [EXCLUDE file...])
+# clusterd_layer(NAME path [RECURSIVE] [HOT] [DEPENDS layer...] [LIBS target...] [EXCLUDE glob...])
 #
 # Defines the static library `clusterd_NAME` from path/*.cc, or an interface library if the folder
 # has only headers. RECURSIVE includes subfolders. HOT marks hot code; see above.
@@ -47,8 +47,9 @@ function(clusterd_layer name path)
     set(glob GLOB_RECURSE)
   endif()
   file(${glob} sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${path}/*.cc)
-  foreach(file ${arg_EXCLUDE})
-    list(REMOVE_ITEM sources ${CMAKE_SOURCE_DIR}/${path}/${file})
+  foreach(pattern ${arg_EXCLUDE})
+    file(GLOB excluded ${CMAKE_SOURCE_DIR}/${path}/${pattern})
+    list(REMOVE_ITEM sources ${excluded})
   endforeach()
   list(TRANSFORM arg_DEPENDS PREPEND clusterd_)
   if(sources)

@@ -10,7 +10,7 @@
 #include "clusterd/model/api/principal.h"
 #include "clusterd/ports/control.h"
 #include "clusterd/runtime/log_limiter.h"
-#include "resource-agents/libvirt/screens.h"
+#include "resource-agents/libvirt/guest/screens.h"
 
 namespace clusterd::node_daemon {
 

@@ -6,7 +6,7 @@
 #include "clusterd/engine/controller.h"
 #include "clusterd/ports/control.h"
 #include "clusterd/ports/loop.h"
-#include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 
 namespace clusterd::node_daemon {
 

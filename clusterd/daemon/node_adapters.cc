@@ -15,7 +15,7 @@
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/wall_clock.h"
-#include "resource-agents/libvirt/hook_probe.h"
+#include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::node_daemon {
 namespace {

@@ -20,7 +20,7 @@
 #include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/drbd/drbd_mirrors.h"
-#include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 #include "resource-agents/load/libvirt_load_sampler.h"
 #include "resource-agents/ocf/ocf_agents.h"
 #include "resource-agents/probes/guest_prober.h"

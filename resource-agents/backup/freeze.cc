@@ -3,8 +3,8 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
-#include "resource-agents/libvirt/agent_calls.h"
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/guest/agent_calls.h"
 
 namespace clusterd::backup {
 namespace {

@@ -5,8 +5,8 @@
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/block/capture/capture.h"
 #include "resource-agents/block/guest/active_domain.h"
-#include "resource-agents/libvirt/external_migration.h"
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/external_migration.h"
+#include "resource-agents/libvirt/files/guard_files.h"
 
 namespace clusterd::backup {
 namespace {

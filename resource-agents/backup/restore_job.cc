@@ -26,8 +26,8 @@
 #include "resource-agents/block/image/destination.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/block/image/restored_devices.h"
-#include "resource-agents/libvirt/instant_disks.h"
-#include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
+#include "resource-agents/libvirt/operations/instant_disks.h"
 
 namespace clusterd::backup {
 namespace {

@@ -1,5 +1,5 @@
 #include "resource-agents/disks/disk_sample.h"
-#include "resource-agents/libvirt/brief_pause.h"
+#include "resource-agents/libvirt/inventory/brief_pause.h"
 
 #include <fmt/core.h>
 #include <libvirt/libvirt-qemu.h>

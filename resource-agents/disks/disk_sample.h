@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "resource-agents/disks/io_tracker.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::disks {
 

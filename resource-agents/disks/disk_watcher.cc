@@ -15,7 +15,7 @@
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
-#include "resource-agents/libvirt/worker_pool.h"
+#include "resource-agents/libvirt/connection/worker_pool.h"
 
 namespace clusterd::disks {
 namespace {

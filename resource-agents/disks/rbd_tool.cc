@@ -8,7 +8,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/helper/sandbox.h"
-#include "resource-agents/libvirt/secrets.h"
+#include "resource-agents/libvirt/connection/secrets.h"
 
 namespace clusterd::disks {
 namespace {

@@ -8,7 +8,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/readiness.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::disks {
 

@@ -7,7 +7,7 @@
 #include <span>
 #include <utility>
 
-#include "resource-agents/libvirt/worker_pool.h"
+#include "resource-agents/libvirt/connection/worker_pool.h"
 
 namespace clusterd::load_sampler {
 namespace {

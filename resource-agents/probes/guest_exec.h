@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 #include "resource-agents/probes/probe_result.h"
 #include "resource-agents/probes/qga_protocol.h"
 #include "resource-agents/probes/reactor.h"

@@ -17,7 +17,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/ports/prober.h"
 #include "clusterd/ports/sink.h"
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 
 namespace clusterd::probes {
 

@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "clusterd/base/text.h"
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 
 namespace clusterd::probes {
 

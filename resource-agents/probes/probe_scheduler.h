@@ -11,7 +11,7 @@
 
 #include "clusterd/base/prng.h"
 #include "clusterd/model/vm/health.h"
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 #include "resource-agents/probes/address_filter.h"
 #include "resource-agents/probes/guest_exec.h"
 #include "resource-agents/probes/guest_prober.h"

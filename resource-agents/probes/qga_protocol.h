@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 
 namespace clusterd::probes {
 

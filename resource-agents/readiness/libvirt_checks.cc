@@ -13,9 +13,9 @@
 #include <thread>
 #include <utility>
 
-#include "resource-agents/libvirt/pool_volumes.h"
-#include "resource-agents/libvirt/secrets.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/pool_volumes.h"
+#include "resource-agents/libvirt/connection/secrets.h"
+#include "resource-agents/libvirt/connection/session.h"
 #include "resource-agents/readiness/host_checks.h"
 
 namespace clusterd::readiness {

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "resource-agents/libvirt/firmware_store.h"
+#include "resource-agents/libvirt/stores/firmware_store.h"
 
 namespace clusterd::site {
 namespace {

@@ -5,7 +5,7 @@
 #include "clusterd/base/assert.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/validate.h"
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "tests/fuzz/support/fuzz.h"
 #include "tests/fuzz/support/text_checks.h"

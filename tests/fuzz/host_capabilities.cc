@@ -1,6 +1,6 @@
 // The host capabilities that libvirt reports, which become part of the replicated state.
 // runs: 25000
-#include "resource-agents/libvirt/host_capabilities.h"
+#include "resource-agents/libvirt/inventory/host_capabilities.h"
 
 #include "clusterd/base/assert.h"
 #include "clusterd/codec/validate.h"

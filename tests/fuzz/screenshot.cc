@@ -1,6 +1,6 @@
 // A guest screenshot from QEMU. It must be converted to a PNG with the same pixels, or rejected.
 // runs: 15000
-#include "resource-agents/libvirt/screenshot.h"
+#include "resource-agents/libvirt/guest/screenshot.h"
 
 #include <png.h>
 

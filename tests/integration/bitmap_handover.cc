@@ -6,7 +6,7 @@
 
 #include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/block/handover/handover.h"
-#include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -22,8 +22,8 @@
 #include <thread>
 
 #include "clusterd/ports/sink.h"
-#include "resource-agents/libvirt/libvirt_hypervisor.h"
-#include "resource-agents/libvirt/process_scan.h"
+#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
+#include "resource-agents/libvirt/inventory/process_scan.h"
 
 namespace clusterd {
 namespace {

@@ -35,6 +35,8 @@ TEXT_HEADERS = ("clusterd/notices/render.h", "clusterd/base/units.h")
 # Adapters must not depend on the whole state, or every change to the model would rebuild them.
 ADAPTERS = ("clusterd/os/", "clusterd/adapters/", "resource-agents/", "fencing/")
 STATE_HEADER = "clusterd/model/state.h"
+# The folders below each of these must not include each other in a cycle.
+ACYCLIC = ("clusterd/engine", "resource-agents/libvirt")
 
 IO = {"cstdio", "filesystem", "fstream", "iostream", "syncstream"}
 THREADS = {"atomic", "barrier", "condition_variable", "future", "latch", "mutex", "semaphore",
@@ -118,7 +120,7 @@ LAYERS = {
                            "resource-agents/backup/protocol",
                            "resource-agents/backup/files",
                            "resource-agents/drbd/host_check.h",
-                           "resource-agents/libvirt/hook_probe.h",
+                           "resource-agents/libvirt/files/hook_probe.h",
                            "clusterd/os/helper/users.h",
                            "resource-agents/site/journal/files",
                            "resource-agents/site/pairing",
@@ -132,21 +134,24 @@ LAYERS = {
     "resource-agents/libvirt": Layer(EDGE + ["clusterd/os", "clusterd/domain"],
                                      ["libvirt/", "nlohmann/", "png.h", "pugixml.hpp",
                                       "gnutls/", "zlib.h"], system=True),
+    "resource-agents/libvirt/files": Layer(PURE + ["clusterd/os", "clusterd/domain"],
+                                           ["libvirt/libvirt.h", "nlohmann/", "pugixml.hpp"],
+                                           system=True),
     "resource-agents/libvirt/hook": Layer(PURE + ["clusterd/os", "clusterd/domain",
-                                                  "resource-agents/libvirt"],
+                                                  "resource-agents/libvirt/files"],
                                           ["nlohmann/", "pugixml.hpp"], system=True),
     "resource-agents/probes": Layer(EDGE + ["clusterd/os",
-                                            "resource-agents/libvirt/guest_agent.h"],
+                                            "resource-agents/libvirt/guest/guest_agent.h"],
                                     ["curl/", "nlohmann/"], system=True),
     "resource-agents/disks": Layer(EDGE + ["clusterd/os", "clusterd/domain",
-                                           "resource-agents/libvirt/brief_pause.h",
-                                           "resource-agents/libvirt/session.h",
-                                           "resource-agents/libvirt/secrets.h",
-                                           "resource-agents/libvirt/worker_pool.h"],
+                                           "resource-agents/libvirt/inventory/brief_pause.h",
+                                           "resource-agents/libvirt/connection/session.h",
+                                           "resource-agents/libvirt/connection/secrets.h",
+                                           "resource-agents/libvirt/connection/worker_pool.h"],
                                    ["gnutls/", "libvirt/", "nlohmann/", "pugixml.hpp"],
                                    system=True),
-    "resource-agents/load": Layer(EDGE + ["resource-agents/libvirt/worker_pool.h"], ["libvirt/"],
-                                  system=True),
+    "resource-agents/load": Layer(EDGE + ["resource-agents/libvirt/connection/worker_pool.h"],
+                                  ["libvirt/"], system=True),
     "resource-agents/disks/rbd": Layer(["clusterd/base"], ["rados/", "rbd/"], system=True),
     "resource-agents/readiness": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                                "resource-agents/disks", "resource-agents/libvirt"],
@@ -423,14 +428,14 @@ def include_chain(root, path, wanted, visited):
     return next(([path] + chain for chain in chains if chain), None)
 
 
-def check_module_cycles(root, paths):
-    """Yields a violation if modules, the folders of one area of the engine, include each other."""
+def check_module_cycles(root, paths, parent):
+    """Yields a violation if modules, the folders below `parent`, include each other."""
     uses = collections.defaultdict(set)
     for path in paths:
-        if not path.startswith("clusterd/engine/") or not path.endswith((".h", ".cc")):
+        if not path.startswith(parent + "/") or not path.endswith((".h", ".cc")):
             continue
         with open(os.path.join(root, path), encoding="utf-8") as file:
-            targets = re.findall(r'^#include "(clusterd/engine/.+)/', file.read(), re.MULTILINE)
+            targets = re.findall(f'^#include "({parent}/.+)/', file.read(), re.MULTILINE)
         module = os.path.dirname(path)
         uses[module] |= set(targets) - {module}
     try:
@@ -450,7 +455,8 @@ def violations(root):
             chain = include_chain(root, path, STATE_HEADER, set())
             if chain:
                 yield path, 1, "adapter-sees-state", "includes " + " -> ".join(chain[1:])
-    yield from check_module_cycles(root, paths)
+    for parent in ACYCLIC:
+        yield from check_module_cycles(root, paths, parent)
 
 
 def main(arguments):

@@ -26,6 +26,8 @@ VIOLATIONS = [
     ("layer", "resource-agents/backup/a.cc", '#include "resource-agents/site/delta/delta.h"\n'),
     ("layer", "resource-agents/block/a.cc", '#include "resource-agents/backup/mover_job.h"\n'),
     ("layer", "resource-agents/libvirt/hook/a.cc", '#include "clusterd/codec/wire.h"\n'),
+    ("layer", "resource-agents/libvirt/hook/a.cc",
+     '#include "resource-agents/libvirt/connection/session.h"\n'),
     ("layer", "fencing/agent/a.cc", '#include "resource-agents/libvirt/link.h"\n'),
     ("layer", "tests/sim/a.cc", '#include "clusterd/os/file.h"\n'),
     ("area-order", "clusterd/engine/kernel/a.cc", '#include "clusterd/engine/vm/a.h"\n'),
@@ -121,11 +123,12 @@ def run(violations):
         if found:
             failures += 1
             print(f"clean {path}: {text[:60]!r}: found {found}")
-    cycle = [(f"clusterd/engine/vm/{one}/a.cc", f'#include "clusterd/engine/vm/{other}/a.h"\n')
-             for one, other in (("disks", "health"), ("health", "disks"))]
-    if rules_in(violations, cycle) != [("clusterd/engine/vm/disks", "module-cycle")]:
-        failures += 1
-        print("two modules that include each other were not reported")
+    for parent in ("clusterd/engine/vm", "resource-agents/libvirt"):
+        cycle = [(f"{parent}/{one}/a.cc", f'#include "{parent}/{other}/a.h"\n')
+                 for one, other in (("disks", "health"), ("health", "disks"))]
+        if rules_in(violations, cycle) != [(f"{parent}/disks", "module-cycle")]:
+            failures += 1
+            print(f"two modules of {parent} that include each other were not reported")
     base = ("clusterd/base/a.cc", '#include "clusterd/model/ids.h"\n')
     ports = ("clusterd/ports/a.h", "int x;\n")
     together = rules_in(violations, [base, CLEAN[0], ports])

@@ -44,7 +44,7 @@
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 #include "resource-agents/drbd/host_check.h"
-#include "resource-agents/libvirt/hook_probe.h"
+#include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::ctl {
 namespace {

@@ -16,7 +16,7 @@
 
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/image/disk_image.h"
-#include "resource-agents/libvirt/external_migration.h"
+#include "resource-agents/libvirt/files/external_migration.h"
 
 namespace clusterd::block {
 namespace {

@@ -33,7 +33,7 @@
 #include "resource-agents/block/capture/guest_pause.h"
 #include "resource-agents/block/capture/scratch_file.h"
 #include "resource-agents/block/guest/qmp.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

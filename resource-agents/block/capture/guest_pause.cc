@@ -7,8 +7,8 @@
 
 #include "clusterd/os/file.h"
 #include "resource-agents/block/guest/active_domain.h"
-#include "resource-agents/libvirt/brief_pause.h"
-#include "resource-agents/libvirt/migration.h"
+#include "resource-agents/libvirt/inventory/brief_pause.h"
+#include "resource-agents/libvirt/operations/migration.h"
 
 namespace clusterd::block {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "clusterd/base/result.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

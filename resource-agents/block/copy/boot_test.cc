@@ -12,7 +12,7 @@
 #include "clusterd/base/units.h"
 #include "resource-agents/block/copy/test_checks.h"
 #include "resource-agents/block/image/overlay.h"
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 
 namespace clusterd::block {
 namespace {

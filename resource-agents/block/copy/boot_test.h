@@ -11,7 +11,7 @@
 #include "resource-agents/block/copy/test_network.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/job/job_context.h"
-#include "resource-agents/libvirt/helper_domains.h"
+#include "resource-agents/libvirt/inventory/helper_domains.h"
 
 namespace clusterd::block {
 

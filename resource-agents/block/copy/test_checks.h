@@ -9,7 +9,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/data/backup.h"
 #include "resource-agents/block/copy/test_network.h"
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 
 namespace clusterd::block {
 

@@ -1,5 +1,5 @@
 #include "resource-agents/block/guest/active_domain.h"
-#include "resource-agents/libvirt/brief_pause.h"
+#include "resource-agents/libvirt/inventory/brief_pause.h"
 
 #include <utility>
 

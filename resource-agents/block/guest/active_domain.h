@@ -5,7 +5,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/ids.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

@@ -6,7 +6,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/firmware.h"
-#include "resource-agents/libvirt/firmware_store.h"
+#include "resource-agents/libvirt/stores/firmware_store.h"
 
 namespace clusterd::block {
 

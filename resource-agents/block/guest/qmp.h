@@ -11,7 +11,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/data/capture_plan.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

@@ -7,7 +7,7 @@
 #include <mutex>
 
 #include "resource-agents/block/job/job_runner.h"
-#include "resource-agents/libvirt/change_carrier.h"
+#include "resource-agents/libvirt/operations/change_carrier.h"
 
 namespace clusterd::block {
 

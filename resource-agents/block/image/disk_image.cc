@@ -19,9 +19,9 @@
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/helper/supervise.h"
 #include "resource-agents/block/image/overlay.h"
-#include "resource-agents/libvirt/block_options.h"
-#include "resource-agents/libvirt/pool_volumes.h"
-#include "resource-agents/libvirt/secrets.h"
+#include "resource-agents/libvirt/connection/pool_volumes.h"
+#include "resource-agents/libvirt/connection/secrets.h"
+#include "resource-agents/libvirt/files/block_options.h"
 
 namespace clusterd::block {
 namespace {

@@ -2,7 +2,7 @@
 
 #include "clusterd/domain/source.h"
 #include "resource-agents/block/capture/scratch_file.h"
-#include "resource-agents/libvirt/qemu_users.h"
+#include "resource-agents/libvirt/files/qemu_users.h"
 
 namespace clusterd::block {
 

@@ -9,7 +9,7 @@
 
 #include "clusterd/base/result.h"
 #include "resource-agents/block/image/storage_user.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

@@ -11,7 +11,7 @@
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
 #include "resource-agents/block/image/destination.h"
-#include "resource-agents/libvirt/pool_volumes.h"
+#include "resource-agents/libvirt/connection/pool_volumes.h"
 
 namespace clusterd::block {
 namespace {

@@ -10,9 +10,9 @@
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
-#include "resource-agents/libvirt/firmware_store.h"
-#include "resource-agents/libvirt/guest_agent.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
+#include "resource-agents/libvirt/stores/firmware_store.h"
 
 namespace clusterd::block {
 

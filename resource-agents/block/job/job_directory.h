@@ -7,7 +7,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/os/descriptor.h"
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 
 namespace clusterd::block {
 

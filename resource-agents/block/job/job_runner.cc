@@ -9,7 +9,7 @@
 #include "clusterd/os/pause_lock.h"
 #include "clusterd/os/start_thread.h"
 #include "resource-agents/block/job/job_directory.h"
-#include "resource-agents/libvirt/helper_domains.h"
+#include "resource-agents/libvirt/inventory/helper_domains.h"
 
 namespace clusterd::block {
 namespace {

@@ -20,8 +20,8 @@
 #include <string_view>
 
 #include "clusterd/base/uuid.h"
-#include "resource-agents/libvirt/domain_xml.h"
-#include "resource-agents/libvirt/hook_probe.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/files/hook_probe.h"
 
 namespace clusterd::hook {
 

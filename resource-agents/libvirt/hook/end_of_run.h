@@ -11,9 +11,9 @@
 #include <string_view>
 
 #include "clusterd/os/file.h"
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/guard_files.h"
+#include "resource-agents/libvirt/files/snapshot_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
-#include "resource-agents/libvirt/snapshot_files.h"
 
 namespace clusterd::hook {
 

@@ -18,12 +18,12 @@
 #include <string>
 
 #include "clusterd/base/version.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/end_of_run.h"
 #include "resource-agents/libvirt/hook/records.h"
 #include "resource-agents/libvirt/hook/revert.h"
 #include "resource-agents/libvirt/hook/status_format.h"
-#include "resource-agents/libvirt/tpm_state.h"
 
 #ifndef CLUSTERD_STATE_DIR
 #define CLUSTERD_STATE_DIR "/var/lib/clusterd"

@@ -1,10 +1,10 @@
 // Writes the hook's records for the daemon (HookRecords). They never affect the hook's decision.
 #pragma once
 
-#include "resource-agents/libvirt/external_migration.h"
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/external_migration.h"
+#include "resource-agents/libvirt/files/guard_files.h"
+#include "resource-agents/libvirt/files/qemu_users.h"
 #include "resource-agents/libvirt/hook/decision.h"
-#include "resource-agents/libvirt/qemu_users.h"
 
 namespace clusterd::hook {
 

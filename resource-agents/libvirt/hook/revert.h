@@ -17,11 +17,11 @@
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/tool.h"
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/guard_files.h"
+#include "resource-agents/libvirt/files/qemu_users.h"
+#include "resource-agents/libvirt/files/snapshot_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/stored_objects.h"
-#include "resource-agents/libvirt/qemu_users.h"
-#include "resource-agents/libvirt/snapshot_files.h"
 
 namespace clusterd::hook {
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/guard_files.h"
 #include "resource-agents/libvirt/hook/decision.h"
 
 namespace clusterd::hook {

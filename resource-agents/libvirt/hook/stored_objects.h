@@ -8,7 +8,7 @@
 #include <system_error>
 
 #include "clusterd/base/uuid.h"
-#include "resource-agents/libvirt/block_options.h"
+#include "resource-agents/libvirt/files/block_options.h"
 
 namespace clusterd::hook {
 

@@ -12,7 +12,7 @@
 #include "clusterd/os/mounts.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/restored_devices.h"
-#include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
 #include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/journal_notes.h"
 #include "resource-agents/site/journal/vm_replica.h"

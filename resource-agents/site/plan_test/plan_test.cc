@@ -5,7 +5,7 @@
 #include <thread>
 #include <utility>
 
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 
 namespace clusterd::site {
 namespace {

@@ -10,7 +10,7 @@
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/block/image/restored_devices.h"
-#include "resource-agents/libvirt/instant_disks.h"
+#include "resource-agents/libvirt/operations/instant_disks.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -20,7 +20,7 @@
 #include "resource-agents/block/handover/bitmap_carrier.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/block/job/job_directory.h"
-#include "resource-agents/libvirt/event_connection.h"
+#include "resource-agents/libvirt/connection/event_connection.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,7 +1,7 @@
 #include "resource-agents/block/copy/test_copy.h"
 
 #include "resource-agents/block/copy/test_network.h"
-#include "resource-agents/libvirt/helper_domains.h"
+#include "resource-agents/libvirt/inventory/helper_domains.h"
 #include "tests/support/catch.h"
 
 namespace clusterd::test_copy_test {

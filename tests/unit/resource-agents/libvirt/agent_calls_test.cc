@@ -1,6 +1,6 @@
-#include "resource-agents/libvirt/agent_calls.h"
+#include "resource-agents/libvirt/guest/agent_calls.h"
 
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 #include "tests/support/catch.h"
 
 namespace agent_calls_test {

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/classify_error.h"
+#include "resource-agents/libvirt/operations/classify_error.h"
 
 #include <libvirt/virterror.h>
 

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/daemon_killer.h"
+#include "resource-agents/libvirt/connection/daemon_killer.h"
 
 #include <fcntl.h>
 #include <sys/wait.h>

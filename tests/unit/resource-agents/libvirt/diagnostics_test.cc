@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/diagnostics.h"
+#include "resource-agents/libvirt/guest/diagnostics.h"
 
 #include <png.h>
 #include <sys/stat.h>
@@ -7,7 +7,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "resource-agents/libvirt/screenshot.h"
+#include "resource-agents/libvirt/guest/screenshot.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/domain_xml.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 #include "tests/support/catch.h"
 
 namespace domain_xml_test {

@@ -2,8 +2,8 @@
 
 #include <fstream>
 
-#include "resource-agents/libvirt/observe.h"
-#include "resource-agents/libvirt/observe_devices.h"
+#include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/inventory/observe_devices.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,5 +1,5 @@
 // FirmwareStore on real files. Each Host has the directories of one node.
-#include "resource-agents/libvirt/firmware_store.h"
+#include "resource-agents/libvirt/stores/firmware_store.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,7 +10,7 @@
 #include <sstream>
 
 #include "clusterd/base/prng.h"
-#include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

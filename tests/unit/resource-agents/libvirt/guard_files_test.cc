@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/guard_files.h"
+#include "resource-agents/libvirt/files/guard_files.h"
 
 #include <elf.h>
 #include <signal.h>
@@ -11,7 +11,7 @@
 #include <fstream>
 #include <sstream>
 
-#include "resource-agents/libvirt/process_scan.h"
+#include "resource-agents/libvirt/inventory/process_scan.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

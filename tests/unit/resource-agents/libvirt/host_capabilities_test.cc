@@ -1,5 +1,5 @@
 // The samples are the fuzz corpus: shortened output of libvirt 9.0 with QEMU 7.2.
-#include "resource-agents/libvirt/host_capabilities.h"
+#include "resource-agents/libvirt/inventory/host_capabilities.h"
 
 #include <fstream>
 #include <iterator>

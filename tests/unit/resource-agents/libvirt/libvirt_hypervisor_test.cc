@@ -1,6 +1,6 @@
 // Tests the adapter with libvirt's test driver, which supports queries, starts, stops and lifecycle
 // events. tests/integration covers blocked calls, the hook and guest agents.
-#include "resource-agents/libvirt/libvirt_hypervisor.h"
+#include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 
 #include <libvirt/libvirt.h>
 
@@ -15,9 +15,9 @@
 
 #include "clusterd/ports/sink.h"
 #include "resource-agents/block/handover/bitmap_carrier.h"
-#include "resource-agents/libvirt/event_connection.h"
-#include "resource-agents/libvirt/migration.h"
-#include "resource-agents/libvirt/observe.h"
+#include "resource-agents/libvirt/connection/event_connection.h"
+#include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/operations/migration.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 

@@ -1,6 +1,6 @@
 #include <libvirt/virterror.h>
 
-#include "resource-agents/libvirt/session.h"
+#include "resource-agents/libvirt/connection/session.h"
 #include "tests/support/catch.h"
 
 namespace lookup_retry_test {

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/migration_connection.h"
+#include "resource-agents/libvirt/operations/migration_connection.h"
 
 #include <fstream>
 

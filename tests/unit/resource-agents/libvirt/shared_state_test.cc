@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/shared_state.h"
+#include "resource-agents/libvirt/connection/shared_state.h"
 
 #include <future>
 

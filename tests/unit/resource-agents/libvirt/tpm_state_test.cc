@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/tpm_state.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
 
 #include <fstream>
 

@@ -1,8 +1,8 @@
-#include "resource-agents/libvirt/worker_pool.h"
+#include "resource-agents/libvirt/connection/worker_pool.h"
 
 #include <future>
 
-#include "resource-agents/libvirt/slow_agents.h"
+#include "resource-agents/libvirt/guest/slow_agents.h"
 #include "tests/support/catch.h"
 
 namespace worker_pool_test {

@@ -19,7 +19,7 @@
 
 #include "clusterd/os/descriptor.h"
 #include "clusterd/ports/sink.h"
-#include "resource-agents/libvirt/guest_agent.h"
+#include "resource-agents/libvirt/guest/guest_agent.h"
 #include "resource-agents/probes/guest_prober.h"
 #include "tests/support/catch.h"
 

@@ -1,4 +1,4 @@
-#include "resource-agents/libvirt/brief_pause.h"
+#include "resource-agents/libvirt/inventory/brief_pause.h"
 #include "resource-agents/site/journal/instant_clock.h"
 #include "resource-agents/site/sender/instant_schedule.h"
 #include "tests/support/catch.h"

@@ -1,0 +1,35 @@
+#include "resource-agents/libvirt/files/external_migration.h"
+
+#include <unistd.h>
+
+#include <cerrno>
+#include <pugixml.hpp>
+#include <string_view>
+
+namespace clusterd::libvirt {
+
+Result<bool> migrates_externally(const std::string& name, const std::string& directory) {
+  const std::string path = directory + "/" + name + ".xml";
+  pugi::xml_document document;
+  const auto loaded = document.load_file(path.c_str());
+  if (!loaded) {
+    // EACCES: the caller is not root, and its domains belong to another libvirt daemon.
+    const bool missing = ::access(path.c_str(), F_OK) != 0 && (errno == ENOENT || errno == EACCES);
+    if (missing) return false;
+    return Error{"cannot read libvirt's status file " + path + ": " + loaded.description()};
+  }
+  const auto status = document.child("domstatus");
+  const auto job = status.child("job");
+  const std::string_view kind = job.attribute("async").as_string("none");
+  if (kind == "none") {
+    return std::string_view(status.attribute("state").value()) == "paused" &&
+           std::string_view(status.attribute("reason").value()) == "migration";
+  }
+  for (const char* local : {"migration in", "save", "dump", "snapshot", "start", "backup"}) {
+    if (kind == local) return false;
+  }
+  if (kind != "migration out") return true;  // a job of a later libvirt may move the guest too
+  return (job.attribute("flags").as_uint() & ~kOptionalMigrationFlags) != kOwnMigrationFlags;
+}
+
+}  // namespace clusterd::libvirt

@@ -1,0 +1,255 @@
+// Makes declared changes in a running domain (docs/decisions/0110).
+#include <libvirt/libvirt-qemu.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <thread>
+
+#include "clusterd/domain/live_steps.h"
+#include "resource-agents/libvirt/connection/pool_volumes.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/guest/agent_calls.h"
+#include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
+
+namespace clusterd::libvirt {
+namespace {
+
+// How long a guest has to release a device or to detect one, after libvirt's call has returned.
+constexpr Duration kHotplugWait{15000};
+constexpr Duration kHotplugPoll{250};
+constexpr Duration kHotplugAgentTimeout{5000};
+
+// The guest agent's names for the processors or the memory blocks of its guest.
+struct GuestUnits {
+  const char* get;
+  const char* set;
+  const char* list;
+  const char* id;
+};
+constexpr GuestUnits kGuestCpus{"guest-get-vcpus", "guest-set-vcpus", "vcpus", "logical-id"};
+constexpr GuestUnits kGuestMemory{"guest-get-memory-blocks", "guest-set-memory-blocks", "mem-blks",
+                                  "phys-index"};
+using OnlineUnits = std::map<std::uint64_t, bool>;
+
+class DomainChanger {
+ public:
+  DomainChanger(Session& session, const Ticket& ticket, VmId vm, std::string declared)
+      : session_(session), ticket_(ticket), vm_(vm), declared_(std::move(declared)) {}
+
+  std::optional<ChangeFailure> make(const std::string& key, const DeclaredChange& change) {
+    const auto& [from, to, disk_size] = change;
+    const GuestUnits& units = key == kVcpuKey ? kGuestCpus : kGuestMemory;
+    const bool grows = from && to && (to->memory > from->memory || to->vcpus > from->vcpus);
+    const OnlineUnits before = grows ? read_units(units) : OnlineUnits();
+    const auto steps = remaining_steps(key, change);
+    if (!steps) return ChangeFailure{ChangeError::failed, steps.error().message};
+    if (steps.value().empty()) return std::nullopt;
+    for (const domain::LiveStep& step : steps.value()) {
+      if (ticket_.claimed()) return ChangeFailure{};
+      if (execute(step) < 0) return failure_of_call(step);
+    }
+    if (steps.value().front().kind == domain::LiveStep::Kind::detach) {
+      const bool released = wait_for([&] {
+        const auto left = remaining_steps(key, change);
+        return left && left.value().empty();
+      });
+      if (!released) return ChangeFailure{ChangeError::not_released};
+    }
+    if (!before.empty() && !bring_online(units, before)) {
+      return ChangeFailure{
+          ChangeError::failed,
+          "the VM has grown, but its guest has not brought the new hardware online"};
+    }
+    return std::nullopt;
+  }
+
+ private:
+  // A stop does not wait for this work, so a later run of the VM may have replaced the domain.
+  Result<std::vector<domain::LiveStep>> remaining_steps(const std::string& key,
+                                                        const DeclaredChange& change) {
+    domain_ = find_domain(session_, vm_);
+    if (!domain_) return last_error("cannot find the domain");
+    if (!run_) run_ = virDomainGetID(domain_.get());
+    if (run_ != virDomainGetID(domain_.get())) return Error{"the VM has been restarted"};
+    const Text xml(session_.call("virDomainGetXMLDesc", [&] {
+      return virDomainGetXMLDesc(domain_.get(), VIR_DOMAIN_XML_MIGRATABLE);
+    }));
+    if (!xml) return last_error("cannot read the domain");
+    return domain::live_steps(xml.get(), declared_, key, change);
+  }
+
+  // Returns a negative number if libvirt fails.
+  int execute(const domain::LiveStep& step) {
+    using Kind = domain::LiveStep::Kind;
+    const auto call = [&](const char* name, auto function, auto argument) {
+      return session_.call(
+          name, [&] { return function(domain_.get(), argument, VIR_DOMAIN_AFFECT_LIVE); });
+    };
+    switch (step.kind) {
+      case Kind::attach:
+        return call("virDomainAttachDeviceFlags", virDomainAttachDeviceFlags, step.subject.c_str());
+      case Kind::detach:
+        return call("virDomainDetachDeviceFlags", virDomainDetachDeviceFlags, step.subject.c_str());
+      case Kind::update:
+        return call("virDomainUpdateDeviceFlags", virDomainUpdateDeviceFlags, step.subject.c_str());
+      case Kind::set_vcpus:
+        return call("virDomainSetVcpusFlags", virDomainSetVcpusFlags,
+                    static_cast<unsigned>(step.amount));
+      case Kind::grow_disk:
+      case Kind::grow_raw_disk:
+        break;
+    }
+    const int grown = grow(step);
+    if (grown >= 0 || last_error("").message.find("inconsistent") == std::string::npos)
+      return grown;
+    return remove_inconsistent_bitmaps() ? grow(step) : -1;
+  }
+
+  // A crash or a failover leaves such bitmaps. They can never be used again, and QEMU does not
+  // resize their image. Returns false if libvirt fails. The next resize reports a bitmap that
+  // remains.
+  bool remove_inconsistent_bitmaps() {
+    using Json = nlohmann::json;
+    const auto send = [&](const char* name, const Json& arguments) {
+      const std::string command = Json{{"execute", name}, {"arguments", arguments}}.dump();
+      char* reply = nullptr;
+      session_.call("virDomainQemuMonitorCommand", [&] {
+        return virDomainQemuMonitorCommand(domain_.get(), command.c_str(), &reply, 0);
+      });
+      return Text(reply);
+    };
+    const auto member = [](const Json& object, const char* name) {
+      return object.contains(name) ? object.at(name) : Json();
+    };
+    const Text nodes = send("query-named-block-nodes", {{"flat", true}});
+    if (!nodes) return false;
+    for (const Json& node : member(Json::parse(nodes.get(), nullptr, false), "return")) {
+      for (const Json& bitmap : member(node, "dirty-bitmaps")) {
+        if (member(node, "ro") == true || member(bitmap, "inconsistent") != true) continue;
+        const Json named{{"node", member(node, "node-name")}, {"name", member(bitmap, "name")}};
+        if (!send("block-dirty-bitmap-remove", named)) return false;
+      }
+    }
+    return true;
+  }
+
+  // virDomainBlockResize would also shrink the disk.
+  int grow(const domain::LiveStep& step) {
+    const char* target = step.subject.c_str();
+    virDomainBlockInfo info{};
+    const int read = session_.call("virDomainGetBlockInfo", [&] {
+      return virDomainGetBlockInfo(domain_.get(), target, &info, 0);
+    });
+    if (read < 0 || info.capacity >= step.amount || ticket_.claimed()) return read;
+    const bool raw = step.kind == domain::LiveStep::Kind::grow_raw_disk;
+    const auto bytes = std::max<unsigned long long>(step.amount, raw ? info.physical : 0);
+    return session_.call("virDomainBlockResize", [&] {
+      return virDomainBlockResize(domain_.get(), target, bytes, VIR_DOMAIN_BLOCK_RESIZE_BYTES);
+    });
+  }
+
+  ChangeFailure failure_of_call(const domain::LiveStep& step) {
+    ChangeFailure failure{ChangeError::failed, last_error("libvirt").message};
+    if (step.kind == domain::LiveStep::Kind::set_vcpus &&
+        last_error_code() == VIR_ERR_OPERATION_TIMEOUT) {
+      failure.error = ChangeError::not_released;
+    } else if (virConnectIsAlive(session_.connection()) != 1) {
+      failure.error = ChangeError::unknown;
+    }
+    return failure;
+  }
+
+  template <class Condition>
+  bool wait_for(const Condition& holds) {
+    for (const auto end = Clock::now() + kHotplugWait; !ticket_.claimed() && Clock::now() < end;) {
+      if (holds()) return true;
+      std::this_thread::sleep_for(kHotplugPoll);
+    }
+    return false;
+  }
+
+  // Returns nothing if the guest has no agent that lists them.
+  OnlineUnits read_units(const GuestUnits& units) {
+    const auto reply = run_agent_command(
+        session_, vm_, nlohmann::json{{"execute", units.get}}.dump(), kHotplugAgentTimeout);
+    const auto* text = std::get_if<std::string>(&reply);
+    OnlineUnits found;
+    if (text == nullptr) return found;
+    const auto json = nlohmann::json::parse(*text, nullptr, false);
+    if (!json.contains("return")) return found;
+    for (const auto& unit : json.at("return")) {
+      if (!unit.contains(units.id) || !unit.at(units.id).is_number_unsigned()) continue;
+      found[unit.at(units.id).get<std::uint64_t>()] =
+          unit.contains("online") && unit.at("online") == true;
+    }
+    return found;
+  }
+
+  // Debian leaves new processors and memory offline. Those that were offline before stay so.
+  bool bring_online(const GuestUnits& units, const OnlineUnits& before) {
+    OnlineUnits last;
+    return wait_for([&] {
+      const OnlineUnits now = read_units(units);
+      auto offline = nlohmann::json::array();
+      for (const auto& [id, online] : now) {
+        if (!online && !before.contains(id)) offline.push_back({{units.id, id}, {"online", true}});
+      }
+      if (offline.empty()) return std::exchange(last, now) == now && now.size() > before.size();
+      const nlohmann::json command{{"execute", units.set}, {"arguments", {{units.list, offline}}}};
+      // The next round reads the result.
+      std::ignore = run_agent_command(session_, vm_, command.dump(), kHotplugAgentTimeout);
+      return false;
+    });
+  }
+
+  Session& session_;
+  const Ticket& ticket_;
+  VmId vm_;
+  std::string declared_;
+  Domain domain_;
+  std::optional<unsigned> run_;
+};
+
+ReconfigurationEnded fail_all_changes(const DispatchReconfiguration& request,
+                                      const ChangeFailure& failure) {
+  ReconfigurationEnded ended{request.op, request.vm};
+  for (const auto& [key, change] : request.changes) ended.failures[key] = failure;
+  return ended;
+}
+
+ReconfigurationEnded change_domain(Session& session, const Ticket& ticket,
+                                   const DispatchReconfiguration& request,
+                                   Clock::time_point deadline) {
+  const Status connected = session.ensure(deadline);
+  const auto xml = connected
+                       ? prepare_domain_xml(request.xml, {request.op, request.vm, request.name, {}})
+                       : Result<std::string>(connected.error());
+  if (!xml) return fail_all_changes(request, {ChangeError::failed, xml.error().message});
+  list_volumes_of(session.connection(), xml.value());
+  DomainChanger changer(session, ticket, request.vm, xml.value());
+  ReconfigurationEnded ended{request.op, request.vm};
+  // Removals go first, because a new device may take their address.
+  for (const bool removes : {true, false}) {
+    for (const auto& [key, change] : request.changes) {
+      if (change.to.has_value() == removes) continue;
+      if (auto failure = changer.make(key, change)) ended.failures[key] = std::move(*failure);
+    }
+  }
+  return ended;
+}
+
+}  // namespace
+
+void LibvirtHypervisor::reconfigure(const DispatchReconfiguration& request) {
+  const auto core = core_;
+  const auto deadline = Clock::now() + request.timeout;
+  core->pool.submit(
+      {WorkKind::reconfigure, request.vm, deadline,
+       [core, request, deadline](Session& session, Ticket& ticket) {
+         auto ended = change_domain(session, ticket, request, deadline);
+         if (ticket.claim()) core->outbox.post(std::move(ended));
+       },
+       [core, request] { core->outbox.post(fail_all_changes(request, {ChangeError::unknown})); }});
+}
+
+}  // namespace clusterd::libvirt

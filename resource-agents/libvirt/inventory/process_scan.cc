@@ -1,0 +1,183 @@
+#include "resource-agents/libvirt/inventory/process_scan.h"
+
+#include <elf.h>
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <optional>
+#include <sstream>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include "clusterd/os/descriptor.h"
+
+namespace clusterd::libvirt {
+namespace {
+
+// QEMU's command line is a few kilobytes long. Linux allows 2 MiB by default.
+constexpr std::size_t kMaxProcFileBytes = 4U << 20;
+
+// Records a read error, because an unreadable process may be a QEMU. Ignores processes that have
+// exited, and EACCES, which kernel threads return to a caller that is not root.
+void record_read_error(std::string& problem, const std::string& path, const std::error_code& why) {
+  const bool harmless = why.value() == ENOENT || why.value() == ESRCH || why.value() == EACCES;
+  if (!harmless) problem = fmt::format("cannot read {}: {}", path, why.message());
+}
+
+std::string read_file(const std::string& path, std::string& problem) {
+  std::string content;
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) {
+    record_read_error(problem, path, {errno, std::generic_category()});
+    return content;
+  }
+  std::array<char, 16384> buffer;
+  while (content.size() < kMaxProcFileBytes) {
+    const auto got = ::read(file.get(), buffer.data(), buffer.size());
+    if (got < 0 && errno == EINTR) continue;
+    if (got <= 0) break;
+    content.append(buffer.data(), static_cast<std::size_t>(got));
+  }
+  return content;
+}
+
+std::optional<Uuid> uuid_argument(std::string_view command_line) {
+  bool next_is_uuid = false;
+  while (!command_line.empty()) {
+    const auto end = command_line.find('\0');
+    const auto argument = command_line.substr(0, end);
+    if (next_is_uuid) return Uuid::parse(argument);
+    next_is_uuid = argument == "-uuid";
+    if (end == std::string_view::npos) break;
+    command_line.remove_prefix(end + 1);
+  }
+  return std::nullopt;
+}
+
+// Returns the numeric entries of a /proc directory: processes, threads or file descriptors.
+std::vector<std::string> numbers_in(const std::string& folder, std::string& problem) {
+  std::vector<std::string> found;
+  std::error_code failed;
+  std::filesystem::directory_iterator entry(folder, failed);
+  for (; !failed && entry != end(entry); entry.increment(failed)) {
+    std::string name = entry->path().filename();
+    if (name.front() >= '0' && name.front() <= '9') found.push_back(std::move(name));
+  }
+  if (failed) record_read_error(problem, folder, failed);
+  return found;
+}
+
+// Returns true if the thread is blocked on I/O (D), or is running and may be about to block (R).
+bool is_in_kernel(const std::string& thread, std::string& problem) {
+  const std::string stat = read_file(thread + "/stat", problem);  // "4036 (NAME) D 1 ..."
+  const std::string rest = stat.substr(std::min(stat.rfind(')'), stat.size()));
+  return rest.starts_with(") D ") || rest.starts_with(") R ");
+}
+
+// Returns the domain name from the PID file that every QEMU keeps open, or an empty string.
+std::string domain_of(const std::string& thread, std::string& problem) {
+  for (const std::string& number : numbers_in(thread + "/fd", problem)) {
+    std::error_code closed;
+    const auto file = std::filesystem::read_symlink(thread + "/fd/" + number, closed);
+    if (file.parent_path() == "/run/libvirt/qemu") return file.stem();  // "NAME.pid (deleted)"
+  }
+  return {};
+}
+
+// Returns the UUID of a killed QEMU that is blocked on disk I/O, or nullopt for any other process.
+// A thread that is blocked in a write still has its command line. With io='native' the command line
+// is already gone, but the AppArmor label is still "libvirt-UUID (enforce)".
+std::optional<Uuid> uuid_of_killed_qemu(const std::string& process, std::string& problem) {
+  static constexpr std::string_view kLabel = "libvirt-";
+  for (const std::string& number : numbers_in(process + "/task", problem)) {
+    const std::string thread = process + "/task/" + number;
+    auto uuid = uuid_argument(read_file(thread + "/cmdline", problem));
+    if (uuid) return uuid;
+    if (!is_in_kernel(thread, problem)) continue;
+    const std::string label = read_file(thread + "/attr/current", problem);
+    if (label.starts_with(kLabel)) uuid = Uuid::parse(label.substr(kLabel.size(), 36));
+    if (uuid) return uuid;
+    const std::string domain = domain_of(thread, problem);
+    if (domain.empty()) continue;
+    problem = fmt::format(
+        "the QEMU process of domain {} (thread {}) was killed but is blocked on disk I/O, and its "
+        "UUID cannot be determined; check the node's storage",
+        domain, number);
+  }
+  return std::nullopt;
+}
+
+// The numbers on the line `key` of a /proc/PID/status. A process cannot forge such a line, because
+// the kernel escapes a newline in its name.
+std::vector<unsigned long> status_numbers(const std::string& status, const std::string& key) {
+  std::vector<unsigned long> numbers;
+  const auto line = status.find("\n" + key + ":");
+  if (line == std::string::npos) return numbers;
+  const auto begin = line + key.size() + 2;
+  std::istringstream text(status.substr(begin, status.find('\n', begin) - begin));
+  for (unsigned long number = 0; text >> number;) numbers.push_back(number);
+  return numbers;
+}
+
+bool may_run_qemu(unsigned long user, const QemuUsers& users) {
+  return user == 0 || !users || users->contains(static_cast<uid_t>(user));
+}
+
+// True only if `status` proves that the process is no QEMU of this host. The real uid decides: the
+// effective one is root's in a setuid program, and the owner of /proc/PID is root for any process
+// that makes itself non-dumpable. The kernel reports uids in the reader's user namespace.
+bool is_foreign(const std::string& status, const QemuUsers& users, std::size_t own_depth) {
+  const auto uids = status_numbers(status, "Uid");
+  if (!uids.empty() && !may_run_qemu(uids.front(), users)) return true;
+  return own_depth > 0 && status_numbers(status, "NSpid").size() > own_depth;
+}
+
+// True if a user that cannot run QEMU started the process as a setuid program. is_foreign() misses
+// those that set their real uid to 0, such as sudo at its prompt; auxv keeps the uids of the exec.
+bool is_foreign_setuid(const std::string& process, const QemuUsers& users, std::string& problem) {
+  const std::string vector = read_file(process + "/auxv", problem);
+  std::optional<unsigned long> real;
+  std::optional<unsigned long> effective;
+  std::array<unsigned long, 2> entry{};  // type and value
+  for (std::size_t at = 0; at + sizeof entry <= vector.size(); at += sizeof entry) {
+    std::memcpy(entry.data(), vector.data() + at, sizeof entry);
+    if (entry[0] == AT_UID) real = entry[1];
+    if (entry[0] == AT_EUID) effective = entry[1];
+  }
+  return real && effective && real != effective && !may_run_qemu(*real, users);
+}
+
+}  // namespace
+
+Result<std::map<VmId, pid_t>> processes_by_uuid(const QemuUsers& users,
+                                                const std::string& proc_directory) {
+  std::string problem;
+  std::map<VmId, pid_t> found;
+  const auto processes = numbers_in(proc_directory, problem);
+  const std::size_t own_depth =
+      status_numbers(read_file(proc_directory + "/self/status", problem), "NSpid").size();
+  for (const std::string& pid : processes) {
+    const std::string process = proc_directory + "/" + pid;
+    // The status comes first: reading it cannot block, whereas a user can make the read of a
+    // command line block forever. If the pid is reused in between, the next scan corrects that.
+    if (is_foreign(read_file(process + "/status", problem), users, own_depth)) continue;
+    // If a setuid process exits first, this check misses it, but its command line is gone too.
+    if (is_foreign_setuid(process, users, problem)) continue;
+    const std::string line = read_file(process + "/cmdline", problem);
+    const auto uuid = line.empty() ? uuid_of_killed_qemu(process, problem) : uuid_argument(line);
+    if (uuid) found.emplace(VmId{*uuid}, std::stoi(pid));
+  }
+  if (processes.empty()) problem = "there are no processes in " + proc_directory;
+  if (!problem.empty()) return Error{problem};
+  return found;
+}
+
+}  // namespace clusterd::libvirt

@@ -1,0 +1,286 @@
+#include "resource-agents/libvirt/operations/migration.h"
+
+#include <fmt/core.h>
+#include <libvirt/libvirt.h>
+
+#include <iterator>
+#include <map>
+#include <memory>
+#include <optional>
+#include <thread>
+#include <utility>
+
+#include "clusterd/base/text.h"
+#include "clusterd/model/config/libvirt_uri.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
+#include "resource-agents/libvirt/files/external_migration.h"
+#include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/operations/migration_connection.h"
+
+namespace clusterd::libvirt {
+namespace {
+
+constexpr std::chrono::milliseconds kMigrationPollInterval{100};
+
+class Parameters {
+ public:
+  Parameters() = default;
+  Parameters(const Parameters&) = delete;
+  Parameters& operator=(const Parameters&) = delete;
+  ~Parameters() { virTypedParamsFree(list_, count_); }
+
+  [[nodiscard]] bool add(const char* name, const std::string& value) {
+    return virTypedParamsAddString(&list_, &count_, &room_, name, value.c_str()) == 0;
+  }
+  [[nodiscard]] bool add(const char* name, unsigned long long value) {
+    return virTypedParamsAddULLong(&list_, &count_, &room_, name, value) == 0;
+  }
+  [[nodiscard]] virTypedParameterPtr list() const { return list_; }
+  [[nodiscard]] unsigned int count() const { return static_cast<unsigned int>(count_); }
+
+ private:
+  virTypedParameterPtr list_ = nullptr;
+  int count_ = 0;
+  int room_ = 0;
+};
+
+// VIR_MIGRATE_PAUSED is essential: if the target's final reply is lost, libvirt resumes the guest
+// on the source, so without it both copies would run. Never add VIR_MIGRATE_UNSAFE or post-copy.
+unsigned int flags_of(const MigrationSettings& settings) {
+  unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
+  if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
+  if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
+  return flags;
+}
+
+struct GuestJob {
+  int operation = VIR_DOMAIN_JOB_OPERATION_UNKNOWN;
+  unsigned long long total = 0;  // bytes
+  unsigned long long left = 0;
+};
+
+// Returns the domain's current job, or nullopt if it has none or libvirt fails.
+std::optional<GuestJob> job_of(Session& session, virDomainPtr domain) {
+  GuestJob job;
+  int type = VIR_DOMAIN_JOB_NONE;
+  virTypedParameterPtr stats = nullptr;
+  int count = 0;
+  session.count("virDomainGetJobStats");
+  if (virDomainGetJobStats(domain, &type, &stats, &count, 0) < 0) return std::nullopt;
+  virTypedParamsGetInt(stats, count, VIR_DOMAIN_JOB_OPERATION, &job.operation);
+  virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_DATA_TOTAL, &job.total);
+  virTypedParamsGetULLong(stats, count, VIR_DOMAIN_JOB_DATA_REMAINING, &job.left);
+  virTypedParamsFree(stats, count);
+  return type == VIR_DOMAIN_JOB_NONE ? std::nullopt : std::optional(job);
+}
+
+// Fails if another job blocks the migration. This only gives a clearer and faster error: libvirt
+// does not name a block job that makes it reject a migration, and waits 30 s for any other job.
+Status check_no_job(Session& session, const OperationContext& context, virDomainPtr domain) {
+  const std::string name = virDomainGetName(domain);
+  if (const auto queried = query_vm(session, context.agents, id_of(domain))) {
+    for (const std::string& disk : read_domain_facts(queried.value().xml).disks) {
+      virDomainBlockJobInfo info{};
+      session.count("virDomainGetBlockJobInfo");
+      const int found = virDomainGetBlockJobInfo(domain, disk.c_str(), &info, 0);
+      if (found == 1) return Error{disk_job_text(name, disk, info.type)};
+      // Another job has locked the domain for 30 s, and each further call would wait as long.
+      const bool held = found < 0 && last_error_code() == VIR_ERR_OPERATION_TIMEOUT;
+      if (held) return last_error("cannot query the domain's block jobs");
+    }
+  }
+  const auto job = job_of(session, domain);
+  return job ? Error{guest_job_text(name, job->operation)} : ok_status();
+}
+
+Status transfer_guest(Session& session, const OperationContext& context,
+                      const DispatchMigration& request) {
+  const Domain domain = find_domain(session, request.vm);
+  if (!domain) return last_error("cannot find the domain");
+  if (Status idle = check_no_job(session, context, domain.get()); !idle) return idle;
+  Parameters parameters;
+  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, "tcp://" + request.address);
+  if (request.settings.bandwidth) {
+    ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *request.settings.bandwidth);
+  }
+  if (!ok) return last_error("cannot set the migration parameters");
+  return context.snapshots.without_snapshots(session, domain.get(), [&]() -> Status {
+    session.count("virDomainMigrateToURI3");
+    const int ended = virDomainMigrateToURI3(
+        domain.get(), libvirt_uri(request.settings.transport, request.address).c_str(),
+        parameters.list(), parameters.count(), flags_of(request.settings));
+    return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
+  });
+}
+
+// Other jobs, such as a backup, belong to other clients and must not be aborted.
+bool is_migrating_out(Session& session, virDomainPtr domain) {
+  const auto job = job_of(session, domain);
+  return job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
+}
+
+// Ends an outgoing migration without QEMU's monitor. Returns whether a connection was closed.
+Result<bool> disconnect_migration(Session& session, VmId vm) {
+  const auto processes = qemu_processes(session);
+  if (!processes) return processes.error();
+  const auto qemu = processes.value().find(vm);
+  if (qemu == processes.value().end()) return false;
+  return close_migration_connections(qemu->second);
+}
+
+std::string blocked_by_job(const std::string& job, const std::string& command) {
+  return fmt::format("{} is in progress; wait for it to end, or abort it with `virsh {}`", job,
+                     command);
+}
+
+}  // namespace
+
+std::string disk_job_text(const std::string& vm, const std::string& disk, int type) {
+  static constexpr const char* kNames[] = {"a job",    "a pull",   "a copy",
+                                           "a commit", "a commit", "a backup"};
+  const bool known = type >= 0 && static_cast<std::size_t>(type) < std::size(kNames);
+  const std::string job = fmt::format("{} of disk {}", kNames[known ? type : 0], disk);
+  if (type == VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP) return blocked_by_job(job, "domjobabort " + vm);
+  return blocked_by_job(job, fmt::format("blockjob {} {} --abort", vm, disk));
+}
+
+std::string guest_job_text(const std::string& vm, int operation) {
+  static const std::map<int, const char*> kNames = {
+      {VIR_DOMAIN_JOB_OPERATION_SAVE, "a save"},
+      {VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT, "another migration"},
+      {VIR_DOMAIN_JOB_OPERATION_SNAPSHOT, "a snapshot"},
+      {VIR_DOMAIN_JOB_OPERATION_DUMP, "a dump"},
+      {VIR_DOMAIN_JOB_OPERATION_BACKUP, "a backup"}};
+  const auto name = kNames.find(operation);
+  const char* const job = name == kNames.end() ? "a job" : name->second;
+  return blocked_by_job(fmt::format("{} of {}", job, vm), "domjobabort " + vm);
+}
+
+VmOperationEnded perform_migration(Session& session, const OperationContext& context,
+                                   const DispatchMigration& request, Clock::time_point deadline) {
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, ""};
+  const Status connected = session.ensure(deadline);
+  if (!connected) {
+    ended.detail = connected.error().message;
+    return ended;
+  }
+  const Status copied = transfer_guest(session, context, request);
+  if (!copied) ended.detail = copied.error().message;
+  // The source can stay paused for the migration (`paused_incoming`) shortly after the call.
+  for (;;) {
+    const auto queried = query_vm(session, context.agents, request.vm);
+    if (!queried) {
+      add_to_list(ended.detail, queried.error().message, "; ");
+      return ended;
+    }
+    ended.state = queried.value().observation.state;
+    if (ended.state != DomainState::paused_incoming) break;
+    if (context.ticket.claimed() || !context.stops.pause(kMigrationPollInterval)) return ended;
+  }
+  const bool gone = ended.state == DomainState::absent;
+  ended.outcome = copied && gone ? Outcome::done : Outcome::failed_without_effect;
+  return ended;
+}
+
+Work follow_migration(const DispatchMigration& request, Clock::time_point deadline,
+                      StopWaiter& stops, Outbox& outbox, std::shared_ptr<const void> owner) {
+  const auto follow = [&stops, &outbox, owner = std::move(owner), op = request.op, vm = request.vm](
+                          Session& session, const Ticket& ticket) {
+    // libvirt has no progress event, so the job is polled.
+    static constexpr std::chrono::milliseconds kPause{5000};
+    int polls_left = 3;  // until the migration begins; after that, one miss ends the loop
+    while (polls_left > 0 && stops.pause(kPause) && !ticket.claimed()) {
+      if (!session.ensure(Clock::now() + kPause)) return;
+      const Domain domain = find_domain(session, vm);
+      const auto job = domain ? job_of(session, domain.get()) : std::nullopt;
+      const bool outgoing = job && job->operation == VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT;
+      if (outgoing) outbox.post(CopyProgress{op, vm, job->total, job->left});
+      polls_left = outgoing ? 1 : polls_left - 1;
+    }
+  };
+  return {WorkKind::query, std::nullopt, deadline, follow, {}};
+}
+
+Status end_migration(Session& session, VmId vm, bool outgoing, Clock::time_point until) {
+  const Domain domain = find_domain(session, vm);
+  if (!domain) return ok_status();  // the following query reports the error
+  // With a hung monitor, the job query would block all later queries of this VM. That is no error
+  // on the target, whose copy can be destroyed without the monitor.
+  if (monitor_hangs(session, domain.get())) {
+    if (!outgoing) return ok_status();
+    std::string problem = "the QEMU monitor does not respond";
+    const auto closed = disconnect_migration(session, vm);
+    if (!closed) add_to_list(problem, closed.error().message, "; ");
+    if (closed && closed.value()) problem += ", so the connection to the target was closed";
+    return Error{problem};
+  }
+  while (is_migrating_out(session, domain.get())) {
+    session.count("virDomainAbortJob");
+    if (virDomainAbortJob(domain.get()) < 0) virResetLastError();  // the job may have just ended
+    if (Clock::now() + kMigrationPollInterval >= until)
+      return Error{"the migration did not abort in time"};
+    std::this_thread::sleep_for(kMigrationPollInterval);
+  }
+  return ok_status();
+}
+
+Status resume_if_paused(Session& session, VmId vm, virDomainPausedReason paused_by) {
+  const Domain domain = find_domain(session, vm);
+  if (!domain) return ok_status();
+  int state = 0;
+  int reason = 0;
+  session.count("virDomainGetState");
+  const int returned = virDomainGetState(domain.get(), &state, &reason, 0);
+  if (returned < 0) return last_error("cannot read the state of domain " + vm.str());
+  if (state != VIR_DOMAIN_PAUSED || reason != paused_by) return ok_status();
+  const int resumed =
+      session.call("virDomainResume", [&] { return virDomainResume(domain.get()); });
+  return resumed < 0 ? last_error("cannot resume domain " + vm.str()) : ok_status();
+}
+
+VmOperationEnded perform_migration_finish(Session& session, const OperationContext& context,
+                                          const FinishMigration& request,
+                                          Clock::time_point deadline) {
+  VmOperationEnded ended{request.op, request.vm, Outcome::unknown, DomainState::absent, ""};
+  const Status connected = session.ensure(deadline);
+  if (!connected) {
+    ended.detail = connected.error().message;
+    return ended;
+  }
+  const Status revoked = context.grants.revoke(request.vm, request.op);
+  if (!revoked) ended.detail = revoked.error().message;
+  auto queried = query_vm(session, context.agents, request.vm);
+  const auto is = [&](DomainState state) {
+    return queried && queried.value().observation.state == state;
+  };
+  if (const Domain domain = find_domain(session, request.vm)) {
+    if (is(DomainState::paused)) {
+      session.count("virDomainResume");
+      if (virDomainResume(domain.get()) < 0) {
+        ended.detail = last_error("cannot resume the guest on the target").message;
+      }
+      queried = query_vm(session, context.agents, request.vm);
+    } else if (is(DomainState::paused_incoming)) {
+      session.count("virDomainDestroyFlags");
+      ended.detail = "the transfer to the target was incomplete";
+      if (virDomainDestroyFlags(domain.get(), VIR_DOMAIN_DESTROY_DEFAULT) < 0) {
+        ended.detail = last_error("cannot destroy the incomplete copy on the target").message;
+      }
+      queried = query_vm(session, context.agents, request.vm);
+    }
+  }
+  if (!queried) {
+    add_to_list(ended.detail, queried.error().message, "; ");
+    return ended;
+  }
+  ended.state = queried.value().observation.state;
+  if (is(DomainState::absent)) {
+    ended.outcome = Outcome::failed_without_effect;
+    if (ended.detail.empty()) ended.detail = "the domain does not exist on the target";
+  } else if (!is(DomainState::paused) && !is(DomainState::paused_incoming)) {
+    ended.outcome = Outcome::done;
+  }
+  return ended;
+}
+
+}  // namespace clusterd::libvirt
