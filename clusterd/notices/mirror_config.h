@@ -84,6 +84,10 @@ CLUSTERD_NOTICE(config_mirror_volumes_kept, (mirror, nodes),
 
 // Why a node is not eligible, or why an operation waits or fails.
 CLUSTERD_NOTICE(excluded_no_mirror_copy, (), "the node has no copy of a mirrored disk");
+CLUSTERD_NOTICE(excluded_copy_differs, (mirror),
+                "a verification has found that the node's copy of {mirror} differs");
+CLUSTERD_NOTICE(excluded_copy_uncompared, (mirror),
+                "the node's copy of {mirror} has not been compared with the other one yet");
 CLUSTERD_NOTICE(live_mirror_growing, (mirror),
                 "the mirror {mirror} has not grown yet. That needs both copies, and room in their "
                 "volumes");

@@ -80,7 +80,7 @@ std::variant<Chosen, NoCandidate> find_place(PlacementInput& input,
 
 // ---- which VMs leave ---------------------------------------------------------------------------
 
-// Returns the healthy nodes to which a displaced VM with `failback: auto` may return: those in a
+// Returns the fit nodes to which a displaced VM with `failback: auto` may return: those in a
 // better tier of `prefer` than `from`, and its original node unless `prefer` lists `from`.
 FlatSet<NodeId> failback_nodes(const ClusterState& state, const VmState& vm, NodeId from,
                                ClusterTime now) {
@@ -96,10 +96,12 @@ FlatSet<NodeId> failback_nodes(const ClusterState& state, const VmState& vm, Nod
   };
   const std::uint64_t current = rank(state.nodes.at(from));
   const bool unlisted = rules == nullptr || current == rules->prefer.nodes.size();
+  const PlacementVm checked(state, vm, nullptr, from);
   for (const auto& [id, node] : state.nodes) {
     if (id == from || (rank(node) >= current && !(unlisted && id == *home))) continue;
-    if (node_exclusion(state, id, now) || quarantined_until(node, now)) continue;
-    if (!avoids(vm, id, now) && !condition_to_avoid(state, vm, id)) nodes.insert(id);
+    const Fitness result =
+        fitness(checked, {state, id, now}, NodePurpose::optional_migration, Detail::omit);
+    if (result.fit != Fit::excluded) nodes.insert(id);
   }
   return nodes;
 }
@@ -499,7 +501,9 @@ std::optional<NoCandidate> check_destination(const ClusterState& state, const Vm
   if (to == one.relocation.from.node) return NoCandidate{};
   PlacementInput input(state, now);
   IoErrorBlockers disks(state, now);
-  const StartDemand demand = restrict_targets(input, one, movable_group_members(input, one), disks);
+  input.tolerated = Fit::last_resort;
+  StartDemand demand = restrict_targets(input, one, movable_group_members(input, one), disks);
+  demand.purpose = purpose_of_move(cause, true);
   // A repair may gather a split affinity group on a node that has none of its members yet.
   for (const VmId& member : input.relations.of(vm).group) {
     const auto node = cause == Cause::placement_rule ? running_node(state, member) : std::nullopt;

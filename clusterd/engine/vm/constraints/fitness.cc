@@ -136,6 +136,8 @@ constexpr Row kRows[] = {
      A, A, A, o, o, A, o, o, o, o, o},
     {"The node is quarantined, or the VM has failed there", node_checks::steady, kAlways,
      A, A, X, o, o, o, o, o, o, o, o},
+    {"Its copy of a mirror may differ", node_checks::trusted_storage, {has_limited_storage},
+     A, A, X, o, o, o, o, o, o, o, o},
     // This passes by itself. It is last, so that it is reported only if it is the only problem.
     {"A failed migration has left a copy on the node", node_checks::no_stale_target,
      {has_stale_target},

@@ -213,6 +213,11 @@ std::optional<Exclusion> open_storage(const PlacementVm& vm, const PlacementNode
   return not_ready(node, vm_storage().closed_on(vm.cluster(), vm.state(), node.id));
 }
 
+std::optional<Exclusion> trusted_storage(const PlacementVm& vm, const PlacementNode& node, Detail) {
+  if (is_requested_target(vm, node)) return std::nullopt;
+  return not_ready(node, vm_storage().doubt_on(vm.cluster(), vm.state(), node.id));
+}
+
 // ---- Readiness ----
 
 std::optional<Exclusion> same_storage(const PlacementVm& vm, const PlacementNode& node,

@@ -20,7 +20,7 @@ Check accepts_vms, works_on_disks;
 // nothing.
 Check declared_rules, hardware, required_storage;
 
-Check usable_storage, shared_storage, open_storage;  // see vm/storage/vm_storage.h
+Check usable_storage, shared_storage, open_storage, trusted_storage;  // see vm_storage.h
 Check cpu_pool;
 
 // The results of the node's readiness checks (R33).

@@ -177,6 +177,16 @@ bool is_redundant(const ClusterState& state, const Mirror& mirror) {
   });
 }
 
+std::uint64_t differing_bytes(const ClusterState& state, const Mirror& mirror) {
+  std::uint64_t bytes = mirror.mismatch;
+  if (!is_redundant(state, mirror)) return bytes;
+  for (const auto& [node, copy] : mirror.copies) {
+    const MirrorFacts& facts = copy.observed->facts;
+    if (facts.peer_disk == MirrorDisk::up_to_date) bytes = std::max(bytes, facts.out_of_sync);
+  }
+  return bytes;
+}
+
 bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node) {
   const CopyObservation* seen = last_observation(state, mirror, node);
   if (seen == nullptr) return false;

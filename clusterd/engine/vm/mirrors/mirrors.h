@@ -63,6 +63,10 @@ namespace clusterd {
 // Returns whether both copies are usable and connected.
 [[nodiscard]] bool is_redundant(const ClusterState& state, const Mirror& mirror);
 
+// Returns the bytes in which a verification has found the copies to differ, until they are
+// repaired. This includes what DRBD has counted during a verification that has not completed.
+[[nodiscard]] std::uint64_t differing_bytes(const ClusterState& state, const Mirror& mirror);
+
 // Returns whether the node is to be primary, and has reported since that it is.
 [[nodiscard]] bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node);
 

@@ -30,6 +30,18 @@ class MirrorStorage final : public VmStorage {
                                       NodeId target) const override {
     return mirror_migration_blocker(state, vm, target);
   }
+  // A verification cannot tell which copy is wrong, but the guest has been working with its own.
+  std::optional<Notice> doubt_on(const ClusterState& state, const VmState& vm,
+                                 NodeId node) const override {
+    const std::optional<NodeBoot> host = active_on(vm) ? active_on(vm) : vm.last_host;
+    for (const std::string& name : mirrors_of(state, vm)) {
+      const Mirror* mirror = find_mirror(state, name);
+      if (mirror == nullptr || node == (host ? host->node : mirror->primary)) continue;
+      if (differing_bytes(state, *mirror) != 0) return notice::excluded_copy_differs(name);
+      if (mirror->needs_comparison) return notice::excluded_copy_uncompared(name);
+    }
+    return std::nullopt;
+  }
 
   std::optional<Notice> closed_on(const ClusterState& state, const VmState& vm,
                                   NodeId node) const override {

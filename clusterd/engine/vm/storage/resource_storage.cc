@@ -22,6 +22,9 @@ class ResourceStorage final : public VmStorage {
   std::optional<Notice> unshared_with(const ClusterState&, const VmState&, NodeId) const override {
     return std::nullopt;
   }
+  std::optional<Notice> doubt_on(const ClusterState&, const VmState&, NodeId) const override {
+    return std::nullopt;
+  }
 
   // A resource is open on the node that has claimed it as soon as progress() reports it ready.
   std::optional<Notice> closed_on(const ClusterState&, const VmState&, NodeId) const override {

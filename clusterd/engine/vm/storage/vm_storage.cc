@@ -22,6 +22,10 @@ class CombinedStorage final : public VmStorage {
                                       NodeId target) const override {
     return first(&VmStorage::unshared_with, state, vm, target);
   }
+  std::optional<Notice> doubt_on(const ClusterState& state, const VmState& vm,
+                                 NodeId node) const override {
+    return first(&VmStorage::doubt_on, state, vm, node);
+  }
 
   std::optional<Notice> closed_on(const ClusterState& state, const VmState& vm,
                                   NodeId node) const override {

@@ -58,6 +58,10 @@ class VmStorage {
   [[nodiscard]] virtual std::optional<Notice> unshared_with(const ClusterState& state,
                                                             const VmState& vm,
                                                             NodeId target) const = 0;
+  // Returns why the node's data may differ from what the guest has last used, although it is
+  // usable.
+  [[nodiscard]] virtual std::optional<Notice> doubt_on(const ClusterState& state, const VmState& vm,
+                                                       NodeId node) const = 0;
 
   // ---- Taking the storage to a node ----
 
