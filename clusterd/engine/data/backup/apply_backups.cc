@@ -133,7 +133,7 @@ std::optional<Notice> check_job_intent(const ApplyContext& entry, const StartBac
   if (vm.generation != body.generation) return notice::stale_generation(vm.name);
   if (vm.holders.contains(body.on)) return std::nullopt;
   if (!vm.holders.empty()) return notice::backup_job_stale();
-  const auto excluded = hard_exclusion(state, vm, body.on.node, NodePurpose::send);
+  const auto excluded = hard_exclusion(state, vm, body.on.node, NodePurpose::read);
   return excluded ? std::optional(describe(*excluded)) : std::nullopt;
 }
 

@@ -14,6 +14,7 @@
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/backup.h"
 
@@ -169,6 +170,10 @@ class BackupPlanner {
                (!captures && test_memory(host.node) < vm.size.memory);
       });
       if (captures && vm.last_host) preferred = vm.last_host->node;
+    } else {
+      for (const NodeBoot& host : hosts) {
+        if (is_avoided_by_all(state_, host.node)) results[host.node].fit = Fit::avoid;
+      }
     }
     // If all nodes fail the check, the job still runs, and so reports the cause.
     const auto is_unusable = [&](const NodeBoot& host) {
@@ -179,9 +184,16 @@ class BackupPlanner {
     // A failure may be the node's own, such as a missing password file.
     const BackupSeries* series = series_of(state_, task);
     const auto failed = series && series->failure ? series->failure->node : std::nullopt;
+    // A job waits for a slot on a sound node instead of taking a free one on a worse node.
+    Fit best = Fit::excluded;
+    for (const NodeBoot& host : hosts) {
+      if (host.node != failed) best = std::min(best, results[host.node].fit);
+    }
+    std::erase_if(hosts, [&](const NodeBoot& host) { return results[host.node].fit > best; });
     const auto rank = [&](const NodeBoot& host) {
-      return std::tuple(results[host.node].fit, host.node == failed, host.node != preferred,
-                        host.node);
+      const Fitness& result = results[host.node];
+      return std::tuple(result.fit == Fit::last_resort, host.node == failed, result.rank,
+                        host.node != preferred, host.node);
     };
     std::sort(hosts.begin(), hosts.end(),
               [&](const NodeBoot& a, const NodeBoot& b) { return rank(a) < rank(b); });

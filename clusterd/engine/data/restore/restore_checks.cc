@@ -150,14 +150,17 @@ std::variant<NodeBoot, Notice> choose_restore_executor(const ClusterState& state
   if (auto blocker = check_restore_ready(state, id)) return std::move(*blocker);
   const VmState& vm = state.vms.at(id);
   const VmRestore& restore = *vm.disks.restore;
-  // The overlay of a block device exists only on its node. Smaller keys are better.
+  const PlacementVm checked(state, vm);
+  // The overlay of a block device exists only on its node. The guest of an instant restore must
+  // boot there, so only that restore needs room more than a sound node. Smaller keys are better.
   const auto key = [&](NodeId node) {
     const bool ran_here = vm.last_host && vm.last_host->node == node;
-    return std::tuple(
-        restore.overlay_node != node, state.backups.is_unusable(restore.order.repository, node),
-        check_constraints(state, id, node, now, NodePurpose::restore).has_value(),
-        fitness({state, vm}, {state, node, now}, NodePurpose::restore, Detail::omit).rank,
-        !ran_here, capacity_of(state, node).memory_used);
+    const bool is_full = check_constraints(state, id, node, now, NodePurpose::restore).has_value();
+    const Fitness result = fitness(checked, {state, node, now}, NodePurpose::restore, Detail::omit);
+    return std::tuple(restore.overlay_node != node,
+                      state.backups.is_unusable(restore.order.repository, node),
+                      restore.order.instant && is_full, result.fit == Fit::last_resort, is_full,
+                      result.rank, !ran_here, capacity_of(state, node).memory_used);
   };
   std::optional<NodeBoot> best;
   std::vector<Notice> reasons;

@@ -20,17 +20,11 @@
 namespace clusterd {
 namespace {
 
-std::optional<Exclusion> replica_exclusion(const ClusterState& state, const PlanState& plan,
-                                           const VmId& id, NodeId node) {
+// Returns the VM if the receiving node writes its disks, and otherwise nullptr.
+const VmState* replica_of(const ClusterState& state, const PlanState& plan, const VmId& id) {
   const auto vm = state.vms.find(id);
-  if (vm == state.vms.end() || vm->second.tombstone || !is_kept(plan, plan.vms.at(id))) return {};
-  return hard_exclusion(state, vm->second, node, NodePurpose::receive);
-}
-
-std::size_t count_excluded_replicas(const ClusterState& state, const PlanState& plan, NodeId node) {
-  return static_cast<std::size_t>(std::ranges::count_if(plan.vms, [&](const auto& member) {
-    return replica_exclusion(state, plan, member.first, node).has_value();
-  }));
+  if (vm == state.vms.end() || vm->second.tombstone) return nullptr;
+  return is_kept(plan, plan.vms.at(id)) ? &vm->second : nullptr;
 }
 
 // Returns whether this is a synced member whose boot has completed an inventory. R22 relies on that
@@ -44,10 +38,29 @@ bool may_receive(const ClusterState& state, const NodeBoot& host) {
 
 using PlanCounts = std::map<NodeId, std::size_t>;  // for each member that may receive
 
-// Lower is better, and {0, false} is the best.
-std::pair<std::size_t, bool> receiving_handicap(const ClusterState& state, const PlanState& plan,
-                                                NodeId node) {
-  return {count_excluded_replicas(state, plan, node), !is_fit_for_disk_work(state, node)};
+// How well a node suits all replicas of a plan. Smaller values are better.
+struct ReceivingFitness {
+  // The number of replicas for which the node is excluded, and whether it is a last resort. Only
+  // these take the role from a node, because the next one may be unable to use the journal.
+  std::pair<std::size_t, bool> handicap;
+  std::uint32_t rank = 0;
+};
+
+ReceivingFitness receiving_fitness(const ClusterState& state, const PlanState& plan, NodeId id) {
+  const PlacementNode node(state, id, state.time);
+  ReceivingFitness all{{0, !is_fit_for_disk_work(state, id)}};
+  for (const auto& [vm_id, member] : plan.vms) {
+    const VmState* vm = replica_of(state, plan, vm_id);
+    if (vm == nullptr) continue;
+    const Fitness one = fitness({state, *vm}, node, NodePurpose::receive, Detail::omit);
+    if (one.fit == Fit::excluded) {
+      ++all.handicap.first;
+      continue;
+    }
+    if (one.fit == Fit::last_resort) all.handicap.second = true;
+    all.rank = std::max(all.rank, one.rank);
+  }
+  return all;
 }
 
 bool is_unsteady(const ClusterState& state, NodeId node) {
@@ -57,9 +70,9 @@ bool is_unsteady(const ClusterState& state, NodeId node) {
 // Returns whether the plan has a receiving node, and no other node suits it better.
 bool keeps_receiving(const ClusterState& state, const PlanState& plan, const PlanCounts& counts) {
   if (!plan.receiving_node || !counts.contains(plan.receiving_node->node)) return false;
-  const auto own = receiving_handicap(state, plan, plan.receiving_node->node);
+  const auto own = receiving_fitness(state, plan, plan.receiving_node->node).handicap;
   return own == decltype(own)() || std::ranges::none_of(counts, [&](const auto& other) {
-           return receiving_handicap(state, plan, other.first) < own;
+           return receiving_fitness(state, plan, other.first).handicap < own;
          });
 }
 
@@ -67,8 +80,8 @@ bool keeps_receiving(const ClusterState& state, const PlanState& plan, const Pla
 NodeId best_receiving_node(const ClusterState& state, const PlanState& plan,
                            const PlanCounts& counts) {
   const auto rank = [&](const auto& node) {
-    return std::tuple(receiving_handicap(state, plan, node.first), is_unsteady(state, node.first),
-                      node.second);
+    const auto [handicap, own_rank] = receiving_fitness(state, plan, node.first);
+    return std::tuple(handicap, own_rank, is_unsteady(state, node.first), node.second);
   };
   return std::ranges::min_element(counts, {}, rank)->first;
 }
@@ -132,10 +145,11 @@ std::optional<Notice> replica_blocker(const ClusterState& state, const PlanState
   const PlanMember& member = plan.vms.at(id);
   if (!plan.receiving_node || (member.disks == DiskRole::replica && !member.has_point)) return {};
   const NodeId node = plan.receiving_node->node;
-  const auto excluded = replica_exclusion(state, plan, id, node);
+  const VmState* vm = replica_of(state, plan, id);
+  if (vm == nullptr) return std::nullopt;
+  const auto excluded = hard_exclusion(state, *vm, node, NodePurpose::receive);
   if (!excluded) return std::nullopt;
-  return notice::replica_out_of_reach(state.vms.at(id).name, node_name(state, node),
-                                      describe(*excluded));
+  return notice::replica_out_of_reach(vm->name, node_name(state, node), describe(*excluded));
 }
 
 void release_plans_of(ClusterState& state, const NodeBoot& host) {

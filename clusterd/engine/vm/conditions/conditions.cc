@@ -22,12 +22,10 @@ bool uses_network(const ClusterState& state, const VmState& vm, const std::strin
          });
 }
 
-// Returns whether the cluster responds to the condition with at least `least` for this VM.
-bool responds(const ClusterState& state, const ConditionKey& key, const VmState& vm,
-              ConditionPolicy least) {
+// Returns whether the cluster responds to the condition with at least `least`.
+bool responds(const ClusterState& state, const ConditionKey& key, ConditionPolicy least) {
   if (key.kind == ConditionKind::storage || key.kind == ConditionKind::libvirt) return false;
-  return policy_of(state.config.cluster.conditions, key) >= least && affects(state, key, vm) &&
-         !is_widespread(state, key);
+  return policy_of(state.config.cluster.conditions, key) >= least && !is_widespread(state, key);
 }
 
 }  // namespace
@@ -75,9 +73,16 @@ bool affects(const ClusterState& state, const ConditionKey& key, const VmState& 
 std::optional<ConditionKey> condition_to_avoid(const ClusterState& state, const VmState& vm,
                                                NodeId node) {
   for (const auto& [key, condition] : state.nodes.at(node).conditions) {
-    if (responds(state, key, vm, ConditionPolicy::avoid)) return key;
+    if (responds(state, key, ConditionPolicy::avoid) && affects(state, key, vm)) return key;
   }
   return std::nullopt;
+}
+
+bool is_avoided_by_all(const ClusterState& state, NodeId node) {
+  return std::ranges::any_of(state.nodes.at(node).conditions, [&](const auto& condition) {
+    const ConditionKey& key = condition.first;
+    return key.kind != ConditionKind::guest_network && responds(state, key, ConditionPolicy::avoid);
+  });
 }
 
 std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state, const VmState& vm,
@@ -85,7 +90,7 @@ std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state, cons
   std::optional<ConditionPolicy> strongest;
   for (const auto& [key, condition] : state.nodes.at(node).conditions) {
     if (condition.phase == ConditionPhase::recovering) continue;
-    if (!responds(state, key, vm, ConditionPolicy::evacuate)) continue;
+    if (!responds(state, key, ConditionPolicy::evacuate) || !affects(state, key, vm)) continue;
     const std::optional policy = policy_of(state.config.cluster.conditions, key);
     strongest = std::max(strongest, policy);
   }

@@ -23,6 +23,9 @@ namespace clusterd {
 [[nodiscard]] std::optional<ConditionKey> condition_to_avoid(const ClusterState& state,
                                                              const VmState& vm, NodeId node);
 
+// Returns whether every VM avoids the node. Work that belongs to no VM then avoids it too.
+[[nodiscard]] bool is_avoided_by_all(const ClusterState& state, NodeId node);
+
 // Returns the strongest policy by which the VM is to leave the node, or nullopt if it may stay.
 [[nodiscard]] std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state,
                                                                const VmState& vm, NodeId node);

@@ -274,6 +274,12 @@ std::optional<Exclusion> firmware_key(const PlacementVm& vm, const PlacementNode
   return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_firmware_key);
 }
 
+std::optional<Exclusion> not_evacuated(const PlacementVm& vm, const PlacementNode& node,
+                                       Detail detail) {
+  if (!evacuation_policy(vm.cluster(), vm.state(), node.id)) return std::nullopt;
+  return no_condition(vm, node, detail);
+}
+
 std::optional<Exclusion> no_condition(const PlacementVm& vm, const PlacementNode& node,
                                       Detail detail) {
   const auto key = condition_to_avoid(vm.cluster(), vm.state(), node.id);

@@ -1,4 +1,5 @@
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 
 #include <algorithm>
 #include <concepts>
@@ -97,9 +98,10 @@ auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
   };
   const bool able = serves(&mirror);
   // A mirror without a VM may have a user that the cluster does not know, and cannot move.
-  const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance);
-  // A backup also needs the VM's other disks, which may be local to one node.
   const VmState* vm = vm_of(state, mirror);
+  const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance) &&
+                     !(vm != nullptr && evacuation_policy(state, *vm, node));
+  // A backup also needs the VM's other disks, which may be local to one node.
   const bool has_other_disks = vm == nullptr || !vm->readiness.unready.contains(node);
   return std::tuple(able, able && receives_replica_on(state, mirror, node),
                     able && node == mirror.primary && has_job_on(state, mirror, node),
