@@ -81,6 +81,9 @@ CLUSTERD_NOTICE(config_mirror_never_shrinks, (mirror, size),
 CLUSTERD_NOTICE(config_mirror_volumes_kept, (mirror, nodes),
                 "the device of {mirror} is taken down, and its volumes are kept on {nodes}. Remove "
                 "them there to free the space");
+CLUSTERD_NOTICE(plan_mirrors_without_common_node, (plan),
+                "no node has a copy of every mirror of plan {plan}, so its VMs could not be "
+                "replicated back to this site. Move the copies, or split the plan");
 
 // Why a node is not eligible, or why an operation waits or fails.
 CLUSTERD_NOTICE(excluded_no_mirror_copy, (), "the node has no copy of a mirrored disk");

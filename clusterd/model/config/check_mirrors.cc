@@ -43,6 +43,12 @@ class MirrorChecker {
       for (const auto& [key, device] : vm.domain.devices) check_disk(name, device);
       check_sizes(name, vm);
     }
+    // The plan still protects against the loss of this site, so this is not an error.
+    for (const auto& [name, plan] : config_.recovery_plans) {
+      if (has_node_with_all_copies(config_, plan)) continue;
+      findings_.push_back({"recovery_plans." + name, notice::plan_mirrors_without_common_node(name),
+                           Severity::warning});
+    }
     return std::move(findings_);
   }
 

@@ -67,6 +67,18 @@ std::optional<std::set<std::string>> nodes_with_copies(const Configuration& conf
   return nodes;
 }
 
+bool has_node_with_all_copies(const Configuration& config, const RecoveryPlan& plan) {
+  std::optional<std::set<std::string>> common;
+  for (const std::string& name : plan.vms) {
+    if (!config.vms.contains(name)) continue;
+    const auto own = nodes_with_copies(config, config.vms.at(name).domain.devices);
+    if (!own) continue;
+    if (!common) common = own;
+    std::erase_if(*common, [&](const std::string& node) { return !own->contains(node); });
+  }
+  return !common || !common->empty();
+}
+
 std::string mirror_address(const Configuration& config, const MirrorDeclaration& mirror,
                            const std::string& node) {
   const auto copy = mirror.existing.find(node);

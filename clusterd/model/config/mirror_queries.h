@@ -33,6 +33,10 @@ namespace clusterd {
 [[nodiscard]] std::optional<std::set<std::string>> nodes_with_copies(const Configuration& config,
                                                                      const Devices& devices);
 
+// Returns whether one node has a copy of every mirror of the plan's declared VMs. That holds if
+// they use none. Only such a node can receive the plan's replicas at this site.
+[[nodiscard]] bool has_node_with_all_copies(const Configuration& config, const RecoveryPlan& plan);
+
 // Returns the IP address at which the node replicates the mirror. It is empty only in a
 // configuration that check() rejects.
 [[nodiscard]] std::string mirror_address(const Configuration& config,

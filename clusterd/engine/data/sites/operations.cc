@@ -16,7 +16,9 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/model/config/abbreviated_list.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/site_operations.h"
@@ -243,6 +245,12 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
     }
   }
   if (!plan.home) return std::nullopt;
+  // One node receives all replicas of a plan, so a failback would be impossible.
+  const auto declared = state.config.recovery_plans.find(name);
+  if (declared != state.config.recovery_plans.end() &&
+      !has_node_with_all_copies(state.config, declared->second)) {
+    return notice::plan_mirrors_without_common_node(name);
+  }
   const std::vector<Notice> problems = plan_problems(state, name);
   // Missing points are listed last. Those of the live VMs were checked above, and any other VM gets
   // none: it returns to the disks that the other site has kept.
