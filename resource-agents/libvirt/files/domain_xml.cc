@@ -188,6 +188,7 @@ DomainFacts read_domain_facts(const std::string& xml) {
   pugi::xml_document document;
   if (!document.load_buffer(xml.data(), xml.size())) return facts;
   const auto domain = document.child("domain");
+  facts.emulated = std::strcmp(domain.attribute("type").value(), "qemu") == 0;
   for (const auto& node : domain.child("metadata").children()) {
     if (!is_operation(node)) continue;
     const auto epoch = parse_number(node.attribute("epoch"));

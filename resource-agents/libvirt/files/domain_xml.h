@@ -56,6 +56,7 @@ struct StartTag {
 
 struct DomainFacts {
   std::optional<OpId> started_by;
+  bool emulated = false;           // QEMU emulates the processor, without KVM
   bool agent_connected = false;    // the guest has opened the agent's channel
   std::set<std::string> macs;      // in lower case
   std::vector<std::string> disks;  // target names, such as vda

@@ -12,7 +12,6 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
-#include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/operations/migration_connection.h"
@@ -44,15 +43,6 @@ class Parameters {
   int room_ = 0;
 };
 
-// VIR_MIGRATE_PAUSED is essential: if the target's final reply is lost, libvirt resumes the guest
-// on the source, so without it both copies would run. Never add VIR_MIGRATE_UNSAFE or post-copy.
-unsigned int flags_of(const MigrationSettings& settings) {
-  unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
-  if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
-  if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
-  return flags;
-}
-
 struct GuestJob {
   int operation = VIR_DOMAIN_JOB_OPERATION_UNKNOWN;
   unsigned long long total = 0;  // bytes
@@ -76,18 +66,16 @@ std::optional<GuestJob> job_of(Session& session, virDomainPtr domain) {
 
 // Fails if another job blocks the migration. This only gives a clearer and faster error: libvirt
 // does not name a block job that makes it reject a migration, and waits 30 s for any other job.
-Status check_no_job(Session& session, const OperationContext& context, virDomainPtr domain) {
+Status check_no_job(Session& session, virDomainPtr domain, const DomainFacts& facts) {
   const std::string name = virDomainGetName(domain);
-  if (const auto queried = query_vm(session, context.agents, id_of(domain))) {
-    for (const std::string& disk : read_domain_facts(queried.value().xml).disks) {
-      virDomainBlockJobInfo info{};
-      session.count("virDomainGetBlockJobInfo");
-      const int found = virDomainGetBlockJobInfo(domain, disk.c_str(), &info, 0);
-      if (found == 1) return Error{disk_job_text(name, disk, info.type)};
-      // Another job has locked the domain for 30 s, and each further call would wait as long.
-      const bool held = found < 0 && last_error_code() == VIR_ERR_OPERATION_TIMEOUT;
-      if (held) return last_error("cannot query the domain's block jobs");
-    }
+  for (const std::string& disk : facts.disks) {
+    virDomainBlockJobInfo info{};
+    session.count("virDomainGetBlockJobInfo");
+    const int found = virDomainGetBlockJobInfo(domain, disk.c_str(), &info, 0);
+    if (found == 1) return Error{disk_job_text(name, disk, info.type)};
+    // Another job has locked the domain for 30 s, and each further call would wait as long.
+    const bool held = found < 0 && last_error_code() == VIR_ERR_OPERATION_TIMEOUT;
+    if (held) return last_error("cannot query the domain's block jobs");
   }
   const auto job = job_of(session, domain);
   return job ? Error{guest_job_text(name, job->operation)} : ok_status();
@@ -97,7 +85,10 @@ Status transfer_guest(Session& session, const OperationContext& context,
                       const DispatchMigration& request) {
   const Domain domain = find_domain(session, request.vm);
   if (!domain) return last_error("cannot find the domain");
-  if (Status idle = check_no_job(session, context, domain.get()); !idle) return idle;
+  const auto queried = query_vm(session, context.agents, request.vm);
+  if (!queried) return queried.error();
+  const DomainFacts facts = read_domain_facts(queried.value().xml);
+  if (Status idle = check_no_job(session, domain.get(), facts); !idle) return idle;
   Parameters parameters;
   bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, "tcp://" + request.address);
   if (request.settings.bandwidth) {
@@ -108,7 +99,7 @@ Status transfer_guest(Session& session, const OperationContext& context,
     session.count("virDomainMigrateToURI3");
     const int ended = virDomainMigrateToURI3(
         domain.get(), libvirt_uri(request.settings.transport, request.address).c_str(),
-        parameters.list(), parameters.count(), flags_of(request.settings));
+        parameters.list(), parameters.count(), migration_flags(request.settings, facts));
     return ended == 0 ? ok_status() : last_error("cannot migrate to " + request.address);
   });
 }
@@ -134,6 +125,16 @@ std::string blocked_by_job(const std::string& job, const std::string& command) {
 }
 
 }  // namespace
+
+// VIR_MIGRATE_PAUSED is essential: if the target's final reply is lost, libvirt resumes the guest
+// on the source, so without it both copies would run. Never add VIR_MIGRATE_UNSAFE or post-copy.
+unsigned int migration_flags(const MigrationSettings& settings, const DomainFacts& facts) {
+  unsigned int flags = kOwnMigrationFlags;  // any other must be in kOptionalMigrationFlags
+  if (!facts.emulated) flags |= VIR_MIGRATE_LIVE;
+  if (settings.auto_converge) flags |= VIR_MIGRATE_AUTO_CONVERGE;
+  if (settings.transport == MigrationTransport::tls) flags |= VIR_MIGRATE_TLS;
+  return flags;
+}
 
 std::string disk_job_text(const std::string& vm, const std::string& disk, int type) {
   static constexpr const char* kNames[] = {"a job",    "a pull",   "a copy",

@@ -7,9 +7,15 @@
 
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/vm/vm.h"
+#include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/operations/operations.h"
 
 namespace clusterd::libvirt {
+
+// Returns the virDomainMigrateFlags for a domain. An emulated guest is paused for the whole copy,
+// because QEMU's emulator can lose the writes of a running one (decision 0115).
+[[nodiscard]] unsigned int migration_flags(const MigrationSettings& settings,
+                                           const DomainFacts& facts);
 
 // Return the error text for a job that blocks a migration, including the command that aborts it.
 // `type` is a virDomainBlockJobType, and `operation` is a virDomainJobOperation.

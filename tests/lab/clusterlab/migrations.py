@@ -1,4 +1,8 @@
-"""Helpers for scenarios that inject a fault during a live migration."""
+"""Helpers for scenarios that inject a fault during a live migration.
+
+The guests are emulated, so clusterd pauses them for the whole copy (decision 0115). The state of
+the source therefore does not show how far a migration has come.
+"""
 
 import os
 import re
@@ -8,6 +12,7 @@ from .view import status, vms, wait_online
 from .wait import wait_until
 
 DEADLINE = 90.0
+TIMED_OUT = 124  # the exit status of timeout(1)
 
 
 def limit_bandwidth(cluster, bandwidth):
@@ -35,6 +40,12 @@ def remaining_memory(node, name):
     return float(remaining.group(1)) if remaining else float("inf")
 
 
+def sends_memory(node, address):
+    """Returns whether `node` has a connection to one of libvirt's migration ports at `address`."""
+    return bool(node.run(["ss", "-Htn", "state", "established",
+                          f"dport >= 49152 and dport <= 49215 and dst {address}"]).stdout)
+
+
 def wait_running(scenario, cluster, name, via="n4"):
     """Waits until the VM is running, its guest agent responds, and no operation is in progress.
     Returns the VM's node."""
@@ -59,15 +70,19 @@ def isolate_target_while_paused(scenario, name, target, via):
     cluster = scenario.cluster
     source = cluster.node(vms(cluster, via)[name]["node"])
     before = cluster.qemu_pids()
-    # QEMU ignores its bandwidth limit once the guest is paused, so the link itself is slowed down.
+    # QEMU ignores its bandwidth limit for the last pages, so the link itself is slowed down.
     queue = ["dev", source.plan.interface("c"), "root"]
     source.run(["tc", "qdisc", "add", *queue, "tbf", "rate", "32mbit", "burst", "64kb", "latency",
                 "50ms"])
     start_migration(cluster, name, target, via)
     wait_until(lambda: remaining_memory(source, name) < float("inf"), DEADLINE, "the copy begins")
-    source.run(["virsh", "migrate-setmaxdowntime", name, "1000000"])  # in ms; pauses it at once
+    # With this downtime in milliseconds, all remaining pages are the last ones.
+    source.run(["virsh", "migrate-setmaxdowntime", name, "1000000"])
+    query = ["timeout", "2", "virsh", "domjobinfo", name]
+    wait_until(lambda: source.run(query, check=False).returncode == TIMED_OUT, DEADLINE,
+               "the monitor is locked")
     state = ["virsh", "domstate", name]
-    wait_until(lambda: "paused" in source.run(state).stdout, DEADLINE, "the guest is paused")
+    expect("paused" in source.run(state).stdout, "the guest is paused")
     cluster.partition([target], [other for other in cluster.nodes if other != target])
     source.run(["tc", "qdisc", "delete", *queue])
     scenario.measured("the guest continues after", wait_until(

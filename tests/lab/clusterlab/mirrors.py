@@ -186,16 +186,11 @@ class MirrorLab:
         yield
         source.shell(f"drbdsetup disk-options {MINOR} --resync-rate=40M")
 
-    def prepare_migration(self):
-        """Makes QEMU migrate in one pass, because its emulator can lose pages in later ones."""
-        self.home.run(["virsh", "migrate-setmaxdowntime", self.vm, "2000000"])
-
     def migrate(self, target):
         """Migrates the VM unless it is on `target`, and checks that the guest keeps running."""
         if self.home is target:
             return
         boots = self.records.boots()
-        self.prepare_migration()
         self.ctl("vm", "migrate", self.vm, target.name)
         self.wait_write()
         expect(self.home is target and self.records.boots() == boots, "the migration was live")

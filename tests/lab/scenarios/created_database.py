@@ -108,9 +108,6 @@ def create_and_move(scenario):
 
     scenario.step("the VM migrates with its added memory")
     (other,) = set(cluster.nodes) - {first, view.vms(cluster, survivor)[VM]["node"]}
-    # Under emulation, QEMU can miss writes to a page that it sends again while the guest runs; see
-    # docs/explanation/limitations.md. With this downtime, it pauses the guest before that.
-    node.run(["virsh", "migrate-setmaxdowntime", VM, str(int(DEADLINE * 1000))])
     cluster.ctl(survivor, "vm", "migrate", VM, "--to", other, timeout=DEADLINE)
     guest.wait_commits()
     expect(guest.shell(BOOT_ID) == boot, "the guest has kept running")

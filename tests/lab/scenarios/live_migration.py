@@ -5,7 +5,7 @@
 A VM with an active block job is not migrated. Two VMs then leave n1 one at a time without a
 restart, and the test measures how long their web servers are unreachable. Finally migrations are
 slowed down, and one of these fails during each: the source's daemon, its libvirtd, the target, the
-target's network (while the guest is paused), and the source. The VM must always run
+target's network (during the last pages), and the source. The VM must always run
 exactly once, on the reported node.
 """
 
@@ -19,7 +19,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.migrations import (  # noqa: E402
-    isolate_target_while_paused, limit_bandwidth, remaining_memory, start_migration, wait_running)
+    isolate_target_while_paused, limit_bandwidth, remaining_memory, sends_memory, start_migration,
+    wait_running)
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.page_watch import PageWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -120,13 +121,14 @@ def libvirtd_dies(scenario, cluster):
     source = start_migration(cluster, "vm1", "n1")
     before = processes(cluster)
     node = cluster.node(source)
+    address = cluster.node("n1").plan.address("c")
+    wait_until(lambda: sends_memory(node, address), DEADLINE, "the copy begins")
     wait_until(lambda: remaining_memory(node, "vm1") < 8, DEADLINE, "nearly all memory is copied",
                0.02)
     cluster.node("n1").kill_service("libvirtd", signal.SIGSTOP)  # QEMU continues to copy
     state = ["virsh", "domstate", "--reason", "vm1"]
-    wait_until(lambda: "paused" in node.run(state, check=False).stdout, DEADLINE,
-               "the guest is paused", 0.05)
-    time.sleep(0.8)  # for the last bytes; libvirt's keepalive would expire after 5 s
+    wait_until(lambda: not sends_memory(node, address), DEADLINE, "the copy is complete", 0.05)
+    time.sleep(0.8)  # for libvirt to call the target; its keepalive would expire after 5 s
     node.kill_service("libvirtd")
     cluster.node("n1").kill_service("libvirtd", signal.SIGCONT)
     expect(wait_running(scenario, cluster, "vm1") == source, f"vm1 remains on {source}")
@@ -142,6 +144,8 @@ def target_dies(scenario, cluster):
     source = start_migration(cluster, "vm1", "n1")
     wait_until(lambda: vms(cluster, "n4")["vm1"]["migration_progress"], DEADLINE,
                "another node reports the progress")
+    state = cluster.node(source).run(["virsh", "domstate", "vm1"]).stdout
+    expect("paused" in state, f"the emulated guest is paused during the copy: {state}")
     cluster.node("n1").power_cut()
     expect(wait_running(scenario, cluster, "vm1") == source, f"vm1 remains on {source}")
     cluster.node("n1").boot()

@@ -9,6 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import drbd, network  # noqa: E402
+from clusterlab.migrations import sends_memory  # noqa: E402
 from clusterlab.mirrors import MIGRATION_LINK, MINOR, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
@@ -16,7 +17,6 @@ from clusterlab.scenario import expect  # noqa: E402
 def drain(lab):
     """A drain migrates the VM, and the drained host reboots."""
     (source, target), boots = lab.pair, lab.records.boots()
-    lab.prepare_migration()
     lab.ctl("node", "drain", source.name, "--yes")
     source.run(["systemctl", "reboot"], check=False)  # the shutdown may end the command
     lab.wait(lambda: not source.powered, f"{source.name} has shut down")
@@ -61,11 +61,9 @@ def target_power(lab):
 def begin_migration(lab):
     """Returns the source and the target of a migration that has stalled with two primaries."""
     source, target = lab.pair
-    lab.prepare_migration()
     network.stall_migrations(lab.cluster.topology, target.name, MIGRATION_LINK)
     lab.ctl("vm", "migrate", lab.vm, target.name, "--no-wait")
-    lab.wait(lambda: source.shell("ss -Htn state established 'dport >= 49152 and dport <= 49215'"
-                                  f" dst {target.plan.address(MIGRATION_LINK)}"),
+    lab.wait(lambda: sends_memory(source, target.plan.address(MIGRATION_LINK)),
              "the source sends the memory")
     expect("Primary/Primary" in drbd.state(source, MINOR), "both copies are primary")
     return source, target

@@ -89,7 +89,6 @@ def type_command(lab, node, command):
         command += f" <<<{lab.cluster.topology.bmc_password}"
     if " migrate " in command:
         lab.wait_write()
-        lab.prepare_migration()
     print(node.shell(f"{for_lab(lab, command)} 2>&1"), end="", flush=True)
 
 

@@ -128,8 +128,9 @@ def restart_on_other_node(scenario, cluster, guest, xml, witness):
 
 def migrate(scenario, cluster, guest, witness):
     scenario.step("vm1 migrates from n1 to n2")
+    # With --live, the emulator could corrupt the guest's memory (decision 0115).
     cluster.node("n1").run(
-        ["virsh", "-k", "1", "-K", "3", "migrate", "--live", "--p2p", "--unsafe", "vm1",
+        ["virsh", "-k", "1", "-K", "3", "migrate", "--p2p", "--unsafe", "vm1",
          "qemu+tcp://n2/system"], timeout=60)
     expect([node for node, _ in cluster.qemu_pids()[guest.uuid]] == ["n2"], "vm1 is on n2 only")
     took = wait_until(lambda: cluster.agent_ping("n2", "vm1"), GUEST_UP,

@@ -497,6 +497,15 @@ TEST_CASE("libvirt: if libvirt is unreachable, agent calls fail as not sent") {
                   Kind::not_sent));
 }
 
+TEST_CASE("migration: only an emulated guest is paused for the whole copy") {
+  const auto flags = [](const std::string& type) {
+    return libvirt::migration_flags({},
+                                    libvirt::read_domain_facts("<domain type='" + type + "'/>"));
+  };
+  CHECK((flags("qemu") & VIR_MIGRATE_LIVE) == 0U);
+  CHECK(flags("kvm") == (flags("qemu") | VIR_MIGRATE_LIVE));
+}
+
 TEST_CASE("libvirt: the error for a blocked migration names the job and how to abort it") {
   using Catch::Contains;
   using libvirt::disk_job_text;
