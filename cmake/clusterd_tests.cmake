@@ -147,7 +147,9 @@ function(clusterd_lint_tests)
   set_tests_properties(lint.alerts lint.alerts_selftest PROPERTIES LABELS lint TIMEOUT 300)
   add_test(NAME lint.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
   add_test(NAME lint.report COMMAND ${CMAKE_SOURCE_DIR}/tests/report --check)
-  set_tests_properties(lint.mutants lint.report PROPERTIES LABELS lint TIMEOUT 60)
+  add_test(NAME lint.build_progress COMMAND ${CMAKE_SOURCE_DIR}/tests/build_progress --selftest)
+  set_tests_properties(lint.mutants lint.report lint.build_progress
+    PROPERTIES LABELS lint TIMEOUT 60)
 endfunction()
 
 # Installs the packages in a clean Debian system, and compares the manuals with the programs.
