@@ -3,11 +3,13 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <regex>
 #include <set>
 #include <string>
 #include <type_traits>
 #include <typeinfo>
 #include <utility>
+#include <vector>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
@@ -54,12 +56,6 @@ constexpr std::size_t kMoreInBase = 0;
 template <>
 constexpr std::size_t kMoreInBase<PlanMember> = members<PlanVm>() - 1;
 
-// A Memo holds only what can be computed again, so fields() does not list it.
-template <class T>
-constexpr std::size_t kMemos = 0;
-template <>
-constexpr std::size_t kMemos<Configuration> = 3;
-
 // Visits each struct below a type once, and checks that it lists all its members.
 class Walk {
  public:
@@ -88,13 +84,13 @@ class Walk {
   [[nodiscard]] std::size_t count() const { return seen_.size(); }
 
  private:
-  // Only the members of an aggregate can be counted. The second test case covers classes.
+  // Only the members of an aggregate can be counted. The other test cases cover the rest.
   template <class T>
   void visit_object(const T& value) {
     T::fields(value, [this](const auto&... listed) {
       INFO(typeid(T).name());
       if constexpr (std::is_aggregate_v<T> && !std::is_empty_v<T>) {
-        CHECK(sizeof...(listed) == members<T>() + kMoreInBase<T> - kMemos<T>);
+        CHECK(sizeof...(listed) == members<T>() + kMoreInBase<T>);
       }
       (this->visit_member(listed), ...);
     });
@@ -136,6 +132,15 @@ std::string checkpointed_member(const std::string& line) {
   return code.substr(first, last + 1 - first);
 }
 
+// Returns the name that a line such as "  std::set<int> ids{};  // comment" declares in a struct,
+// or an empty string. A Memo holds only what can be computed again, so it is not returned.
+std::string listed_member(const std::string& line) {
+  static const std::regex declaration(R"(  [A-Za-z][\w:<>, ]* (\w+)( = [^;]*|\{\})?;( +//.*)?)");
+  std::smatch found;
+  if (line.starts_with("  Memo<") || !std::regex_match(line, found, declaration)) return {};
+  return found[1];
+}
+
 }  // namespace
 
 TEST_CASE("fields: every struct that is sent, stored or recorded lists all its members") {
@@ -151,6 +156,32 @@ TEST_CASE("fields: every struct that is sent, stored or recorded lists all its m
   CHECK(walk.count() > 100);
 }
 
+// These structs are not aggregates, so their members cannot be counted either.
+TEST_CASE("fields: every large struct lists all its members") {
+  std::size_t checked = 0;
+  const std::filesystem::path model = test::source_file("clusterd/model");
+  for (const auto& file : std::filesystem::recursive_directory_iterator(model)) {
+    std::ifstream header(file.path());
+    std::string declaration;  // the current struct, up to this line
+    std::vector<std::string> names;
+    for (std::string line; file.path().extension() == ".h" && std::getline(header, line);) {
+      if (line.starts_with("struct ")) {
+        declaration.clear();
+        names.clear();
+      }
+      declaration += line;
+      if (const std::string name = listed_member(line); !name.empty()) names.push_back(name);
+      if (!line.starts_with("  CLUSTERD_LARGE_STRUCT(")) continue;
+      for (const std::string& name : names) {
+        INFO(line << ": " << name);
+        CHECK(std::regex_search(declaration, std::regex("\\bs\\." + name + "[,)]")));
+        ++checked;
+      }
+    }
+  }
+  CHECK(checked > 100);
+}
+
 // Private members cannot be counted in C++20, so this test reads the headers.
 TEST_CASE("fields: every engine class with a checkpoint lists all its private members") {
   std::size_t checked = 0;
@@ -163,7 +194,7 @@ TEST_CASE("fields: every engine class with a checkpoint lists all its private me
       if (line.starts_with("class ")) declaration.clear();
       declaration += line;
       const std::string member = checkpointed_member(line);
-      if (member.empty() || declaration.find("void fields(") == std::string::npos) continue;
+      if (member.empty() || declaration.find("CLUSTERD_FIELDS(") == std::string::npos) continue;
       INFO(file.path().filename() << ": " << member);
       const auto lists = [&](char next) {
         return declaration.find("s." + member + next) != std::string::npos;
