@@ -233,6 +233,16 @@ LIBRARIES = ("CLI/", "catch2/", "corosync/", "curl/", "gnutls/", "kainjow/", "li
              "rados/", "rbd/", "fuse.h", "libnbd.h", "nbdkit-plugin.h", "seccomp.h", "wslay/",
              "sqlite3.h", "xxh", "yaml-cpp/", "zlib.h", "zstd.h", "dtl/", "libxml/", "cctz/")
 
+# The checks of a node for a VM, and the modules of engine/vm that may use them. All other code of
+# the engine calls fitness(), or vm_storage() for the state of storage that a node has claimed.
+NODE_CHECKS = {
+    r"node_checks|avoids": ["constraints"],
+    r"limits_nodes|unusable_on|unshared_with|doubt_on": ["constraints", "storage"],
+    r"network_condition": ["constraints", "conditions"],
+    r"mirror_(migration_|access_)?blocker|mirrors/mirrors\.h": ["mirrors", "storage"],
+    r"resource_blocker": ["resources", "storage"],
+}
+
 # Names that would make the pure layers nondeterministic.
 IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*|"
                     r"system_clock|steady_clock|high_resolution_clock|"
@@ -322,6 +332,15 @@ def check_namespace(path, code):
         yield line, "namespace", f"the namespace of this folder is {expected}"
 
 
+def check_node_checks(path, lines, code):
+    """Yields a violation for each use of a single check of a node outside its modules."""
+    for number, (line, plain) in enumerate(zip(lines, code.split("\n")), 1):
+        for names, modules in NODE_CHECKS.items():
+            found = re.search(rf"\b({names})\b", line if INCLUDE.match(line) else plain)
+            if found and not path.startswith(tuple(f"clusterd/engine/vm/{m}/" for m in modules)):
+                yield number, "node-check", f"call fitness() or vm_storage() instead of {found[0]}"
+
+
 def check_cpp(path, text):
     """Yields (line, rule, message) for one C++ file."""
     if path.split("/")[0] in ROOTS and not is_test(path) and layer_of(path) is None:
@@ -338,6 +357,8 @@ def check_cpp(path, text):
                 yield number, rule, message
     code = code_only(text)
     yield from check_namespace(path, code)
+    if path.startswith("clusterd/engine/"):
+        yield from check_node_checks(path, lines, code)
     folder = layer_of(path)
     if folder and not LAYERS[folder].clocks:
         for number, line in enumerate(code.split("\n"), 1):

@@ -182,6 +182,13 @@ std::string Player::check_backup(const Words& condition) const {
   }
   const VmId vm = sim::vm_id(vm_number(word(condition, 2)));
   const sim::SimDisk& disk = backups.disks["/san/" + condition[2]];
+  if (what == "on") {
+    const NodeId node(node_number(word(condition, 3)));
+    const bool runs = std::ranges::any_of(backups.jobs, [&](const auto& job) {
+      return job.second.host == node && job.second.disk == "/san/" + condition[2];
+    });
+    return runs ? "" : "no job uses its disk there";
+  }
   if (what == "points") {
     const auto& points = backups.repositories[word(condition, 3)].points[vm];
     return compare_count(points.size(), word(condition, 4));

@@ -130,6 +130,9 @@ ExplainReport::Candidate explain_node(const ClusterState& state, const LocalView
     candidate.reason = describe(*doubt);
   } else if (readiness_on(vm, node) != Readiness::ready) {
     candidate.reason = notice::explain_not_verified(describe_problems(state, vm, node));
+  } else if (const auto avoided =
+                 check_constraints(state, id, node, now, NodePurpose::start, Fit::fit)) {
+    candidate.reason = describe(*avoided);
   }
   candidate.start_error = report_start_error(state, vm, node, now);
   if (const auto& failed = candidate.start_error) {

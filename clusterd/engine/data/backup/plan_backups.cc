@@ -172,7 +172,8 @@ class BackupPlanner {
       if (captures && vm.last_host) preferred = vm.last_host->node;
     } else {
       for (const NodeBoot& host : hosts) {
-        if (is_avoided_by_all(state_, host.node)) results[host.node].fit = Fit::avoid;
+        if (!host_condition(state_, host.node, ConditionPolicy::avoid)) continue;
+        results[host.node].fit = Fit::avoid;
       }
     }
     // If all nodes fail the check, the job still runs, and so reports the cause.

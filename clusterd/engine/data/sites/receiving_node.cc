@@ -40,27 +40,30 @@ using PlanCounts = std::map<NodeId, std::size_t>;  // for each member that may r
 
 // How well a node suits all replicas of a plan. Smaller values are better.
 struct ReceivingFitness {
-  // The number of replicas for which the node is excluded, and whether it is a last resort. Only
-  // these take the role from a node, because the next one may be unable to use the journal.
-  std::pair<std::size_t, bool> handicap;
+  // The number of replicas for which the node is excluded, whether it is unfit for any work with
+  // disks, and whether it is a last resort for another reason. Only these take the role from a
+  // node, because the next one may be unable to use the journal.
+  std::tuple<std::size_t, bool, bool> handicap;
   std::uint32_t rank = 0;
 };
 
 ReceivingFitness receiving_fitness(const ClusterState& state, const PlanState& plan, NodeId id) {
   const PlacementNode node(state, id, state.time);
-  ReceivingFitness all{{0, !is_fit_for_disk_work(state, id)}};
+  std::size_t excluded = 0;
+  bool is_last_resort = false;
+  std::uint32_t rank = 0;
   for (const auto& [vm_id, member] : plan.vms) {
     const VmState* vm = replica_of(state, plan, vm_id);
     if (vm == nullptr) continue;
     const Fitness one = fitness({state, *vm}, node, NodePurpose::receive, Detail::omit);
     if (one.fit == Fit::excluded) {
-      ++all.handicap.first;
+      ++excluded;
       continue;
     }
-    if (one.fit == Fit::last_resort) all.handicap.second = true;
-    all.rank = std::max(all.rank, one.rank);
+    if (one.fit == Fit::last_resort) is_last_resort = true;
+    rank |= one.rank;
   }
-  return all;
+  return {{excluded, !is_fit_for_disk_work(state, id), is_last_resort}, rank};
 }
 
 bool is_unsteady(const ClusterState& state, NodeId node) {

@@ -144,7 +144,7 @@ Fitness group_fitness(const PlacementInput& input, const PlacementGroup& group,
     const PlacementRequest& member = group.members[i];
     Fitness own = fitness(vms[i], node, member.demand.purpose, detail);
     if (own.fit > input.tolerated) return own;
-    all.rank = std::max(all.rank, own.rank);
+    all.rank |= own.rank;
     all.reason = relation_exclusion(input.state, *member.relations, input.assignments,
                                     member.demand.vm, node.id, detail);
     if (all.reason) return all;

@@ -70,19 +70,23 @@ bool affects(const ClusterState& state, const ConditionKey& key, const VmState& 
   return rules && rules->requires_.contains(key.subject);
 }
 
-std::optional<ConditionKey> condition_to_avoid(const ClusterState& state, const VmState& vm,
-                                               NodeId node) {
+std::optional<ConditionKey> network_condition(const ClusterState& state, const VmState& vm,
+                                              NodeId node) {
   for (const auto& [key, condition] : state.nodes.at(node).conditions) {
+    if (key.kind != ConditionKind::guest_network) continue;
     if (responds(state, key, ConditionPolicy::avoid) && affects(state, key, vm)) return key;
   }
   return std::nullopt;
 }
 
-bool is_avoided_by_all(const ClusterState& state, NodeId node) {
-  return std::ranges::any_of(state.nodes.at(node).conditions, [&](const auto& condition) {
-    const ConditionKey& key = condition.first;
-    return key.kind != ConditionKind::guest_network && responds(state, key, ConditionPolicy::avoid);
-  });
+std::optional<ConditionKey> host_condition(const ClusterState& state, NodeId node,
+                                           ConditionPolicy least) {
+  for (const auto& [key, condition] : state.nodes.at(node).conditions) {
+    if (key.kind == ConditionKind::guest_network) continue;
+    if (condition.phase == ConditionPhase::recovering && least > ConditionPolicy::avoid) continue;
+    if (responds(state, key, least)) return key;
+  }
+  return std::nullopt;
 }
 
 std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state, const VmState& vm,

@@ -18,13 +18,15 @@ namespace clusterd {
 // Returns whether the VM would depend on the subject of the condition if it ran on that node.
 [[nodiscard]] bool affects(const ClusterState& state, const ConditionKey& key, const VmState& vm);
 
-// Returns a condition because of which the VM avoids the node, or nullopt. It never returns one of
-// the kinds `storage` and `libvirt`: while those faults last, the node is excluded altogether.
-[[nodiscard]] std::optional<ConditionKey> condition_to_avoid(const ClusterState& state,
-                                                             const VmState& vm, NodeId node);
+// Returns a condition of one of the VM's networks because of which it avoids the node, or nullopt.
+[[nodiscard]] std::optional<ConditionKey> network_condition(const ClusterState& state,
+                                                            const VmState& vm, NodeId node);
 
-// Returns whether every VM avoids the node. Work that belongs to no VM then avoids it too.
-[[nodiscard]] bool is_avoided_by_all(const ClusterState& state, NodeId node);
+// Returns a condition that affects all work on the node and has at least the policy `least`, or
+// nullopt. A recovering condition counts only as `avoid`. The kinds `storage` and `libvirt` never
+// count: while those faults last, the node is excluded altogether.
+[[nodiscard]] std::optional<ConditionKey> host_condition(const ClusterState& state, NodeId node,
+                                                         ConditionPolicy least);
 
 // Returns the strongest policy by which the VM is to leave the node, or nullopt if it may stay.
 [[nodiscard]] std::optional<ConditionPolicy> evacuation_policy(const ClusterState& state,

@@ -130,9 +130,12 @@ constexpr Row kRows[] = {
      L, X, X, X, o, L, o, o, o, o, o},
     {"The node is drained, is leaving or has a problem", node_checks::works_on_disks, kByRules,
      o, o, o, o, o, o, o, L, L, o, o},
-    {"A condition evacuates the VM", node_checks::not_evacuated, {nullptr, has_conditions},
+    {"A network of the VM has a condition", node_checks::working_networks,
+     {nullptr, has_conditions},
+     L, X, X, X, o, L, o, o, o, o, o},
+    {"The whole node is evacuated", node_checks::not_evacuated, {nullptr, has_conditions},
      L, X, X, X, o, L, A, A, L, A, o},
-    {"A condition has the policy `avoid`", node_checks::no_condition, {nullptr, has_conditions},
+    {"The whole node is avoided", node_checks::not_avoided, {nullptr, has_conditions},
      L, X, X, X, o, L, A, A, A, A, o},
     {"The readiness of the node is unknown", node_checks::known_readiness, {has_needs},
      A, A, A, o, o, A, o, o, o, o, o},
@@ -148,7 +151,7 @@ constexpr Row kRows[] = {
 // clang-format on
 
 constexpr std::size_t kRowCount = std::size(kRows);
-static_assert(kRowCount <= 30, "Fitness::rank has two bits for the result and one for each row");
+static_assert(kRowCount <= 29, "Fitness::rank has three bits for the result and one for each row");
 
 // Returns the rows that satisfy the predicate.
 template <class Predicate>
@@ -191,7 +194,8 @@ Fitness evaluate(CheckSet rows, const PlacementVm& vm, const PlacementNode& node
     worst.fit = result;
     worst.reason = std::move(problem);
   }
-  worst.rank |= static_cast<std::uint32_t>(worst.fit) << kRowCount;
+  // Each worse result sets one more bit, so that the union of two ranks has the worse result.
+  worst.rank |= ((1U << static_cast<unsigned>(worst.fit)) - 1) << kRowCount;
   return worst;
 }
 

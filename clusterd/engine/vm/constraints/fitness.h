@@ -97,7 +97,7 @@ class PlacementVm {
 struct Fitness {
   Fit fit = Fit::fit;
   // Orders the nodes that are not excluded; smaller is better. `fit` is its most significant part,
-  // and an earlier row of the table outweighs all later ones.
+  // and an earlier row outweighs all later ones. The ranks of several VMs combine with `|`.
   std::uint32_t rank = 0;
   std::optional<Exclusion> reason{};  // of the first check with the result `fit`, unless it is fit
 };

@@ -97,6 +97,14 @@ Exclusion with_findings(const PlacementVm& vm, const PlacementNode& node, Detail
   });
 }
 
+std::optional<Exclusion> with_condition(const PlacementNode& node,
+                                        const std::optional<ConditionKey>& key, Detail detail) {
+  if (!key) return std::nullopt;
+  return exclude(node.id, ExclusionKind::not_ready, detail, [&] {
+    return notice::excluded_condition(describe(*key, node.state->conditions.at(*key)));
+  });
+}
+
 // A doubt does not overrule the target that an operator has chosen.
 bool is_requested_target(const PlacementVm& vm, const PlacementNode& node) {
   const auto& requested = vm.state().migration.requested;
@@ -274,19 +282,21 @@ std::optional<Exclusion> firmware_key(const PlacementVm& vm, const PlacementNode
   return exclude(node.id, ExclusionKind::not_ready, detail, notice::excluded_firmware_key);
 }
 
-std::optional<Exclusion> not_evacuated(const PlacementVm& vm, const PlacementNode& node,
-                                       Detail detail) {
-  if (!evacuation_policy(vm.cluster(), vm.state(), node.id)) return std::nullopt;
-  return no_condition(vm, node, detail);
+std::optional<Exclusion> working_networks(const PlacementVm& vm, const PlacementNode& node,
+                                          Detail detail) {
+  return with_condition(node, network_condition(vm.cluster(), vm.state(), node.id), detail);
 }
 
-std::optional<Exclusion> no_condition(const PlacementVm& vm, const PlacementNode& node,
-                                      Detail detail) {
-  const auto key = condition_to_avoid(vm.cluster(), vm.state(), node.id);
-  if (!key) return std::nullopt;
-  return exclude(node.id, ExclusionKind::not_ready, detail, [&] {
-    return notice::excluded_condition(describe(*key, node.state->conditions.at(*key)));
-  });
+std::optional<Exclusion> not_evacuated(const PlacementVm& vm, const PlacementNode& node,
+                                       Detail detail) {
+  const auto key = host_condition(vm.cluster(), node.id, ConditionPolicy::evacuate);
+  return with_condition(node, key, detail);
+}
+
+std::optional<Exclusion> not_avoided(const PlacementVm& vm, const PlacementNode& node,
+                                     Detail detail) {
+  const auto key = host_condition(vm.cluster(), node.id, ConditionPolicy::avoid);
+  return with_condition(node, key, detail);
 }
 
 std::optional<Exclusion> steady(const PlacementVm& vm, const PlacementNode& node, Detail detail) {

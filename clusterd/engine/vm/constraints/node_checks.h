@@ -29,7 +29,7 @@ Check same_storage, proven_disks, working_disks, passed_checks, known_readiness;
 // Unlike a readiness check, neither of these can be a false alarm.
 Check no_stray_definition, firmware_key;
 
-Check not_evacuated, no_condition;  // R36
+Check working_networks, not_evacuated, not_avoided;  // R36
 Check no_stale_target, steady;
 
 // The forms of declared_rules() and hardware() for a node that may never have joined. `declaration`

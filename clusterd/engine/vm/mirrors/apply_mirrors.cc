@@ -98,15 +98,18 @@ auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
   };
   const bool able = serves(&mirror);
   // A mirror without a VM may have a user that the cluster does not know, and cannot move.
-  const VmState* vm = vm_of(state, mirror);
-  const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance) &&
-                     !(vm != nullptr && evacuation_policy(state, *vm, node));
+  const bool stays = able && !(mirror.vm && state.nodes.at(node).maintenance);
   // A backup also needs the VM's other disks, which may be local to one node.
+  const VmState* vm = vm_of(state, mirror);
   const bool has_other_disks = vm == nullptr || !vm->readiness.unready.contains(node);
+  // R36: only the primary reads for a backup. That is no reason to read a copy that may differ.
+  const bool is_evacuated = able && mirror.vm && differing_bytes(state, mirror) == 0 &&
+                            !mirror.needs_comparison &&
+                            host_condition(state, node, ConditionPolicy::evacuate);
   return std::tuple(able, able && receives_replica_on(state, mirror, node),
                     able && node == mirror.primary && has_job_on(state, mirror, node),
                     std::ranges::all_of(siblings, serves), stays, able && has_other_disks,
-                    able && siblings.front()->primary == node);
+                    able && !is_evacuated, able && siblings.front()->primary == node);
 }
 
 void follow_holders(ClusterState& state, const std::string& name,

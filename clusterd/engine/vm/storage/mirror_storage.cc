@@ -30,7 +30,7 @@ class MirrorStorage final : public VmStorage {
                                       NodeId target) const override {
     return mirror_migration_blocker(state, vm, target);
   }
-  // A verification cannot tell which copy is wrong, but the guest has been working with its own.
+  // A verification does not show which copy is wrong, but the guest has worked with its own.
   std::optional<Notice> doubt_on(const ClusterState& state, const VmState& vm,
                                  NodeId node) const override {
     const std::optional<NodeBoot> host = active_on(vm) ? active_on(vm) : vm.last_host;

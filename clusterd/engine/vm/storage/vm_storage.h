@@ -3,7 +3,7 @@
 // new kind of storage does not compile until it has a result for each of them. The state machine of
 // each kind remains in its own module.
 //
-// No function can fail. One that returns a notice returns nullopt if the storage has no objection,
+// No function can fail. One that returns a notice returns nullopt if nothing blocks the storage,
 // which includes a VM that has no storage of this kind.
 #pragma once
 
