@@ -16,6 +16,8 @@ void Player::declare_mirror(Declarations& all, const Words& words) const {
       sim::use_mirror(all, value, name);
     } else if (key == "size") {
       mirror.size = gibibytes(value);
+    } else if (key == "port") {
+      mirror.port = static_cast<std::uint16_t>(number(value));
     } else if (key == "verify_every") {
       mirror.verify_every = std::chrono::ceil<Duration>(span(value));
     } else if (key == "existing") {

@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/mirror_config.h"
 
 namespace clusterd {
@@ -22,6 +23,10 @@ std::vector<std::string> copy_location(const Configuration& config, const std::s
   const auto declared = config.nodes.find(node);
   if (declared == config.nodes.end() || !declared->second.mirroring) return {};
   return {declared->second.mirroring->volume_group};
+}
+
+bool is_migrating(const VmState* vm) {
+  return vm != nullptr && vm->operation && is_migration(vm->operation->kind);
 }
 
 class MirrorChangeChecker {
@@ -39,6 +44,7 @@ class MirrorChangeChecker {
     }
     for (const auto& [name, vm] : next_.vms) check_declared_vm(name, vm);
     for (const auto& [id, vm] : state_.vms) check_known_vm(id, vm);
+    check_migrating_vms();
     return std::move(findings_);
   }
 
@@ -100,6 +106,10 @@ class MirrorChangeChecker {
              mirror_address(next_, after, next_name(node));
     };
     if (before.port == after.port && std::ranges::all_of(before.nodes, keeps_address)) return;
+    // The target's copy would become stale while the connection is down (M5).
+    if (const VmState* vm = vm_of(state_, mirror); is_migrating(vm)) {
+      return error(name, notice::operation_in_progress(vm->name));
+    }
     for (const auto& [node, copy] : mirror.copies) {
       const CopyObservation* seen = last_observation(state_, mirror, node);
       const bool reads_from_peer = seen != nullptr && seen->facts.is_connected() &&
@@ -154,7 +164,9 @@ class MirrorChangeChecker {
       }
       new_users_[mirror] = vm.domain.uuid;
       const auto known = state_.vms.find(vm.domain.uuid);
-      if (known != state_.vms.end()) check_holders(known->second, mirror);
+      if (known == state_.vms.end()) continue;
+      check_holders(known->second, mirror);
+      check_gained(known->second, mirror);
     }
     check_overlays(name, vm.domain);
   }
@@ -195,6 +207,23 @@ class MirrorChangeChecker {
       } else if (next_.mirrors.at(mirror).nodes != state_.config.mirrors.at(mirror).nodes) {
         check_holders(vm, mirror);
       }
+    }
+  }
+
+  // A new mirror may adopt a device that a guest has open, but that its declaration does not list.
+  void check_migrating_vms() {
+    if (next_.mirrors == state_.config.mirrors) return;
+    ClusterState declared;
+    declared.config = next_;
+    for (const auto& [id, vm] : state_.vms.in(VmSet::busy)) {
+      for (const std::string& mirror : mirrors_of(declared, vm)) check_gained(vm, mirror);
+    }
+  }
+
+  // The target of a migration has admitted the guest with the mirrors that it had then (M5).
+  void check_gained(const VmState& vm, const std::string& mirror) {
+    if (is_migrating(&vm) && std::ranges::count(mirrors_of(state_, vm), mirror) == 0) {
+      error(mirror, notice::operation_in_progress(vm.name));
     }
   }
 

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/model/config/resources.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/resources.h"
 
 namespace clusterd {
@@ -50,6 +52,25 @@ void record_change(ClusterState& state, NodeId id, const ReportResource& body) {
   } else {
     add(EventKind::storage, notice::resource_released(body.resource, node));
   }
+}
+
+// The target of a migration starts only the resources that the VM had when the migration began.
+std::vector<Finding> check_added_resources(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  if (next.resources.empty() || state.vms.in(VmSet::busy).empty()) return findings;
+  for (const auto& [name, declaration] : next.vms) {
+    const auto known = state.vms.find(declaration.domain.uuid);
+    if (known == state.vms.end()) continue;
+    const VmState& vm = known->second;
+    if (!vm.operation || !is_migration(vm.operation->kind)) continue;
+    const auto is_added = [&](const std::string& resource) {
+      return std::ranges::count(vm.definition.resources, resource) == 0;
+    };
+    if (std::ranges::any_of(resources_of(next, declaration), is_added)) {
+      findings.push_back({"vms." + name + ".resources", notice::operation_in_progress(vm.name)});
+    }
+  }
+  return findings;
 }
 
 }  // namespace
@@ -144,7 +165,8 @@ void update_resource_list(const Configuration& config, const VmDeclaration& decl
 }
 
 std::vector<Finding> check_resources_in_use(const ClusterState& state, const Configuration& next) {
-  if (state.config.resources == next.resources) return {};
+  std::vector<Finding> findings = check_added_resources(state, next);
+  if (state.config.resources == next.resources) return findings;
   std::map<std::string, NodeId> in_use;
   for (const auto& [id, node] : state.nodes) {
     for (const auto& [name, held] : node.resources) {
@@ -156,7 +178,6 @@ std::vector<Finding> check_resources_in_use(const ClusterState& state, const Con
     for (const std::string& name : vm.definition.resources)
       in_use.emplace(name, vm.holders.begin()->first.node);
   }
-  std::vector<Finding> findings;
   for (const auto& [name, resource] : state.config.resources) {
     const auto user = in_use.find(name);
     if (user == in_use.end() || is_unchanged(next, name, resource)) continue;

@@ -30,7 +30,8 @@ void update_resource_list(const Configuration& config, const VmDeclaration& decl
                           VmState& vm);
 
 // Rejects the change or deletion of a resource that may be in use, because its agent must stop it
-// with the parameters with which it was started.
+// with the parameters with which it was started. Also rejects a further resource for a migrating
+// VM.
 [[nodiscard]] std::vector<Finding> check_resources_in_use(const ClusterState& state,
                                                           const Configuration& next);
 
