@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/notices/reserve.h"
 
 namespace clusterd {
@@ -29,7 +30,8 @@ BalanceBlocker node_blocker(const ClusterState& state, ClusterTime now) {
 
 std::optional<Notice> vm_activity(const ClusterState& state) {
   for (const auto& [id, vm] : state.vms) {
-    if (vm.operation || vm.stale_target || vm.restart_requested || vm.migration.requested) {
+    if (vm.operation || vm.stale_target || vm.restart_requested || vm.migration.requested ||
+        moving_from(state, vm)) {
       return notice::balance_vm_busy(vm.name);
     }
   }

@@ -125,9 +125,11 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   const auto lacks_target = [](const Relocation& one) {
     return std::holds_alternative<NoCandidate>(one.result);
   };
-  // Only the full plan, which costs more, shows whether room is being made.
-  if (std::ranges::any_of(relocations, lacks_target))
+  // Only the full plan, which costs more, shows whether room is being made, or is kept for a start.
+  if (std::ranges::any_of(relocations, lacks_target) ||
+      (!relocations.empty() && !state.vms.in(VmSet::unconverged).empty())) {
     relocations = plan_vms(state, now).relocations;
+  }
   for (const Relocation& relocation : relocations) {
     if (relocation.from.node != node) continue;
     planned.insert(relocation.vm);

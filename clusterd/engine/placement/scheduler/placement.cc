@@ -12,8 +12,11 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/placement_detail.h"
+#include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/scheduler.h"
 
 namespace clusterd {
@@ -165,11 +168,11 @@ std::uint64_t count_violations(const PlacementInput& input, const PlacementGroup
   return broken;
 }
 
-// Compared lexicographically; smaller is better. The retry order, the rank from fitness() and
-// `stay_on` come first.
-// Then a failover prefers the backup node, the `prefer` rules and the most free memory.
-// Any other start prefers `prefer.nodes`, then worker nodes, then its previous node.
-using Score = std::array<std::uint64_t, 8>;
+// Compared lexicographically; smaller is better. The retry order, the rank from fitness(), the
+// nodes that a move is to leave, and `stay_on` come first. Then a failover prefers the backup node,
+// the `prefer` rules and the most free memory. Any other start prefers `prefer.nodes`, then worker
+// nodes, then its previous node.
+using Score = std::array<std::uint64_t, 9>;
 
 Score score(const PlacementInput& input, const PlacementGroup& group, const PlacementNode& node,
             std::uint32_t doubt, Mode mode) {
@@ -186,15 +189,17 @@ Score score(const PlacementInput& input, const PlacementGroup& group, const Plac
   const std::uint64_t left = free - std::min(free, group.need.memory);
   const std::uint64_t moved = leader.demand.stay_on == node.id ? 0 : 1;
   const std::uint64_t broken = count_violations(input, group, node.id);
+  const auto shuns = [&](const PlacementRequest& one) { return one.shunned.contains(node.id); };
+  const std::uint64_t shunned = std::ranges::any_of(group.members, shuns) ? 1 : 0;
   const std::uint64_t retry = retry_rank(input, group, node.id);
   if (ended_with_node(leader.demand.cause)) {
-    return {retry, doubt, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
+    return {retry, doubt, shunned, moved, backup ? 0U : 1U, rank, broken, ~left, 0};
   }
   // The share of free memory in millionths, computed in MiB so that the product fits in 64 bits.
   const std::uint64_t whole = std::max<std::uint64_t>(room.memory >> 20, 1);
   const std::uint64_t share = (left >> 20) * 1000000 / whole;
   const bool last = leader.state->last_host && leader.state->last_host->node == node.id;
-  return {retry, doubt, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
+  return {retry, doubt, shunned, moved, rank, backup ? 1U : 0U, broken, last ? 0U : 1U, ~share};
 }
 
 std::variant<Chosen, NoCandidate> choose(const PlacementInput& input, const PlacementGroup& group,
@@ -262,6 +267,7 @@ class Plan {
 
   std::vector<Placement> run(const std::vector<StartDemand>& demands) {
     collect(demands);
+    prepare_moves();
     groups_ = form_groups();
     std::sort(groups_.begin(), groups_.end(), [](const PlacementGroup& a, const PlacementGroup& b) {
       return order_key(a) < order_key(b);
@@ -305,6 +311,43 @@ class Plan {
       }
     }
     for (auto& entry : undeclared_) result_.push_back(std::move(entry.second));
+  }
+
+  // Places each VM that moves by a restart away from the node that it leaves, if possible.
+  void prepare_moves() {
+    IoErrorBlockers disks(state_, input_.now);
+    for (auto& [id, one] : requests_) {
+      const auto from = one.lost_holder ? std::nullopt : moving_from(state_, *one.state);
+      if (!from) continue;
+      const bool stopping = one.state->operation.has_value();
+      if (one.demand.cause == Cause::io_error) one.shunned = disks.failing(id, *from);
+      if (stopping) one.shunned.insert(*from);
+      // Once it has stopped, the VM may start beside its group again, unless that node is drained.
+      const auto node = state_.nodes.find(*from);
+      if (stopping || (node != state_.nodes.end() && node->second.maintenance)) {
+        await_group(one.relations->group, *from);
+      }
+    }
+  }
+
+  // The members that still run on `from` will follow, so the whole group needs room elsewhere. They
+  // tie the others to `from` until then, so none of those starts yet.
+  void await_group(const std::vector<VmId>& group, NodeId from) {
+    std::optional<Notice> reason;
+    for (const VmId& id : group) {
+      const auto member = state_.vms.find(id);
+      if (member == state_.vms.end()) continue;
+      const VmState& vm = member->second;
+      if (vm.operation || !should_run(vm) || !may_be_active_on(state_, vm, from)) continue;
+      const auto rules = resolved(state_, vm);
+      if (!rules || rules->migration == MigrationPolicy::never) continue;
+      input_.assignments.leaves(id);
+      reason = notice::evacuation_waits_for_group(vm.name);
+    }
+    for (const VmId& id : group) {
+      const auto waiting = requests_.find(id);
+      if (reason && waiting != requests_.end()) waiting->second.demand.wait_reason = reason;
+    }
   }
 
   // Empties requests_.

@@ -19,6 +19,7 @@ struct PlacementRequest {
   std::optional<NodeId> lost_holder;  // the lost node that still holds the VM
   bool companion = false;             // not requested, but its affinity group needs room for it
   bool guaranteed = true;
+  FlatSet<NodeId> shunned{};  // the nodes that the VM will avoid once its stop has ended
 };
 
 // The unit of placement: a single VM, or the waiting members of an affinity group. The most

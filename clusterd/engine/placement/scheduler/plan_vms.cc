@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
+#include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
@@ -12,6 +13,7 @@
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/scheduler.h"
+#include "clusterd/notices/vm.h"
 
 namespace clusterd {
 namespace {
@@ -180,6 +182,21 @@ std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& i
   return wanted;
 }
 
+// Adds a waiting demand for each VM that is being stopped for a move, so that the plan keeps its
+// room. Returns these VMs. plan_starts() treats the VM of a lost node as a failover instead.
+std::set<VmId> add_stopping_demands(const ClusterState& state, std::vector<StartDemand>& demands) {
+  std::set<VmId> stopping;
+  for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
+    const auto from = vm.operation ? moving_from(state, vm) : std::nullopt;
+    if (!from || is_lost(state, vm.operation->executor)) continue;
+    demands.push_back({id, vm.operation->cause,
+                       vm.migration.requested ? vm.migration.requested->to : std::nullopt,
+                       notice::vm_stopping(vm.name, node_name(state, *from))});
+    stopping.insert(id);
+  }
+  return stopping;
+}
+
 StartVm start_on(const ClusterState& state, const Placement& placement, NodeId node) {
   return {placement.vm, state.vms.at(placement.vm).generation,
           NodeBoot{node, state.view.members.at(node).boot}, placement.cause};
@@ -190,21 +207,27 @@ StartVm start_on(const ClusterState& state, const Placement& placement, NodeId n
 void add_relocations(const ClusterState& state, ClusterTime now, Detail detail,
                      std::vector<StartDemand> demands, VmPlan& plan) {
   RelocationPlan relocations = plan_relocations(state, now, plan.placements);
+  const auto stops = [](const Relocation& one) { return !one.live && direct_node(one.result); };
+  if (plan.placements.empty() && std::ranges::any_of(relocations.relocations, stops)) {
+    // A stop must not count on the room of a pending failover, which Detail::omit has skipped.
+    plan.placements = plan_starts(state, demands, now, detail);
+    if (!plan.placements.empty()) relocations = plan_relocations(state, now, plan.placements);
+  }
   if (relocations.next) keep_earliest(plan.next, *relocations.next);
-  plan.relocations = relocations.relocations;
+  plan.relocations = std::move(relocations.relocations);
   RoomPlan room = make_room(state, now, plan.placements, plan.relocations);
   if (!room.displaced.empty()) {
     for (StartDemand& demand : demands) demand.kept = std::move(room.displaced[demand.vm]);
     plan.placements = plan_starts(state, demands, now, detail);
-    plan.relocations = std::move(relocations.relocations);
+    plan.relocations = plan_relocations(state, now, plan.placements).relocations;
     room = make_room(state, now, plan.placements, plan.relocations);
   }
   if (room.next) keep_earliest(plan.next, *room.next);
 }
 
 void add_relocation_intents(const ClusterState& state, VmPlan& plan) {
-  // The relocations were planned without these starts, which may take their targets. A migration is
-  // then rejected, but a stop would leave its VM without a node. It waits for the next plan.
+  // A stop waits for the next plan, which knows whether these starts were accepted. A migration
+  // need not wait, because `apply` checks its target.
   const bool starts = std::ranges::any_of(
       plan.intents, [](const auto& intent) { return std::holds_alternative<StartVm>(intent); });
   for (const Relocation& relocation : plan.relocations) {
@@ -259,6 +282,7 @@ VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
     if (auto wanted = start_demand(state, id, vm, now, plan.next))
       demands.push_back(std::move(*wanted));
   }
+  const std::set<VmId> stopping = add_stopping_demands(state, demands);
   // Even without demands, capacity may have to be reserved for the VMs of lost nodes.
   const bool lost = std::any_of(state.nodes.begin(), state.nodes.end(),
                                 [](const auto& node) { return node.second.loss.has_value(); });
@@ -273,6 +297,7 @@ VmPlan plan_vms(const ClusterState& state, ClusterTime now, Detail detail) {
     if (node.settle_until > now) keep_earliest(plan.next, node.settle_until);
   }
   if (free || detail == Detail::full) add_relocations(state, now, detail, std::move(demands), plan);
+  std::erase_if(plan.placements, [&](const Placement& one) { return stopping.contains(one.vm); });
   if (!free) return plan;
   plan_preemptions(state, now, plan);
   for (const Placement& placement : plan.placements) {

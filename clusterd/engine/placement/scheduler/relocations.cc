@@ -1,12 +1,14 @@
 #include "clusterd/engine/placement/scheduler/relocations.h"
 
 #include <algorithm>
+#include <map>
 #include <tuple>
 #include <utility>
 
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/repairs.h"
+#include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -235,12 +237,18 @@ auto relocation_key(const RelocationRequest& one) {
                     ~std::uint64_t{one.rules.priority}, ~one.rules.size.memory, one.relocation.vm);
 }
 
+bool waits_for(const Placement& start, WaitKind kind) {
+  const auto* waits = std::get_if<Waits>(&start.result);
+  return waits != nullptr && waits->kind == kind;
+}
+
 class RelocationPlanner {
  public:
-  RelocationPlanner(const ClusterState& state, ClusterTime now)
-      : state_(state), now_(now), disks_(state, now) {}
+  RelocationPlanner(const ClusterState& state, ClusterTime now,
+                    const std::vector<Placement>& starts)
+      : state_(state), now_(now), starts_(starts), disks_(state, now) {}
 
-  RelocationPlan run(const std::vector<Placement>& starts) {
+  RelocationPlan run() {
     bool trial_chosen = false;
     for (const auto& [id, vm] : state_.vms.in(VmSet::busy)) count(vm);
     for (const VmId& id : relocation_candidates(state_)) {
@@ -259,6 +267,11 @@ class RelocationPlanner {
       if (!relocation_blocker(state_, one.relocation.vm, one)) leaving_.insert(one.relocation.vm);
     }
     PlacementInput input(state_, now_);
+    for (const Placement& start : starts_) {
+      if (waits_for(start, WaitKind::fencing)) continue;
+      if (moving_from(state_, state_.vms.at(start.vm))) reserve(input, start);
+    }
+    keep_groups_together(input);
     const auto decide_all = [&](auto is_selected) {
       for (RelocationRequest& one : requests_) {
         if (!is_selected(one.relocation.cause)) continue;
@@ -267,7 +280,10 @@ class RelocationPlanner {
       }
     };
     decide_all([](Cause cause) { return cause != Cause::failback && cause != Cause::evacuation; });
-    for (const Placement& start : starts) reserve(input, start);
+    for (const Placement& start : starts_) {
+      // The VMs of a lost node are left to recovery_blocker().
+      if (is_recovery(input, start) && !waits_for(start, WaitKind::fencing)) reserve(input, start);
+    }
     decide_all([](Cause cause) { return cause == Cause::evacuation; });
     continue_failbacks(input, violations);
     const std::vector<Relocation> repairs = plan_repairs(input, violations);
@@ -306,10 +322,15 @@ class RelocationPlanner {
       one.relocation.result = NoCandidate{std::move(reason), {}};
       return;
     }
+    const std::vector<const Placement*> rivals =
+        one.relocation.live ? std::vector<const Placement*>{} : reserve_rivals(input);
     auto place = find_place(input, one, leaving_, disks_);
     if (one.must_leave && one.to && std::holds_alternative<NoCandidate>(place)) {
       one.to.reset();
       place = find_place(input, one, leaving_, disks_);
+    }
+    for (const Placement* start : rivals) {
+      input.give_back(start->vm, start_size(*start), *direct_node(start->result));
     }
     if (auto* none = std::get_if<NoCandidate>(&place)) {
       one.relocation.result = std::move(*none);
@@ -339,15 +360,50 @@ class RelocationPlanner {
     return std::nullopt;
   }
 
-  // Keeps the room of a guaranteed VM that ran before, and may still wait for a slot or a delay.
-  // The VMs of a lost node are left to recovery_blocker().
-  void reserve(PlacementInput& input, const Placement& start) const {
-    const auto* chosen = std::get_if<Chosen>(&start.result);
-    const auto* waits = std::get_if<Waits>(&start.result);
-    if (chosen == nullptr && (waits == nullptr || waits->kind == WaitKind::fencing)) return;
-    if (start.cause == Cause::desired || is_preemptible(state_, input.relations, start.vm)) return;
-    input.take(start.vm, resolved(state_, state_.vms.at(start.vm))->size,
-               chosen != nullptr ? chosen->node : waits->node);
+  // Returns whether the start is the recovery or the restart of a guaranteed VM.
+  [[nodiscard]] bool is_recovery(const PlacementInput& input, const Placement& start) const {
+    return start.cause != Cause::desired && !is_preemptible(state_, input.relations, start.vm);
+  }
+
+  [[nodiscard]] Resources start_size(const Placement& start) const {
+    return resolved(state_, state_.vms.at(start.vm))->size;
+  }
+
+  // Keeps the room of a start, which may still wait. Returns false if the start has no node, or if
+  // its room is already counted.
+  bool reserve(PlacementInput& input, const Placement& start) const {
+    const auto node = direct_node(start.result);
+    if (!node || input.assignments.is_planned(start.vm)) return false;
+    if (may_be_active_on(state_, state_.vms.at(start.vm), *node)) return false;
+    input.take(start.vm, start_size(start), *node);
+    return true;
+  }
+
+  // Reserves and returns the starts that would get their room before a VM that is stopped now: all
+  // recoveries, and every start that is due. The stop must not count on that room.
+  std::vector<const Placement*> reserve_rivals(PlacementInput& input) const {
+    std::vector<const Placement*> rivals;
+    for (const Placement& start : starts_) {
+      if (waits_for(start, WaitKind::delayed) && !is_recovery(input, start)) continue;
+      if (reserve(input, start)) rivals.push_back(&start);
+    }
+    return rivals;
+  }
+
+  // A stopped member of an affinity group can start only if the others follow it. So no other VM is
+  // planned between two members, and a group that has begun to move by a restart comes first.
+  void keep_groups_together(const PlacementInput& input) {
+    std::map<VmId, std::size_t> rank;
+    for (const RelocationRequest& one : requests_) {
+      const std::vector<VmId>& group = input.relations.of(one.relocation.vm).group;
+      const bool begun = std::ranges::any_of(
+          group, [&](const VmId& member) { return input.assignments.is_planned(member); });
+      const std::size_t position = begun ? 0 : rank.size() + 1;
+      rank.emplace(one.relocation.vm, position);
+      for (const VmId& member : group) rank.emplace(member, position);
+    }
+    std::ranges::stable_sort(
+        requests_, {}, [&](const RelocationRequest& one) { return rank.at(one.relocation.vm); });
   }
 
   // The rest of an affinity group follows the members that have already failed back. A repair
@@ -421,6 +477,7 @@ class RelocationPlanner {
 
   const ClusterState& state_;
   ClusterTime now_;
+  const std::vector<Placement>& starts_;
   IoErrorBlockers disks_;
   std::vector<RelocationRequest> requests_;
   std::set<VmId> leaving_;
@@ -461,7 +518,7 @@ std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState&
 
 RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                 const std::vector<Placement>& starts) {
-  return RelocationPlanner(state, now).run(starts);
+  return RelocationPlanner(state, now, starts).run();
 }
 
 std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state, const VmId& vm,

@@ -39,8 +39,10 @@ struct RelocationPlan {
 };
 
 // Returns the relocations with operator requests first, then by priority and size. The members of
-// an affinity group go to the same node, one at a time. Repairs and failback leave the room that
-// `starts` reserves for the recovery or restart of guaranteed VMs.
+// an affinity group go to the same node, one at a time. Every relocation leaves the room that
+// `starts` reserves for a move by restart (restart_moves.h). Evacuations, repairs and failback also
+// leave that of a guaranteed VM's recovery or restart, and a stop also that of any start that is
+// due.
 [[nodiscard]] RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                               const std::vector<Placement>& starts = {});
 
