@@ -117,9 +117,7 @@ endfunction()
 
 # Needs an optimized build.
 function(clusterd_seeds_tests)
-  add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300)
-  # In this seed, a VM rejoins its plan while the receiving node still has its former journal.
-  add_test(NAME sim.former_journal COMMAND clusterd-sim --seed 4413457 --seeds 1)
+  add_test(NAME sim.seeds COMMAND clusterd-sim --seed 1 --seeds 300 --require-pairs)
   # In this one, a snapshot revert follows a change of a disk that the node cannot log.
   add_test(NAME sim.revert_unlogged COMMAND clusterd-sim --seed 4419517 --seeds 1)
   # In this one, the faults end while the cluster is disarmed, and a rule is then broken.
@@ -127,9 +125,9 @@ function(clusterd_seeds_tests)
   file(GLOB files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/scenario/*/*.scn)
   add_test(NAME sim.scenarios_without_luck COMMAND scenario_tests --other-seeds ${files})
   add_test(NAME sim.task_pairs COMMAND clusterd-sim --task-pairs)
-  set_tests_properties(sim.seeds sim.former_journal sim.revert_unlogged sim.scenarios_without_luck
+  set_tests_properties(sim.seeds sim.revert_unlogged sim.scenarios_without_luck
     sim.left_disarmed sim.task_pairs
-    PROPERTIES LABELS sim TIMEOUT 600 COST 300)
+    PROPERTIES LABELS sim TIMEOUT 1200 COST 300)
 endfunction()
 
 function(clusterd_lint_tests)

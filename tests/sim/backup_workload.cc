@@ -171,10 +171,10 @@ RestoreRequest restore_in_place(SimCluster& cluster, const SimNode& node, VmId v
   return {known.name, std::move(order)};
 }
 
-BackupWorkload::BackupWorkload(SimCluster& cluster, std::uint64_t seed)
+BackupWorkload::BackupWorkload(SimCluster& cluster)
     : cluster_(cluster),
       world_(cluster.env().world.backups),
-      prng_(seed),
+      prng_(cluster.options().seed ^ 0x726573746963),
       declared_(!cluster.declarations().repositories.empty()) {
   for (std::uint32_t number = 1; number <= cluster.options().vms; ++number) {
     if (prng_.chance(300)) world_.raw.insert(vm_id(number));
@@ -406,8 +406,8 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
   return "";
 }
 
-void BackupWorkload::check_backups() {
-  if (!declared_ || cluster_.violated()) return;
+void BackupWorkload::check(Prng& /*prng*/) {
+  if (!declared_) return;
   // A guest with `quiesce: require` has no backup while its agent does not respond.
   for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
     SimNode& node = cluster_.node(number);

@@ -5,8 +5,8 @@
 #include <cstdint>
 #include <string>
 
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
@@ -16,7 +16,7 @@ void make_append_only(Repository& repository);
 // Gives the VM `name`, which must be in `all`, the writable disk /san/NAME.
 void declare_restorable_image(Declarations& all, const std::string& name);
 // Gives `share` thousandths of the runs two repositories, and most of their VMs a backup policy.
-void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share = 300);
+void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share);
 
 // Returns the request to restore the VM's disk in place, as the node knows that disk. The request
 // counts as the operator's confirmation (D8).
@@ -29,18 +29,18 @@ void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share = 300
 void lose_point(SimCluster& cluster, const std::string& repository, VmId vm,
                 const std::string& point);
 
-class BackupWorkload {
+class BackupWorkload final : public Actor {
  public:
-  BackupWorkload(SimCluster& cluster, std::uint64_t seed);
+  explicit BackupWorkload(SimCluster& cluster);
 
   // Schedules faults and commands between `begin` and `end`, if a repository is declared.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends all faults, and disables the remaining scheduled ones.
-  void quiet();
+  void quiet() override;
   // Repeats the restores that have failed, as the runbook advises.
-  void unblock();
+  void unblock() override;
   // Requires a new point of every VM with a schedule, and then nothing left over (L1).
-  void check_backups();
+  void check(Prng& prng) override;
 
  private:
   [[nodiscard]] SimNode& any_node(Prng& prng);

@@ -197,6 +197,7 @@ void Checkers::on_migrate(const SimHost& host, const DispatchMigration& request)
   if (const DaemonView view = view_of_(host.id);
       view.known && view.state->vms.contains(request.vm)) {
     const auto& operation = view.state->vms.at(request.vm).operation;
+    if (operation) causes_.insert(operation->cause);
     if (operation && operation->cause == Cause::evacuation)
       evacuations_.emplace(request.vm, host.id);
   }

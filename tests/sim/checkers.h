@@ -90,6 +90,8 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   [[nodiscard]] std::size_t evacuations(VmId vm, NodeId from) const {
     return evacuations_.count({vm, from});
   }
+  // Returns whether a live migration with this cause has begun.
+  [[nodiscard]] bool has_migrated_for(Cause cause) const { return causes_.contains(cause); }
   void count_exit() { ++activity_.exits; }
   // Discards an expected violation, so that the run can continue.
   void clear_violation() { first_->violation_.reset(); }
@@ -192,6 +194,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   std::set<OpId> may_overcommit_;                 // the starts that may use degraded mode
   std::map<NodeId, std::deque<SimTime>> fenced_;  // the fences of each target in the last minute
   std::multiset<std::pair<VmId, NodeId>> evacuations_;
+  std::set<Cause> causes_;  // of the live migrations
   std::map<NodeId, Run> runs_;
   std::map<Digest, Digest> state_of_chain_;
   // Maps (epoch, index, sum of the members' ids and incarnations) to the chain digest.

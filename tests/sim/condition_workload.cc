@@ -202,7 +202,7 @@ void ConditionWorkload::quiet() {
   }
 }
 
-void ConditionWorkload::await_end() {
+void ConditionWorkload::clean_up() {
   const SimTime end = cluster_.now() + SimTime(kFlapWindow) + minutes(2);
   bool has_waited = false;
   for (; !cluster_.violated(); cluster_.run_for(seconds(5))) {
@@ -237,12 +237,19 @@ bool ConditionWorkload::evacuate(VmId vm) {
     if (cluster_.now() < end) continue;
     cluster_.checkers().fail("R36", name_of(vm) + " is not evacuated from " + name_of(from));
   }
+  // A restore test must avoid the node too.
+  if (const auto repositories = cluster_.declarations().repositories; !repositories.empty()) {
+    BackupCommand test{.kind = BackupJobKind::test, .repository = repositories.rbegin()->first};
+    test.vm = name_of(vm);
+    cluster_.send(from, std::move(test));
+    cluster_.run_for(seconds(5));
+  }
   cluster_.node(from).set_fault(own_sensor(from), false);
   return has_left();
 }
 
-void ConditionWorkload::check_evacuations() {
-  if (!draws_conditions(cluster_.options()) || cluster_.violated()) return;
+void ConditionWorkload::check(Prng& /*prng*/) {
+  if (!draws_conditions(cluster_.options()) || cluster_.authority() == nullptr) return;
   const VmId vm = vm_id(static_cast<std::uint32_t>(prng_.below(cluster_.options().vms) + 1));
   if (!cluster_.authority()->state().vms.contains(vm)) return;
   const SimTime pause =
@@ -260,7 +267,7 @@ void ConditionWorkload::check_evacuations() {
     }
     cluster_.run_for(pause);
   }
-  await_end();
+  clean_up();
 }
 
 }  // namespace clusterd::sim

@@ -3,29 +3,29 @@
 
 #include <functional>
 
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
 // In some runs, draws the settings of conditions, and gives VMs a bridge or a migration policy.
 void draw_conditions(SimOptions& sim);
 
-class ConditionWorkload {
+class ConditionWorkload final : public Actor {
  public:
   explicit ConditionWorkload(SimCluster& cluster);
 
   // Schedules faults between `begin` and `end`: conditions in the runs that draw_conditions() has
   // selected, and stalls of the ring in an independent share of the runs.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends the faults, except the external ones, and disables the remaining scheduled ones.
-  void quiet();
+  void quiet() override;
   // Clears the external faults, and requires all conditions to end within their hold time. This
   // includes the conditions that faults of libvirt and of the storage have left.
-  void await_end();
+  void clean_up() override;
   // In a settled cluster, requires that a lasting fault is evacuated if a node is free, and that
   // faults which follow the VM move it only a few times.
-  void check_evacuations();
+  void check(Prng& prng) override;
 
  private:
   void inject(Prng& prng);

@@ -15,6 +15,7 @@
 #include "tests/sim/replay_command.h"
 #include "tests/sim/run.h"
 #include "tests/sim/tasks.h"
+#include "tests/sim/workload_pairs.h"
 
 namespace {
 
@@ -24,6 +25,7 @@ constexpr int kClean = 0;
 constexpr int kUsage = 2;
 constexpr int kLiveness = 3;
 constexpr int kSafety = 4;
+constexpr int kMissingPair = 5;
 constexpr std::size_t kTraceLines = 300;
 // Seeds that are multiples of this run twice, to verify determinism.
 constexpr std::uint64_t kTwice = 20;
@@ -34,6 +36,8 @@ struct Job {
   std::size_t lines = kTraceLines;
   bool keep_going = false;
   bool shrink = false;
+  bool prints_pairs = true;
+  bool requires_pairs = false;
 };
 
 // A failed assertion in the product aborts the process, so a signal handler prints the seed.
@@ -98,6 +102,17 @@ struct Slowest {
   }
 };
 
+// Prints the table of pairs, and returns whether it has all those that the job requires.
+bool report_pairs(const Job& job, const WorkloadPairs& pairs) {
+  if (job.prints_pairs && job.seeds > 1) fmt::print("{}", pairs.table());
+  if (!job.requires_pairs) return true;
+  const auto missing = pairs.missing();
+  for (const auto& [one, other] : missing) {
+    fmt::print("no seed combined the workloads \"{}\" and \"{}\"\n", one, other);
+  }
+  return missing.empty();
+}
+
 int run_all(const Job& job, ReplayCommand& recordings) {
   const double begin = cpu_time();
   double simulated = 0;
@@ -105,6 +120,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   std::uint64_t fingerprint = 0;
   int worst = kClean;
   Slowest slowest;
+  WorkloadPairs pairs(workload_names());
   RunOptions run = job.run;
   for (; run.seed < job.run.seed + job.seeds; ++run.seed) {
     *fmt::format_to_n(reproduce_line, sizeof(reproduce_line) - 1, "{}\n", reproduce(run)).out = 0;
@@ -114,6 +130,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
     simulated += runs * std::chrono::duration<double>(result.simulated).count();
     steps += runs * result.steps;
     slowest.update(run.seed, result);
+    pairs.add(result.workloads);
     fingerprint = fingerprint * 31 + result.fingerprint;
     if (runs == 2 && run_seed(run).fingerprint != result.fingerprint) {
       fmt::print("seed {} runs differently the second time\n{}\n", run.seed, reproduce(run));
@@ -127,6 +144,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
     std::fflush(stdout);
   }
   const double cpu = cpu_time() - begin;
+  const bool has_pairs = report_pairs(job, pairs);
   fmt::print(
       "{} seeds {}, {:.0f} simulated seconds in {:.1f} s of processor time: {:.0f} per second, "
       "{:.0f} events per second, fingerprint {:016x}\n",
@@ -134,7 +152,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
       static_cast<double>(steps) / cpu, fingerprint);
   slowest.print();
   fmt::print("{}", recordings.summary());
-  return worst;
+  return worst == kClean && !has_pairs ? kMissingPair : worst;
 }
 
 // Measures the simulator's speed with 5 nodes and 20 VMs, without faults and with every kind.
@@ -142,6 +160,7 @@ int measure(Job job, ReplayCommand& recordings) {
   job.run.nodes = 5;
   job.run.vms = 20;
   job.seeds = 50;
+  job.prints_pairs = false;
   for (const Faults faults : {Faults::none, Faults::every}) {
     fmt::print("{}: ", faults == Faults::none ? "no faults" : "every fault");
     std::fflush(stdout);
@@ -192,6 +211,8 @@ int main(int argc, char** argv) {
       ->excludes("--calm");
   app.add_flag("--keep-going", job.keep_going, "Print one line for each failing seed and continue");
   app.add_flag("--shrink", job.shrink, "Omit faults and commands while the violation remains");
+  app.add_flag("--require-pairs", job.requires_pairs,
+               "Fail unless every pair of workloads was active in some seed");
   app.add_flag("--throughput", throughput, "Measure the simulator's speed with 5 nodes and 20 VMs");
   app.add_flag("--echo", run.echo, "Print the trace while running");
   std::string pairs;

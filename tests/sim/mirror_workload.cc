@@ -6,6 +6,7 @@
 
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirrors.h"
+#include "tests/sim/describe.h"
 #include "tests/sim/mirrors.h"
 
 namespace clusterd::sim {
@@ -27,6 +28,12 @@ void allow_every_node(Declarations& all, const std::string& name) {
   vm.domain.cpu = {};
   if (vm.policy.requires_) vm.policy.requires_->erase("dmz");
   if (vm.policy.resources) std::erase(*vm.policy.resources, "shared-volume");
+}
+
+bool may_migrate_by_itself(const SimCluster& cluster) {
+  const Declarations all = cluster.declarations();
+  return cluster.options().balance ||
+         all.vms.at(name_of(vm_id(1))).policy.failback == Failback::automatic;
 }
 
 // Returns whether an operator could accept the copy without losing a write.
@@ -65,15 +72,15 @@ void draw_mirrors(SimOptions& sim) {
     for (std::uint32_t number = 1; number <= vms; ++number) {
       const std::string vm = name_of(vm_id(number));
       allow_every_node(all, vm);
-      const auto first = static_cast<std::uint32_t>(own.below(nodes));
+      // The node that receives a plan needs a copy of all its mirrors.
+      const auto first =
+          all.recovery_plans.empty() ? static_cast<std::uint32_t>(own.below(nodes)) : 0;
       const auto second = static_cast<std::uint32_t>(first + 1 + own.below(nodes - 1)) % nodes;
       for (int disks = own.chance(200) ? 2 : 1; disks > 0; --disks) {
         const std::string name = "m" + std::to_string(all.mirrors.size() + 1);
         MirrorDeclaration& mirror =
             declare_mirror(all, name, {name_of(NodeId(first + 1)), name_of(NodeId(second + 1))});
         if (own.chance(300)) mirror.verify_every = seconds(own.between(120, 600));
-        // Each verification restarts the stabilization window.
-        if (all.cluster->balance.mode == BalanceMode::automatic) mirror.verify_every = Duration(0);
         use_mirror(all, vm, name);
       }
     }
@@ -108,12 +115,10 @@ void MirrorWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"mirror_migration", 500, &MirrorWorkload::interrupt_migration},
       {"mirror_drbdadm", 150, &MirrorWorkload::use_drbdadm},
       {"mirror_command", 200, &MirrorWorkload::command},
-      {"mirror_declaration", 300, &MirrorWorkload::redeclare}};
+      {"mirror_declaration", 300, &MirrorWorkload::redeclare},
+      {"mirror_added", 300, &MirrorWorkload::declare_during_migration},
+      {"mirror_differs", 300, &MirrorWorkload::verify_during_drain}};
   if (mirrors_.all.empty()) return;
-  // A stale copy of a replica cannot be accepted, so a site keeps all its disks.
-  for (const auto& [name, mirror] : mirrors_.all) {
-    if (cluster_.env().site != nullptr) given_up_[name] = NodeId();
-  }
   mirrors_.faults.separate_network = prng_.chance(500);
   mirrors_.env.resync_time = seconds(prng_.between(1, 30));
   for (const Kind& kind : kKinds) {
@@ -238,6 +243,41 @@ void MirrorWorkload::interrupt_migration(const Target& target, Prng& prng) {
 
 // ---- the operator ------------------------------------------------------------------------------
 
+// Gives a VM with one mirror a second one, at any point of a migration. A run gains one mirror.
+void MirrorWorkload::declare_during_migration(const Target& target, Prng& prng) {
+  const auto vm = mirrors_.at(target.name).checker.record().vm;
+  if (!vm) return;
+  cluster_.send(target.via, VmCommand{name_of(*vm), VmCommandKind::migrate, false});
+  later(between(prng, seconds(0), seconds(6)), [this, target, name = name_of(*vm)] {
+    if (!cluster_.node(target.via).running()) return;
+    const Configuration& config = cluster_.node(target.via).state().config;
+    const std::string added = "m" + std::to_string(cluster_.declarations().mirrors.size() + 1);
+    if (mirrors_.all.contains(added) || !config.mirrors.contains(target.name) ||
+        !config.vms.contains(name) || config.vms.at(name).domain.devices.size() != 1) {
+      return;
+    }
+    ApplyConfiguration change{.base = config.version};
+    const VmDeclaration& declared = change.upsert.vms[name] = config.vms.at(name);
+    change.upsert.domain_xml[declared.domain.xml] = config.domain_xml.at(declared.domain.xml);
+    declare_mirror(change.upsert, added, config.mirrors.at(target.name).nodes);
+    use_mirror(change.upsert, name, added);
+    cluster_.send(target.via, std::move(change));
+  });
+}
+
+// A verification finds a copy to differ just before failback or balancing could return to it.
+void MirrorWorkload::verify_during_drain(const Target& target, Prng& prng) {
+  const std::string node = name_of(target.end.id);
+  cluster_.send(target.via, NodeCommand{node, NodeCommandKind::drain, false});
+  later(seconds(20), [this, target] {
+    mirrors_.rot(target.name, target.end.id);
+    command_mirror(cluster_, target.via, MirrorCommandKind::verify, target.name);
+  });
+  later(between(prng, seconds(20), seconds(90)), [this, via = target.via, node] {
+    cluster_.send(via, NodeCommand{node, NodeCommandKind::undrain, false});
+  });
+}
+
 // A forced promotion is recognizable only if the other copy has begun a generation of its own.
 void MirrorWorkload::use_drbdadm(const Target& target, Prng& prng) {
   if (cluster_.node(target.end.id).host().frozen) return;
@@ -268,7 +308,8 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
   ApplyConfiguration change{.base = state.config.version};
   ApplyConfiguration undo;
   const auto& nodes = state.config.mirrors.at(target.name).nodes;
-  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700);
+  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700) &&
+                     cluster_.env().site == nullptr;
   for (const auto& [name, declared] : state.config.mirrors) {
     if (moves ? declared.nodes != nodes : name != target.name) continue;
     MirrorDeclaration& mirror = change.upsert.mirrors[name] = declared;
@@ -350,6 +391,23 @@ void MirrorWorkload::unblock() {
   }
 }
 
+void MirrorWorkload::clean_up() {
+  if (cluster_.options().balance) end_periodic_verification();
+  check_verification();
+}
+
+// Each verification restarts the stabilization window, so that balancing could not come to rest.
+void MirrorWorkload::end_periodic_verification() {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr || best->state().config.mirrors.empty()) return;
+  ApplyConfiguration change{.base = best->state().config.version};
+  change.upsert.mirrors = best->state().config.mirrors;
+  for (auto& [name, mirror] : change.upsert.mirrors) mirror.verify_every = Duration(0);
+  const ControlReply reply = cluster_.request(best->id(), std::move(change));
+  if (reply.code == ReplyCode::done) return;
+  cluster_.checkers().fail("L1", "verify_every cannot be changed: " + describe_reply(reply));
+}
+
 void MirrorWorkload::check_verification() {
   for (const auto& entry : mirrors_.all) {
     const std::string& name = entry.first;
@@ -370,11 +428,25 @@ void MirrorWorkload::check_verification() {
       cluster_.checkers().fail("L1", std::string(yaml_value(kind)) + " of " + name + " fails");
       return false;
     };
-    if (cluster_.violated() || (!differ() && prng_.chance(700))) continue;
+    // A mirror that was added during the faults may have been lost with the cluster's state (R10).
+    if (cluster_.violated() || !cluster_.node(1).state().mirrors.contains(name)) continue;
+    // The guest leaves a copy that then goes bad, and could return to it by itself.
+    const NodeId left = record().primary;
+    const bool is_displaced = name == "m1" && may_migrate_by_itself(cluster_);
+    if (is_displaced) {
+      cluster_.request(NodeId(1), NodeCommand{name_of(left), NodeCommandKind::drain, false});
+      cluster_.run_until([&] { return record().primary != left; }, minutes(2));
+      mirrors_.rot(name, left);
+    }
+    if (!is_displaced && !differ() && prng_.chance(700)) continue;
     const auto before = record().verified_at;
     if (!run(MirrorCommandKind::verify, [&] { return record().verified_at != before; })) return;
     if (differ() != (record().mismatch != 0)) {
       return cluster_.checkers().fail("L2", "the verification of " + name + " has a wrong result");
+    }
+    if (is_displaced) {
+      cluster_.request(NodeId(1), NodeCommand{name_of(left), NodeCommandKind::undrain, false});
+      cluster_.run_for(minutes(3));
     }
     if (differ())
       run(MirrorCommandKind::resync, [&] { return !differ() && record().mismatch == 0; });

@@ -5,8 +5,8 @@
 #include <set>
 #include <string>
 
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
@@ -20,21 +20,23 @@ void draw_mirrors(SimOptions& sim);
 ClientId command_mirror(SimCluster& cluster, NodeId via, MirrorCommandKind kind,
                         const std::string& mirror, NodeId node = {});
 
-class MirrorWorkload {
+class MirrorWorkload final : public Actor {
  public:
   explicit MirrorWorkload(SimCluster& cluster);
 
   // Schedules faults and commands between `begin` and `end`.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends them, and repairs the links, hosts and disks.
-  void quiet();
+  void quiet() override;
   // Follows the runbooks, but only for mirrors that have lost a disk or had an operator's decision.
   // All others must recover by themselves.
-  void unblock();
+  void unblock() override;
   // Requires that a verification finds exactly the mirrors whose copies differ, and repairs those.
-  void check_verification();
+  void clean_up() override;
 
  private:
+  void check_verification();
+  void end_periodic_verification();
   // A declared copy, chosen at random.
   struct Target {
     std::string name;
@@ -55,6 +57,8 @@ class MirrorWorkload {
   void interrupt(const Target& target, Prng& prng);
   void interrupt_transition(const Target& target, Prng& prng);
   void interrupt_migration(const Target& target, Prng& prng);
+  void declare_during_migration(const Target& target, Prng& prng);
+  void verify_during_drain(const Target& target, Prng& prng);
   void use_drbdadm(const Target& target, Prng& prng);
   void command(const Target& target, Prng& prng);
   void redeclare(const Target& target, Prng& prng);

@@ -189,9 +189,9 @@ void Nemesis::kill_daemon(Prng& prng) {
   if (node.running()) node.kill_daemon();
 }
 
-void Nemesis::crash_daemons(Prng& prng) {
-  for (std::uint32_t id = 1; id <= cluster_.options().nodes; ++id) {
-    SimNode& node = cluster_.node(id);
+void Nemesis::crash_daemons(SimCluster& cluster, Prng& prng) {
+  for (std::uint32_t id = 1; id <= cluster.options().nodes; ++id) {
+    SimNode& node = cluster.node(id);
     if (prng.chance(700) && node.running()) node.kill_daemon();
   }
 }
@@ -200,7 +200,7 @@ void Nemesis::crash_daemons(Prng& prng) {
 void Nemesis::crash_loop(Prng& prng) {
   SimTime at{0};
   for (std::uint64_t rounds = prng.below(8) + 1; rounds > 0; --rounds) {
-    later(at, [this, own = Prng(prng.next())]() mutable { crash_daemons(own); });
+    later(at, [this, own = Prng(prng.next())]() mutable { crash_daemons(cluster_, own); });
     at += between(prng, milliseconds(2000), milliseconds(4000));
   }
 }

@@ -11,27 +11,26 @@
 #include <string>
 #include <vector>
 
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
-class Nemesis {
+class Nemesis final : public Actor {
  public:
   // `every_kind` enables all kinds of fault at a medium rate, instead of a random selection.
   Nemesis(SimCluster& cluster, std::uint64_t seed, bool every_kind);
 
   // Keeps this share of the drawn kinds, in thousandths.
   void limit(Prng& prng, std::uint32_t share);
-  // The same for one of two sites. External migrations never stay, because the operator of a
-  // failover knows nothing of a copy outside both sites.
-  void limit_to_site(Prng& prng, std::uint32_t share);
   // Schedules faults between `begin` and `end`.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Stops injecting faults and repairs all links, devices, disks and hosts.
-  void quiet();
+  void quiet() override;
+  // Requires that the retries of a start meet their deadlines.
+  void check(Prng& prng) override;
   // Kills a random subset of the daemons at the same instant.
-  void crash_daemons(Prng& prng);
+  static void crash_daemons(SimCluster& cluster, Prng& prng);
   // Returns the enabled kinds and their mean intervals, such as "power_cut/4s partition/64s".
   [[nodiscard]] std::string kinds() const;
 

@@ -27,14 +27,6 @@ void Nemesis::limit(Prng& prng, std::uint32_t share) {
   }
 }
 
-void Nemesis::limit_to_site(Prng& prng, std::uint32_t share) {
-  std::erase_if(drawn_, [](const Drawn& drawn) {
-    return drawn.kind.inject == &Nemesis::external_migration ||
-           drawn.kind.inject == &Nemesis::need_faults;  // see outdate_spare_node()
-  });
-  limit(prng, share);
-}
-
 void Nemesis::quiet() {
   quiet_ = true;
   cut_armed_ = false;

@@ -38,6 +38,16 @@ Readiness true_readiness(const SimEnv& env, NodeId node, const Needs& needs) {
   return worst;
 }
 
+// With two sites, the content of the disks is simulated. A host then gets a copy of the storage by
+// a reboot, because a process cannot be moved to other storage while it uses a disk.
+void set_need_fault(SimCluster& cluster, SimNode& node, NeedKind kind, SimNeedFault fault) {
+  const bool reboots =
+      fault == SimNeedFault::copy && cluster.env().site != nullptr && node.host().powered;
+  if (reboots) node.power_off();
+  node.checker().set_fault(kind, fault);
+  if (reboots) node.power_on();
+}
+
 void compare_readiness(SimCluster& cluster, VmId id) {
   const SimNode* authority = cluster.authority();
   if (authority == nullptr) return;
@@ -142,11 +152,20 @@ std::optional<StartError> need_fault(const SimEnv& env, VmId vm, NodeId node) {
   return std::nullopt;
 }
 
+void NeedWorkload::plan(Schedule& schedule, SimTime begin, SimTime /*end*/) {
+  if (cluster_.env().site == nullptr || cluster_.env().needs.empty()) return;
+  schedule.add(begin, "outdated_storage", 0, [this](Prng&) {
+    const std::uint32_t last = cluster_.options().nodes;
+    if (!cluster_.vms_of(last).empty()) return;
+    set_need_fault(cluster_, cluster_.node(last), NeedKind::writable_file, SimNeedFault::copy);
+  });
+}
+
 void Nemesis::need_faults(Prng& prng) {
   if (cluster_.env().needs.empty()) return;
   SimNode& node = any_node(prng);
   const auto fault = draw_need_fault(prng);
-  node.checker().set_fault(fault.first, fault.second);
+  set_need_fault(cluster_, node, fault.first, fault.second);
   later(between(prng, Duration(1000), Duration(200000)),
         [&node, kind = fault.first] { node.checker().set_fault(kind, std::nullopt); });
 }

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "clusterd/ports/resource_checker.h"
+#include "tests/sim/actor.h"
 #include "tests/sim/world.h"
 
 namespace clusterd::sim {
@@ -63,5 +64,19 @@ void accept_shared_storage(SimCluster& cluster);
 // Checks R33 in a settled cluster. Breaks resources at random, compares the reported readiness with
 // the truth, and then requires that a restarted VM stays down rather than run on a copy.
 void check_readiness(SimCluster& cluster, Prng& prng);
+
+class NeedWorkload final : public Actor {
+ public:
+  explicit NeedWorkload(SimCluster& cluster) : cluster_(cluster) {}
+
+  // At one of two sites, gives a node without VMs an outdated copy of the storage, until the faults
+  // end. Nemesis injects the other faults.
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
+  void unblock() override { accept_shared_storage(cluster_); }
+  void check(Prng& prng) override { check_readiness(cluster_, prng); }
+
+ private:
+  SimCluster& cluster_;
+};
 
 }  // namespace clusterd::sim

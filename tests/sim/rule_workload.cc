@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/site.h"
 
 namespace clusterd::sim {
 namespace {
@@ -20,6 +21,10 @@ constexpr std::uint8_t kDenialsUntilAdvice = 5;
 
 std::string rack_name(std::uint64_t number) {
   return "r" + std::to_string(number);
+}
+
+void remove_selectors(PlacementRules& rules) {
+  for (const char* label : {"rack", "host"}) rules.node_selector.erase(label);
 }
 
 template <class Map>
@@ -117,7 +122,8 @@ void draw_racks(SimOptions& sim, std::uint64_t seed) {
     if (before) before(all);
     std::uint32_t count = 0;
     for (auto& [name, node] : all.nodes) {
-      node.labels = {{"rack", rack_name(count++ % racks)}, {"host", name}};
+      node.labels["rack"] = rack_name(count++ % racks);
+      node.labels["host"] = name;
     }
     if (reserved) all.cluster->reserve_failure_domains = {"rack"};
   };
@@ -177,14 +183,15 @@ ApplyConfiguration RuleWorkload::draw_change(const ClusterState& state, Prng& pr
   PlacementRules rules = vm.policy.placement.value_or(PlacementRules{});
   const std::uint64_t kind = prng.below(8);
   if (kind == 0) rules.avoid.insert(host);
-  if (kind == 1) rules.node_selector = {{"rack", {rack}}};
+  if (kind == 1 || kind >= 6) remove_selectors(rules);
+  if (kind == 1) rules.node_selector["rack"] = {rack};
   if (kind == 2 || kind == 3) rules.anti_affinity.insert(other);
   if (kind == 3) rules.anti_affinity_by = "rack";
   if (kind == 4) changed_node().labels["rack"] = rack;
   if (kind == 5) rules.prefer.nodes = {{host, any_element(state.config.nodes, prng).first}};
   if (kind >= 6) {
     // The VM must move to a node that is full, so another VM has to make room.
-    rules.node_selector = {{"host", {host}}};
+    rules.node_selector["host"] = {host};
     Resources capacity = cluster_.options().node.size.total;
     for (const auto& [id, world] : cluster_.env().world.hosts()) {
       if (name_of(id) != host || world.domains.empty()) continue;
@@ -197,8 +204,26 @@ ApplyConfiguration RuleWorkload::draw_change(const ClusterState& state, Prng& pr
   return change;
 }
 
-bool RuleWorkload::withdraw() {
-  if (cluster_.options().node.racks == 0) return true;
+std::optional<PlacementRules> RuleWorkload::initial_rules(const Declarations& initial,
+                                                          const std::string& name,
+                                                          const VmDeclaration& vm) const {
+  if (initial.vms.contains(name)) return initial.vms.at(name).policy.placement;
+  const SimSite* site = cluster_.env().site;
+  std::optional<PlacementRules> rules = vm.policy.placement;
+  if (site == nullptr || !rules) return rules;
+  // The rules of a standby VM were mapped from those of the home site.
+  const PlacementRules at_home =
+      *site->peer().cluster().declarations().vms.at(name).policy.placement;
+  remove_selectors(*rules);
+  rules->avoid.clear();
+  rules->anti_affinity_by.clear();
+  std::erase_if(rules->anti_affinity,
+                [&](const std::string& other) { return !at_home.anti_affinity.contains(other); });
+  return rules;
+}
+
+bool RuleWorkload::wind_up() {
+  if (cluster_.options().node.racks == 0 && cluster_.env().site == nullptr) return true;
   const SimNode* authority = cluster_.authority();
   if (authority == nullptr) return false;
   const Configuration& config = authority->state().config;
@@ -206,9 +231,7 @@ bool RuleWorkload::withdraw() {
   ApplyConfiguration change;
   change.base = config.version;
   for (const auto& [name, vm] : config.vms) {
-    const auto first = initial.vms.find(name);
-    if (first == initial.vms.end()) continue;
-    const auto& rules = first->second.policy.placement;
+    const auto rules = initial_rules(initial, name, vm);
     if (vm.policy.placement != rules) (change.upsert.vms[name] = vm).policy.placement = rules;
   }
   for (const auto& [name, node] : config.nodes) {
@@ -229,6 +252,13 @@ bool RuleWorkload::withdraw() {
   cluster_.send(authority->id(), std::move(change));
   cluster_.run_for(std::chrono::seconds(5));
   return false;
+}
+
+void RuleWorkload::check(Prng& /*prng*/) {
+  // Let operations finish that were in progress when the last VM started.
+  cluster_.run_for(std::chrono::minutes(1));
+  check_changes();
+  finish_repairs(cluster_);
 }
 
 void RuleWorkload::check_changes() {

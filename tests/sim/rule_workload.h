@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "clusterd/model/api/migration_report.h"
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
@@ -15,22 +15,28 @@ namespace clusterd::sim {
 void draw_racks(SimOptions& sim, std::uint64_t seed);
 
 // Changes nothing in a run without racks.
-class RuleWorkload {
+class RuleWorkload final : public Actor {
  public:
-  RuleWorkload(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), prng_(seed) {}
+  explicit RuleWorkload(SimCluster& cluster)
+      : cluster_(cluster), prng_(cluster.options().seed ^ 0x72756c6573) {}
 
   // Schedules changes between `begin` and `end`.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Disables all remaining scheduled changes.
-  void quiet() { quiet_ = true; }
+  void quiet() override { quiet_ = true; }
   // Tries to remove the added rules, with which a VM may fit nowhere. Returns true if there were
   // none.
-  [[nodiscard]] bool withdraw();
+  [[nodiscard]] bool wind_up() override;
   // Adds a few rules to a settled cluster. They must stop no VM, and their violations must be
-  // repaired.
-  void check_changes();
+  // repaired. So must those that the faults have left, even without racks.
+  void check(Prng& prng) override;
 
  private:
+  void check_changes();
+  // Returns the rules of a VM without those that this workload has added, at either site.
+  [[nodiscard]] std::optional<PlacementRules> initial_rules(const Declarations& initial,
+                                                            const std::string& name,
+                                                            const VmDeclaration& vm) const;
   [[nodiscard]] ApplyConfiguration draw_change(const ClusterState& state, Prng& prng) const;
 
   SimCluster& cluster_;

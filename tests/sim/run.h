@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -36,18 +37,21 @@ struct RunResult {
   std::optional<Violation> violation;
   bool liveness = false;  // the violation is one of L1-L4
   SimTime simulated{0};
-  SimTime recovery{0};            // from the last fault until all VMs ran again
-  SimTime bound{0};               // the limit for `recovery` (L1)
-  std::uint64_t steps = 0;        // executed actions of the event queue
-  std::uint64_t fingerprint = 0;  // equal for equal runs, in every build
-  std::uint32_t entries = 0;      // schedule entries before the end or the violation
-  std::string faults;             // the kinds that this seed drew
-  std::string trace;              // empty unless trace_lines is set
-  std::string situation;          // the state of all nodes and VMs after a violation
+  SimTime recovery{0};                           // from the last fault until all VMs ran again
+  SimTime bound{0};                              // the limit for `recovery` (L1)
+  std::uint64_t steps = 0;                       // executed actions of the event queue
+  std::uint64_t fingerprint = 0;                 // equal for equal runs, in every build
+  std::uint32_t entries = 0;                     // schedule entries before the end or the violation
+  std::string faults;                            // the kinds that this seed drew
+  std::string trace;                             // empty unless trace_lines is set
+  std::string situation;                         // the state of all nodes and VMs after a violation
+  std::vector<std::set<std::string>> workloads;  // those that were active, for each site
   std::map<std::string, std::vector<std::string>> recordings;  // segments by node, if recorded
 };
 
 [[nodiscard]] RunResult run_seed(const RunOptions& options);
+// Returns the names of all workloads that a seed can draw.
+[[nodiscard]] std::vector<std::string> workload_names();
 
 // Returns options with a minimal selection of schedule entries that still violates the same rule.
 // `result` must be the result of `run` and contain a violation. Source: A. Zeller, R. Hildebrandt,

@@ -24,6 +24,12 @@ void Schedule::start(SimEnv& env, const Selection& only) {
   }
 }
 
+std::set<std::string> Schedule::names_after(std::uint32_t count) const {
+  std::set<std::string> names;
+  for (std::size_t i = count; i < entries_.size(); ++i) names.insert(entries_[i].what);
+  return names;
+}
+
 std::uint32_t Schedule::before(SimTime when) const {
   return static_cast<std::uint32_t>(std::count_if(
       entries_.begin(), entries_.end(), [&](const Entry& entry) { return entry.at < when; }));

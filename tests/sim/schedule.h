@@ -25,6 +25,8 @@ class Schedule {
   // Numbers the entries by time and schedules the selected ones. Must be called only once.
   void start(SimEnv& env, const Selection& only);
   [[nodiscard]] std::uint32_t size() const { return static_cast<std::uint32_t>(entries_.size()); }
+  // Returns the names of all entries but the first `count`. Must precede start().
+  [[nodiscard]] std::set<std::string> names_after(std::uint32_t count) const;
   // Returns the number of entries that are scheduled before `when`.
   [[nodiscard]] std::uint32_t before(SimTime when) const;
 

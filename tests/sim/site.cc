@@ -117,6 +117,11 @@ NodeId SimSite::storage_of(NodeId node) const {
 }
 
 bool SimSite::has_disks(NodeId node, VmId vm) {
+  // A VM that needs no file has its disks elsewhere. Only the home site has recorded the needs.
+  const auto needs_file = [vm](const SimEnv& env) {
+    return env.needs.contains(vm) && env.needs.at(vm).contains(NeedKind::writable_file);
+  };
+  if (!needs_file(env_) && !needs_file(peer_->env_)) return true;
   return storage_of(node) == storage_of(disk(vm).storage);
 }
 
@@ -162,7 +167,7 @@ void SimSite::check_not_older(const std::string& point, SimVersion version, bool
 
 void SimSite::write(NodeId node, VmId vm) {
   SimSiteDisk& own = disk(vm);
-  own.storage = node;
+  own.storage = storage_of(node);
   own.content = new_number();
   own.expendable = false;
   if (superseded_) return;

@@ -52,7 +52,7 @@ struct SimSiteDisk {
   ClusterTime since;
   bool activated = false;
   std::optional<NodeId> writer;  // the node whose adapter may write the disks
-  // The node that has last run the VM or received all of its data. It may have a copy of its own.
+  // The storage on which the VM has last run or received all of its data, as in storage_of().
   NodeId storage;
   bool outdated_overlay = false;  // an instant restore has left one for an earlier content
   // The blocks in which a replica differs from its VM although no bitmap marks them, each with the
@@ -125,6 +125,8 @@ class SimSite final : public WorldObserver {
   // ---- the disks ----
   // Lets the guest write. A guest has no timer; it writes whenever that could matter.
   void write(NodeId node, VmId vm);
+  // Returns the node itself if it has its own copy of the storage, and NodeId() for the shared one.
+  [[nodiscard]] NodeId storage_of(NodeId node) const;
   // Returns whether the node reaches the storage that has the disks, and not an outdated copy.
   [[nodiscard]] bool has_disks(NodeId node, VmId vm);
   // Returns the version that a reader on the node gets from the VM's boot disk `source`.
@@ -168,7 +170,6 @@ class SimSite final : public WorldObserver {
 
  private:
   void deliver_after(SimTime delay, NodeId to, const std::function<void()>& deliver);
-  [[nodiscard]] NodeId storage_of(NodeId node) const;
   void check_only_site(const std::string& subject, VmId vm);
   void fail(const char* rule, const std::string& detail);
 

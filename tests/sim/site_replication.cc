@@ -408,7 +408,7 @@ void SimReplication::receive(const Delta& delta) {
   if (kept.vm.has_point && forbids_point_loss(kept.site, kept.plan)) disk.guarded_in = kept.plan;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
   if (disk.journal.empty()) {
-    disk.storage = host_.id;
+    disk.storage = site_.storage_of(host_.id);
   } else if (disk.journal.back().is_final && disk.journal.back().content == point.content) {
     point.is_final = true;
   }

@@ -35,6 +35,16 @@ bool has_diverged_disks(const PlanState& plan) {
                              [](const auto& vm) { return vm.second.disks == DiskRole::diverged; });
 }
 
+// Returns whether the reply rejects the switchover of a plan that cannot leave its home site.
+bool is_rightly_rejected(const SimCluster& home, const PlanState& plan, const ControlReply& reply) {
+  if (reply.code == ReplyCode::done || reply.notices.empty()) return false;
+  const Declarations all = home.declarations();
+  const bool uses_resources = std::ranges::any_of(plan.vms, [&](const auto& member) {
+    return all.vms.at(name_of(member.first)).policy.resources.has_value();
+  });
+  return uses_resources && reply.notices.front().contains(notice::plan_vm_uses_resources);
+}
+
 }  // namespace
 
 void draw_plans(SimOptions& sim, std::uint64_t seed) {
@@ -62,12 +72,18 @@ void draw_plans(SimOptions& sim, std::uint64_t seed) {
 
 void draw_mappings(SimOptions& home, SimOptions& recovery, std::uint64_t seed) {
   const bool selects = recovery.nodes > 2 && Prng(seed).chance(600);
-  home.adjust = [before = std::move(home.adjust), seed, selects](Declarations& all) {
+  home.adjust = [before = std::move(home.adjust), seed, selects,
+                 usable = recovery.nodes - (selects ? 1 : 0)](Declarations& all) {
     before(all);
     Prng prng(seed + 1);
     for (auto& [name, plan] : all.recovery_plans) {
       for (const auto& one : all.repositories) plan.repositories[one.first] = one.first;
       plan.placement.labels = {{"disk", "tier"}, {"disk=ssd", "fast"}};
+      for (const std::string& vm : plan.vms) {
+        const PlacementRules& rules = *all.vms.at(vm).policy.placement;
+        if (rules.allow.empty() && rules.anti_affinity.size() < usable) continue;
+        plan.placement.rules = StandbyRules::relax;
+      }
     }
     for (auto& [name, node] : all.nodes) node.labels["disk"] = "ssd";
     for (auto& [name, vm] : all.vms.edit_all()) {
@@ -83,10 +99,15 @@ void draw_mappings(SimOptions& home, SimOptions& recovery, std::uint64_t seed) {
 SiteWorkload::SiteWorkload(SimSitePair& sites, std::uint64_t seed)
     : sites_(sites), home_(sites.home().cluster()), prng_(seed) {
   const Declarations all = home_.declarations();
-  for (const auto& [name, plan] : all.recovery_plans) plans_.push_back(name);
-  for (const auto& [name, vm] : all.vms) {
-    if (vm.policy.placement->node_selector.empty()) continue;
-    sites.recovery().cluster().checkers().bar(vm.domain.uuid, NodeId(1), "lacks the mapped label");
+  Checkers& checkers = sites.recovery().cluster().checkers();
+  for (const auto& [name, plan] : all.recovery_plans) {
+    plans_.push_back(name);
+    if (plan.placement.rules == StandbyRules::relax) continue;
+    for (const std::string& member : plan.vms) {
+      const VmDeclaration& vm = all.vms.at(member);
+      if (vm.policy.placement->node_selector.empty()) continue;
+      checkers.bar(vm.domain.uuid, NodeId(1), "lacks the mapped label");
+    }
   }
 }
 
@@ -426,8 +447,23 @@ void SiteWorkload::reuse_disk(const std::string& name) {
 
 void SiteWorkload::quiet() {
   quiet_ = true;
-  last_remedy_ = home_.now();
+  last_remedy_ = faults_end_ = home_.now();
   for (SimSite* site : sites_.both()) site->faults() = {};
+}
+
+bool SiteWorkload::wind_up() {
+  // Late messages still arrive, and commands that are in progress still take effect.
+  home_.run_for(std::max<SimTime>(faults_end_ + minutes(4) - home_.now(), seconds(25)));
+  return settled_rounds_ >= 2 && sites_.unsettled().empty();
+}
+
+// A switchover is rejected while a VM is held after an external migration.
+void SiteWorkload::release_holds(SimCluster& cluster, const SimNode& via) {
+  for (auto& [id, copy] : cluster.env().world.outside) {
+    copy.running = false;
+    if (!via.state().vms.contains(id) || !via.state().vms.at(id).hold) continue;
+    cluster.send(via.id(), VmCommand{name_of(id), VmCommandKind::release, false});
+  }
 }
 
 // A plan that was changed during a failover must first be declared as the other site knows it.
@@ -483,11 +519,13 @@ std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::s
 }
 
 void SiteWorkload::unblock() {
+  settled_rounds_ = sites_.unsettled().empty() ? settled_rounds_ + 1 : 0;
   sites_.repair_pairing();
   set_min_point_age(Duration(0));
   for (SimSite* site : sites_.both()) {
     const SimNode* best = site->cluster().authority();
     if (best == nullptr) continue;
+    release_holds(site->cluster(), *best);
     for (const auto& [id, host] : site->cluster().env().world.hosts()) {
       site->replication(id).remove_foreign_disks();
     }
@@ -530,6 +568,7 @@ void SiteWorkload::switch_over(const std::string& plan) {
   home_.run_until([&] { return home_.reply_to(client) != nullptr; }, kOperationLimit);
   const ControlReply* reply = home_.reply_to(client);
   const std::string subject = fmt::format("the {} of {} ", yaml_value(kind), plan);
+  if (reply != nullptr && before.is_owner() && is_rightly_rejected(home_, before, *reply)) return;
   if (reply == nullptr || reply->code != ReplyCode::done) {
     return home_.checkers().fail(
         "L1", subject + (reply == nullptr ? "does not end" : "fails: " + describe_reply(*reply)));
@@ -555,7 +594,7 @@ void SiteWorkload::check_standby(SimSite& site) {
   }
 }
 
-void SiteWorkload::check_switchovers() {
+void SiteWorkload::check(Prng& /*prng*/) {
   set_min_point_age(Duration(0));
   for (const std::string& plan : plans_) {
     for (int turn = 0; turn < 2; ++turn) {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "tests/sim/schedule.h"
+#include "tests/sim/actor.h"
 #include "tests/sim/site_pair.h"
 
 namespace clusterd::sim {
@@ -17,22 +17,24 @@ namespace clusterd::sim {
 void draw_plans(SimOptions& sim, std::uint64_t seed);
 
 // Maps the repositories of the plans. In some runs, VMs also select a label, which the plans map
-// and which the first node of the recovery site lacks. Call it after draw_plans() and
-// draw_backups().
+// and which the first node of the recovery site lacks. A plan relaxes the rules that the recovery
+// site has too few nodes for. Call it after draw_plans() and draw_backups().
 void draw_mappings(SimOptions& home, SimOptions& recovery, std::uint64_t seed);
 
-class SiteWorkload {
+class SiteWorkload final : public Actor {
  public:
   SiteWorkload(SimSitePair& sites, std::uint64_t seed);
 
   // Schedules faults and commands between `begin` and `end`.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends the faults of the link and the adapters, and disables the remaining scheduled entries.
-  void quiet();
+  void quiet() override;
+  // Returns true once the operator has found both sites settled, and has left them so.
+  [[nodiscard]] bool wind_up() override;
   // Follows the runbooks: reprotects diverged disks, and cancels an operation that stays open.
-  void unblock();
+  void unblock() override;
   // Requires that every plan of settled sites can go to the other site and back (L1).
-  void check_switchovers();
+  void check(Prng& prng) override;
 
  private:
   [[nodiscard]] SimSite& any_site(Prng& prng) { return *sites_.both().at(prng.below(2)); }
@@ -47,6 +49,7 @@ class SiteWorkload {
   [[nodiscard]] std::optional<SiteOpKind> remedy(const SimSite& site,
                                                  const std::string& name) const;
   void reuse_disk(const std::string& name);
+  void release_holds(SimCluster& cluster, const SimNode& via);
   void switch_over(const std::string& plan);
   void check_standby(SimSite& site);
 
@@ -73,6 +76,8 @@ class SiteWorkload {
   Prng prng_;
   std::vector<std::string> plans_;
   bool quiet_ = false;
+  int settled_rounds_ = 0;  // the consecutive calls of unblock() that have found both sites settled
+  SimTime faults_end_{0};
   SimTime last_remedy_{0};  // or the end of the faults
 };
 

@@ -73,6 +73,10 @@ void Nemesis::unstartable_vm(Prng& prng) {
   }
 }
 
+void Nemesis::check(Prng& prng) {
+  check_start_retries(cluster_, prng);
+}
+
 void check_start_retries(SimCluster& cluster, Prng& prng) {
   SimEnv& env = cluster.env();
   // An agent that began to hang during the faults delays every start that needs its resource (R35).

@@ -25,6 +25,7 @@ void Workload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"drain", 18, &Workload::drain},           {"undrain", 22, &Workload::undrain},
       {"shut_down", 2, &Workload::shut_down},    {"start_all", 4, &Workload::start_all},
   };
+  if (quiet_) return;
   Prng prng(seed_);
   plan(schedule, begin, end, kCommands, prng, seconds(prng.between(5, 90)));
   Prng maintenance_prng(seed_ ^ 0x6d6f7665);

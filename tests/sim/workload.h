@@ -2,21 +2,21 @@
 // runbooks: they accept a state and confirm deaths that the cluster cannot confirm itself.
 #pragma once
 
+#include "tests/sim/actor.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/schedule.h"
 
 namespace clusterd::sim {
 
-class Workload {
+class Workload final : public Actor {
  public:
   Workload(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), seed_(seed) {}
 
   // Schedules operator commands between `begin` and `end`.
-  void plan(Schedule& schedule, SimTime begin, SimTime end);
+  void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Disables all remaining scheduled commands.
-  void quiet();
+  void quiet() override;
   // Inspects every node and issues the commands that the cluster is waiting for.
-  void unblock();
+  void unblock() override;
 
  private:
   using Act = void (Workload::*)(Prng&);
