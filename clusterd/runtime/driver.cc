@@ -275,6 +275,7 @@ void Driver::end_turn() {
 }
 
 void Driver::execute(const Multicast& effect) {
+  if (callbacks_.sending) callbacks_.sending(controller_.state(), effect.message);
   send(effect.message);
 }
 

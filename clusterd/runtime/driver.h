@@ -84,6 +84,8 @@ struct DriverCallbacks {
   // Runs the jobs in order on another thread, and then each one's result on the main loop, after
   // which run_pending() is due. Without this callback, the driver runs the jobs itself.
   std::function<void(BackgroundJob)> background;
+  // The controller sends this message, which it has derived from this state.
+  std::function<void(const ClusterState&, const Message&)> sending;
 };
 
 struct DriverCounters {

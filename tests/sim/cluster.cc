@@ -78,11 +78,16 @@ SimCluster::SimCluster(SimOptions options)
   SimNode::Hooks hooks;
   hooks.applied = [this](SimNode& node) {
     checkers_->on_applied(node.id(), node.process(), node.state());
+    choices_.on_applied(node.id(), node.process(), node.state());
     mirrors_->on_applied(node.state());
     if (node.state().feature_level > node.feature_level()) {
       checkers_->fail("R29", name_of(node.id()) + " follows a state that is too new for it");
     }
     if (options_.trace_lines > 0) trace_history(node.state());
+  };
+  hooks.sending = [this](SimNode& node, const ClusterState& state, const Body& body) {
+    const auto violation = choices_.check(node.id(), node.process(), state, body);
+    if (violation) checkers_->fail(violation->rule, violation->detail);
   };
   hooks.exited = [this] { checkers_->count_exit(); };
   hooks.sent_invalid = [this](SimNode& node) {

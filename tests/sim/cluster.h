@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "tests/sim/checkers.h"
+#include "tests/sim/choice_checker.h"
 #include "tests/sim/node.h"
 
 namespace clusterd::sim {
@@ -133,6 +134,7 @@ class SimCluster {
   SimEnv env_;
   SimNetwork network_;
   std::unique_ptr<Checkers> checkers_;
+  ChoiceChecker choices_{env_};
   SimDevices devices_;
   std::unique_ptr<SimMirrors> mirrors_;
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;

@@ -27,7 +27,17 @@ ConditionKey own_sensor(NodeId node) {
   return {ConditionKind::sensor, "sensor-" + name_of(node)};
 }
 
-// The checkers share no code with the engine's queries on conditions.
+// Returns whether an operator could migrate the VM now, with no other VM waiting for the room.
+bool has_free_node(const SimNode& authority, VmId id) {
+  const ClusterState& state = authority.state();
+  if (!running_node(state, id) || !should_run(state.vms.at(id))) return false;
+  return !live_migration_blocker(state, id) &&
+         std::holds_alternative<Chosen>(
+             find_destination(state, id, std::nullopt, authority.cluster_time()));
+}
+
+}  // namespace
+
 ConditionPolicy configured_policy(const ClusterState& state, const ConditionKey& key) {
   const ConditionSettings& settings = state.config.cluster.conditions;
   if (key.kind == ConditionKind::storage || key.kind == ConditionKind::libvirt) {
@@ -48,17 +58,6 @@ bool most_members_have(const ClusterState& state, const ConditionKey& key) {
   }
   return with > std::max<std::size_t>(without, 1);
 }
-
-// Returns whether an operator could migrate the VM now, with no other VM waiting for the room.
-bool has_free_node(const SimNode& authority, VmId id) {
-  const ClusterState& state = authority.state();
-  if (!running_node(state, id) || !should_run(state.vms.at(id))) return false;
-  return !live_migration_blocker(state, id) &&
-         std::holds_alternative<Chosen>(
-             find_destination(state, id, std::nullopt, authority.cluster_time()));
-}
-
-}  // namespace
 
 void draw_conditions(SimOptions& sim) {
   if (!draws_conditions(sim)) return;

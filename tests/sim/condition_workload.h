@@ -8,6 +8,10 @@
 
 namespace clusterd::sim {
 
+// These two repeat the engine's queries on conditions, so that the checkers share no code with it.
+[[nodiscard]] ConditionPolicy configured_policy(const ClusterState& state, const ConditionKey& key);
+[[nodiscard]] bool most_members_have(const ClusterState& state, const ConditionKey& key);
+
 // In some runs, draws the settings of conditions, and gives VMs a bridge or a migration policy.
 void draw_conditions(SimOptions& sim);
 

@@ -105,6 +105,9 @@ DriverCallbacks SimNode::callbacks() {
   calls.rejected = [this](NodeId, std::string_view reason) {
     if (reason == "own" && !process_.flipped) hooks_.sent_invalid(*this);
   };
+  calls.sending = [this](const ClusterState& state, const Message& message) {
+    hooks_.sending(*this, state, message.body);
+  };
   calls.renew_boot = [this] {
     host_.boot = BootId{env_.uuid()};
     return ok_status();

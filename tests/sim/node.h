@@ -57,6 +57,7 @@ class SimNode {
     SimControl::Listener replied;
     std::function<void(SimNode&)> sent_invalid;  // the daemon produced an invalid message
     std::function<void(SimNode&)> syncs;         // before its state is made durable
+    std::function<void(SimNode&, const ClusterState&, const Body&)> sending;
   };
 
   SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& devices,

@@ -39,43 +39,6 @@ std::string label_of(const Configuration& config, const std::string& node, const
   return value == declared->second.labels.end() ? "" : value->second;
 }
 
-// Describes a rule that forbids the VM to run on the node, given where the other VMs really run.
-// Returns an empty string if there is none. It shares no code with the scheduler.
-std::string broken_rule(const SimWorld& world, const ClusterState& state, VmId id, NodeId node) {
-  const Configuration& config = state.config;
-  const std::string& name = state.vms.at(id).name;
-  const auto declared = config.vms.find(name);
-  if (declared == config.vms.end() || declared->second.domain.uuid != id) return "";
-  const PlacementRules own = declared->second.policy.placement.value_or(PlacementRules{});
-  const std::string host = node_name(state, node);
-  if (own.avoid.contains(host)) return "avoid";
-  if (!own.allow.empty() && !own.allow.contains(host)) return "allow";
-  for (const auto& [key, values] : own.node_selector) {
-    if (!values.contains(label_of(config, host, key))) return "node_selector " + key;
-  }
-  for (const auto& [other_name, other] : config.vms) {
-    const auto& theirs = other.policy.placement;
-    const bool names = own.anti_affinity.contains(other_name);
-    const bool is_named = theirs && theirs->anti_affinity.contains(name);
-    if (!names && !is_named) continue;
-    const auto there = active_on(state.vms.at(other.domain.uuid));
-    if (!there) continue;
-    const auto& domains = world.hosts().at(there->node).domains;
-    const auto domain = domains.find(other.domain.uuid);
-    // Manually started VMs are not the cluster's decision.
-    if (domain == domains.end() || domain->second.started_by == OpId{}) continue;
-    const auto shares = [&](const std::string& key) {
-      return !key.empty() &&
-             label_of(config, host, key) == label_of(config, node_name(state, there->node), key);
-    };
-    if (there->node == node || (names && shares(own.anti_affinity_by)) ||
-        (is_named && shares(theirs->anti_affinity_by))) {
-      return "anti_affinity with " + other_name;
-    }
-  }
-  return "";
-}
-
 // Returns where `vm migrate` would take the VM.
 std::optional<NodeId> manual_target(const ClusterState& state, VmId id, ClusterTime now) {
   if (!running_node(state, id) || live_migration_blocker(state, id)) return std::nullopt;
@@ -111,6 +74,41 @@ std::vector<ViolationReport> reported_violations(const SimNode& node) {
 }
 
 }  // namespace
+
+std::string broken_rule(const SimWorld& world, const ClusterState& state, VmId id, NodeId node) {
+  const Configuration& config = state.config;
+  const std::string& name = state.vms.at(id).name;
+  const auto declared = config.vms.find(name);
+  if (declared == config.vms.end() || declared->second.domain.uuid != id) return "";
+  const PlacementRules own = declared->second.policy.placement.value_or(PlacementRules{});
+  const std::string host = node_name(state, node);
+  if (own.avoid.contains(host)) return "avoid";
+  if (!own.allow.empty() && !own.allow.contains(host)) return "allow";
+  for (const auto& [key, values] : own.node_selector) {
+    if (!values.contains(label_of(config, host, key))) return "node_selector " + key;
+  }
+  for (const auto& [other_name, other] : config.vms) {
+    const auto& theirs = other.policy.placement;
+    const bool names = own.anti_affinity.contains(other_name);
+    const bool is_named = theirs && theirs->anti_affinity.contains(name);
+    if (!names && !is_named) continue;
+    const auto there = active_on(state.vms.at(other.domain.uuid));
+    if (!there) continue;
+    const auto& domains = world.hosts().at(there->node).domains;
+    const auto domain = domains.find(other.domain.uuid);
+    // Manually started VMs are not the cluster's decision.
+    if (domain == domains.end() || domain->second.started_by == OpId{}) continue;
+    const auto shares = [&](const std::string& key) {
+      return !key.empty() &&
+             label_of(config, host, key) == label_of(config, node_name(state, there->node), key);
+    };
+    if (there->node == node || (names && shares(own.anti_affinity_by)) ||
+        (is_named && shares(theirs->anti_affinity_by))) {
+      return "anti_affinity with " + other_name;
+    }
+  }
+  return "";
+}
 
 void draw_racks(SimOptions& sim, std::uint64_t seed) {
   Prng prng(seed);

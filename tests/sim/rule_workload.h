@@ -11,6 +11,11 @@
 
 namespace clusterd::sim {
 
+// Describes a rule that forbids the VM to run on the node, given where the other VMs really run.
+// Returns an empty string if there is none. It shares no code with the scheduler.
+[[nodiscard]] std::string broken_rule(const SimWorld& world, const ClusterState& state, VmId id,
+                                      NodeId node);
+
 // In some runs, gives the nodes the labels `rack` and `host`, and reserves capacity for a rack.
 void draw_racks(SimOptions& sim, std::uint64_t seed);
 
