@@ -51,7 +51,26 @@ bool is_overtaken(const DrbdEnd& end, const DrbdEnd& peer) {
          peer.metadata().out_of_sync.none();
 }
 
+std::vector<std::string> mirrors_of_plan(const ClusterState& state, const PlanState& plan) {
+  std::vector<std::string> names;
+  for (const auto& [name, mirror] : state.mirrors) {
+    if (mirror.vm && plan.vms.contains(*mirror.vm)) names.push_back(name);
+  }
+  return names;
+}
+
 }  // namespace
+
+bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan) {
+  const std::vector<std::string> names = mirrors_of_plan(state, plan);
+  std::map<std::string, std::size_t> copies;
+  for (const std::string& name : names) {
+    for (const std::string& node : state.config.mirrors.at(name).nodes) {
+      if (++copies[node] == names.size()) return true;
+    }
+  }
+  return names.empty();
+}
 
 bool draws_mirrors(std::uint64_t seed) {
   return Prng(seed ^ 0x6d6972726f7273).chance(250);
@@ -65,17 +84,22 @@ void draw_mirrors(SimOptions& sim) {
     sim.network.device_votes = 1;
     sim.network.two_node = false;
   }
-  sim.adjust = [before = std::move(sim.adjust), prng, nodes = sim.nodes,
+  // The node that receives a plan needs a copy of all its mirrors, and a ring may have no such
+  // node.
+  const bool is_ring = Prng(sim.seed ^ 0x72696e67).chance(500);
+  sim.adjust = [before = std::move(sim.adjust), prng, is_ring, nodes = sim.nodes,
                 vms = std::min(sim.vms, 3U)](Declarations& all) {
     if (before) before(all);
     Prng own = prng;
     for (std::uint32_t number = 1; number <= vms; ++number) {
       const std::string vm = name_of(vm_id(number));
       allow_every_node(all, vm);
-      // The node that receives a plan needs a copy of all its mirrors.
-      const auto first =
-          all.recovery_plans.empty() ? static_cast<std::uint32_t>(own.below(nodes)) : 0;
-      const auto second = static_cast<std::uint32_t>(first + 1 + own.below(nodes - 1)) % nodes;
+      auto first = static_cast<std::uint32_t>(own.below(nodes));
+      auto second = static_cast<std::uint32_t>(first + 1 + own.below(nodes - 1)) % nodes;
+      if (is_ring && !all.recovery_plans.empty()) {
+        first = (2 * number - 2) % nodes;
+        second = (first + 1) % nodes;
+      }
       for (int disks = own.chance(200) ? 2 : 1; disks > 0; --disks) {
         const std::string name = "m" + std::to_string(all.mirrors.size() + 1);
         MirrorDeclaration& mirror =
@@ -308,8 +332,7 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
   ApplyConfiguration change{.base = state.config.version};
   ApplyConfiguration undo;
   const auto& nodes = state.config.mirrors.at(target.name).nodes;
-  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700) &&
-                     cluster_.env().site == nullptr;
+  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700);
   for (const auto& [name, declared] : state.config.mirrors) {
     if (moves ? declared.nodes != nodes : name != target.name) continue;
     MirrorDeclaration& mirror = change.upsert.mirrors[name] = declared;
@@ -339,10 +362,29 @@ void MirrorWorkload::quiet() {
   }
 }
 
+// After a failover, the home site can receive the plan again only on a node with all its mirrors.
+void MirrorWorkload::gather_copies(const SimNode& via, const PlanState& plan) {
+  const ClusterState& state = via.state();
+  if (plan.is_owner() || has_node_with_all_mirrors(state, plan)) return;
+  const std::vector<std::string> names = mirrors_of_plan(state, plan);
+  const NodeId common = state.mirrors.at(names.front()).primary;
+  ApplyConfiguration change{.base = state.config.version};
+  for (const std::string& name : names) {
+    const Mirror& mirror = state.mirrors.at(name);
+    if (mirror.copies.contains(common)) continue;
+    if (!is_redundant(state, mirror)) return;
+    MirrorDeclaration& moved = change.upsert.mirrors[name] = state.config.mirrors.at(name);
+    std::ranges::replace(moved.nodes, name_of(peer_of(mirror, mirror.primary)), name_of(common));
+    attended_.insert(name);
+  }
+  cluster_.send(via.id(), std::move(change));
+}
+
 void MirrorWorkload::unblock() {
   const SimNode* best = cluster_.authority();
   if (best == nullptr) return;
   const ClusterState& state = best->state();
+  for (const auto& [name, plan] : state.sites.plans) gather_copies(*best, plan);
   for (const auto& [name, mirror] : state.mirrors) {
     const SimDrbd& drbd = mirrors_.at(name).drbd;
     for (const auto& [id, copy] : mirror.copies) {

@@ -16,6 +16,8 @@ struct DrbdEnd;
 [[nodiscard]] bool draws_mirrors(std::uint64_t seed);
 // Puts some VMs on mirrors, and removes the rules that would bar them from their nodes.
 void draw_mirrors(SimOptions& sim);
+// Returns whether one node has a copy of every mirror of the plan's VMs, or they have no mirror.
+[[nodiscard]] bool has_node_with_all_mirrors(const ClusterState& state, const PlanState& plan);
 // Sends a `clusterctl mirror` command for the copy on `node`, and informs the checker.
 ClientId command_mirror(SimCluster& cluster, NodeId via, MirrorCommandKind kind,
                         const std::string& mirror, NodeId node = {});
@@ -35,6 +37,7 @@ class MirrorWorkload final : public Actor {
   void clean_up() override;
 
  private:
+  void gather_copies(const SimNode& via, const PlanState& plan);
   void check_verification();
   void end_periodic_verification();
   // A declared copy, chosen at random.

@@ -11,9 +11,11 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/mirror_workload.h"
 #include "tests/sim/site_replication.h"
 
 namespace clusterd::sim {
@@ -38,6 +40,11 @@ bool has_diverged_disks(const PlanState& plan) {
 // Returns whether the reply rejects the switchover of a plan that cannot leave its home site.
 bool is_rightly_rejected(const SimCluster& home, const PlanState& plan, const ControlReply& reply) {
   if (reply.code == ReplyCode::done || reply.notices.empty()) return false;
+  const SimNode* best = home.authority();
+  if (best != nullptr && !has_node_with_all_mirrors(best->state(), plan) &&
+      reply.notices.front().contains(notice::plan_mirrors_without_common_node)) {
+    return true;
+  }
   const Declarations all = home.declarations();
   const bool uses_resources = std::ranges::any_of(plan.vms, [&](const auto& member) {
     return all.vms.at(name_of(member.first)).policy.resources.has_value();
