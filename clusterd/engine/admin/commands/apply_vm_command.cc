@@ -7,6 +7,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
+#include "clusterd/engine/placement/scheduler/placement.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
@@ -63,13 +64,21 @@ void set_desired_state(VmState& vm, VmCommandKind kind, ClusterTime now) {
   if (desired(vm) != before) vm.eligible_since = now;
 }
 
-std::optional<Notice> check_restart(const ClusterState& state, const VmState& vm) {
+std::optional<Notice> check_restart(const ClusterState& state, const VmId& id, const VmState& vm) {
   if (desired(vm) != DesiredState::running) return notice::restart_vm_not_started(vm.name);
   const auto host = active_on(vm);
   if (host && synced_member(state, host->node) == nullptr) {
     return notice::restart_daemon_down(vm.name, node_name(state, host->node));
   }
-  return std::nullopt;
+  if (!host || !state.nodes.at(host->node).maintenance) return std::nullopt;
+  // The VM cannot start on a drained node again, so without another node it would only stop.
+  NoCandidate none;
+  for (const auto& [node, record] : state.nodes) {
+    auto excluded = check_constraints(state, id, node, state.time);
+    if (!excluded) return std::nullopt;
+    none.excluded.push_back(std::move(*excluded));
+  }
+  return describe(state, none);
 }
 
 std::optional<Notice> cancel_migration(ClusterState& state, VmId id, VmState& vm) {
@@ -161,7 +170,7 @@ std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body) {
   if (body.kind == VmCommandKind::migrate_cancel) return cancel_migration(state, body.vm, vm);
   if (body.kind == VmCommandKind::accept_storage) return accept_storage(state, body.vm, body.to);
   if (body.kind == VmCommandKind::restart) {
-    if (auto rejection = check_restart(state, vm)) return rejection;
+    if (auto rejection = check_restart(state, body.vm, vm)) return rejection;
     if (auto unsafe = disk_blocker(state, body.vm, vm)) return unsafe;  // it would only stop
   }
   if (auto rejection = check_command_task(state, body)) return rejection;
