@@ -8,6 +8,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/placement.h"
+#include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
@@ -72,6 +73,13 @@ std::optional<Notice> check_restart(const ClusterState& state, const VmId& id, c
   }
   if (!host || !state.nodes.at(host->node).maintenance) return std::nullopt;
   // The VM cannot start on a drained node again, so without another node it would only stop.
+  // The free room that check_constraints() sees may be reserved for another VM that is moving.
+  for (const auto& [other_id, other] : state.vms) {
+    const auto there = other.restart_requested ? active_on(other) : std::nullopt;
+    const bool moves =
+        moving_from(state, other) || (there && state.nodes.at(there->node).maintenance);
+    if (moves && other_id != id) return notice::operation_in_progress(other.name);
+  }
   NoCandidate none;
   for (const auto& [node, record] : state.nodes) {
     auto excluded = check_constraints(state, id, node, state.time);

@@ -14,6 +14,7 @@
 #include "clusterd/engine/placement/scheduler/placement_detail.h"
 #include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
@@ -95,6 +96,10 @@ std::vector<PlacementRequest> companions(const PlacementInput& input, const VmRe
     demand.cause = known->second.next_cause;
     if (auto companion = make_request(input, demand)) {
       companion->companion = true;
+      // A member that still runs must be able to follow, for example within its CPU pool.
+      if (active_on(known->second) && companion->rules.migration == MigrationPolicy::live) {
+        companion->demand.purpose = NodePurpose::required_migration;
+      }
       result.push_back(std::move(*companion));
     }
   }
@@ -341,6 +346,9 @@ class Plan {
       if (vm.operation || !should_run(vm) || !may_be_active_on(state_, vm, from)) continue;
       const auto rules = resolved(state_, vm);
       if (!rules || rules->migration == MigrationPolicy::never) continue;
+      // A paused guest, or one with the overlays of an instant restore, may not follow for long.
+      if (vm.holders.begin()->second.state != DomainState::running) continue;
+      if (overlay_blocker(state_, id)) continue;
       input_.assignments.leaves(id);
       reason = notice::evacuation_waits_for_group(vm.name);
     }

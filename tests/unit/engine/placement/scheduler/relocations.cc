@@ -211,6 +211,26 @@ TEST_CASE("relocations: a guest with the host's CPU migrates only within its CPU
   CHECK(goes_to(plan_relocations(state, state.time), web) == n2);
 }
 
+TEST_CASE("relocations: a stopped VM keeps room only where its affinity group can follow") {
+  ClusterBuilder builder;
+  builder.node("n1").node("n2", {.memory = gib(128)}).node("n3");
+  builder.vm("db", {.placement = {.affinity = {"web"}}}).vm("web", {.on = "n1"});
+  builder.declaration("db").policy.migration = MigrationPolicy::restart;
+  builder.declaration("web").domain.cpu.mode = CpuMode::host_passthrough;
+  builder.vm_state("db").last_host = builder.host("n1");
+  builder.vm_state("db").next_cause = Cause::maintenance;
+  ClusterState state = builder.build();
+  for (auto& [id, node] : state.nodes) {
+    node.facts.cpu_model = id == n2 ? "EPYC-Rome" : "EPYC-Milan";
+    node.facts.cpu_features = digest_of(node.facts.cpu_model);
+  }
+  state.nodes.at(n1).maintenance = true;
+  const VmPlan plan = plan_vms(state, state.time);
+  REQUIRE(plan.placements.size() == 1);
+  CHECK(direct_node(plan.placements.front().result) == n3);
+  CHECK(goes_to({plan.relocations}, builder.vm_id("web")) == n3);
+}
+
 TEST_CASE("relocations: what-if reports a VM that a drain cannot migrate") {
   ClusterBuilder builder = three_and_a_backup();
   builder.vm("web", {.on = "n1"}).vm("old", {.on = "n1"});
