@@ -45,6 +45,13 @@ class Lab:
             "keys": dict.fromkeys(self.guests, self.vault.policy(quiesce="never")),
             "hardware": {"vm1": {"disk_xml": device, "io_threads": 1}, "vm2": {"block": False}}})
         self.compared = self.compared_times()
+        # n2 holds a migration while this file exists. clusterd checks its own hook again after
+        # a change of the folder, and admits no VM meanwhile, so this one is installed early.
+        self.gate, hook = self.guests["vm1"].disk + ".gate", "/etc/libvirt/hooks/qemu.d/hold"
+        self.home.node("n2").run(["sh", "-c", f"cat > {hook}; chmod +x {hook}"],
+                                 stdin_text=f"""#!/bin/sh
+            cat > /dev/null; [ $2 = migrate ] || exit 0
+            touch {self.gate}.reached; while [ -e {self.gate} ]; do sleep 0.1; done\n""")
 
     def data(self, vm):
         """Returns the disk behind the part that the guest keeps writing by itself."""
@@ -83,7 +90,14 @@ def migrate(scenario, lab):
     scenario.step("vm1 migrates while it writes")
     in_guest(home, "vm1", f"(for i in $(seq 1 {DISK_MIB - 2}); do [ -e /run/end ] && break;"
              f" {WRITE.format('i')}; usleep 200000; done; touch /run/ended) > /dev/null 2>&1 &")
-    home.ctl("n1", "vm", "migrate", "vm1", "--to", "n2", timeout=DEADLINE)
+    # An emulated guest is paused for the copy, so the target holds the migration before that.
+    open(lab.gate, "w", encoding="utf-8").close()
+    command = home.node("n1").popen(["clusterctl", "vm", "migrate", "vm1", "--to", "n2"])
+    wait_until(lambda: os.path.exists(lab.gate + ".reached"), DEADLINE, "the migration has begun")
+    before = lab.data("vm1")
+    wait_until(lambda: lab.data("vm1") != before, DEADLINE, "the guest writes meanwhile")
+    os.unlink(lab.gate)
+    expect(command.wait(DEADLINE) == 0, "the migration succeeds")
     view.wait_agents(home, {"vm1": "n2"}, DEADLINE)
     in_guest(home, "vm1", "touch /run/end; until [ -e /run/ended ]; do usleep 50000; done")
     lab.verify("vm1", incremental=True, compared=False)
