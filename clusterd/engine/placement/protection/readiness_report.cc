@@ -47,6 +47,7 @@ ReadyNodes::ReadyNodes(const ClusterState& state, ClusterTime now) : state_(stat
     PlacementNode host(state, id, std::max(now, node.settle_until));
     if (!host.excluded) accepting_.push_back(std::move(host));
   }
+  possible_ = checks_of_any(accepting_);
 }
 
 std::vector<NodeId> ReadyNodes::candidates(const VmState& vm) const {
@@ -66,8 +67,9 @@ Readiness ReadyNodes::best(const VmState& vm) const {
   if (const VmDeclaration* declaration = vm_declaration(state_, vm)) {
     if (disk_blocker(state_, declaration->domain.uuid, vm)) return Readiness::failed;
     const PlacementVm checked(state_, vm);
-    restricted = restricted || checked.has_limited_storage() ||
-                 !unfit_nodes(checked, accepting_, NodePurpose::standby, Fit::fit).empty();
+    restricted =
+        restricted || checked.has_limited_storage() ||
+        !unfit_nodes(checked, accepting_, possible_, NodePurpose::standby, Fit::fit).empty();
   }
   return restricted ? best_of(state_, vm, candidates(vm)) : Readiness::ready;
 }

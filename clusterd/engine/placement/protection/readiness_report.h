@@ -31,6 +31,7 @@ class ReadyNodes {
 
   const ClusterState& state_;
   std::vector<PlacementNode> accepting_;
+  CheckSet possible_ = 0;  // the checks that can fail on one of `accepting_`
 };
 
 // Returns an alarm if the VM should run and the checks of all other nodes have failed.

@@ -188,6 +188,7 @@ void PackingModel::read_vms(const ClusterState& state, const std::vector<Placeme
   auto plan = planned.begin();
   vms_.reserve(state.vms.size());
   const auto undeclared = static_cast<Index>(kinds_.size() - 1);
+  const CheckSet possible = checks_of_any(hosts);
   NarrowedKinds narrowed;
   for (const auto& [id, vm] : state.vms) {
     ModelVm& one = vms_.emplace_back();
@@ -205,7 +206,7 @@ void PackingModel::read_vms(const ClusterState& state, const std::vector<Placeme
     vm_of[next] = static_cast<Index>(vms_.size() - 1);
     one.need = vm.definition.effective ? packing_size(resolved(state, vm)->size) : rule.need;
     one.priority = rule.priority;
-    FlatSet<NodeId> barred = unfit_nodes({state, vm}, hosts, purpose_of(use), Fit::avoid);
+    FlatSet<NodeId> barred = unfit_nodes({state, vm}, hosts, possible, purpose_of(use), Fit::avoid);
     if (use == ModelUse::proof) {
       for (const NodeId other : nodes_with_start_errors(state, vm, now)) barred.insert(other);
     }

@@ -423,9 +423,10 @@ class Plan {
   // A check may be wrong or outdated, and an attempt costs less than a VM that stays down.
   void place_doubtful() {
     input_.tolerated = Fit::last_resort;
+    const CheckSet possible = checks_of_any(input_.nodes);
     const auto has_findings = [&](const PlacementRequest& one) {
       const PlacementVm vm(state_, *one.state, &one.rules);
-      return !unfit_nodes(vm, input_.nodes, NodePurpose::start, Fit::avoid).empty();
+      return !unfit_nodes(vm, input_.nodes, possible, NodePurpose::start, Fit::avoid).empty();
     };
     for (std::size_t i = 0; i < groups_.size(); ++i) {
       if (choices_[i].node() || std::ranges::none_of(groups_[i].members, has_findings)) continue;

@@ -282,11 +282,18 @@ std::optional<Exclusion> hard_exclusion(const ClusterState& state, const VmState
       .reason;
 }
 
+CheckSet checks_of_any(std::span<const PlacementNode> nodes) {
+  CheckSet checks = 0;
+  for (const PlacementNode& node : nodes) checks |= node.checks;
+  return checks;
+}
+
 FlatSet<NodeId> unfit_nodes(const PlacementVm& vm, std::span<const PlacementNode> nodes,
-                            NodePurpose purpose, Fit tolerated) {
+                            CheckSet possible, NodePurpose purpose, Fit tolerated) {
   const CheckSet own =
-      table::rows_worse_than(tolerated, purpose) & vm.checks() & ~table::kByRuleKey;
+      table::rows_worse_than(tolerated, purpose) & vm.checks() & possible & ~table::kByRuleKey;
   FlatSet<NodeId> unfit;
+  if (own == 0) return unfit;
   for (const PlacementNode& node : nodes) {
     const CheckSet rows = own & node.checks;
     if (rows == 0 || !table::evaluate(rows, vm, node, purpose, Detail::omit).reason) continue;

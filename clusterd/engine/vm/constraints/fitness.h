@@ -112,11 +112,15 @@ struct Fitness {
 [[nodiscard]] std::optional<Exclusion> hard_exclusion(const ClusterState& state, const VmState& vm,
                                                       NodeId node, NodePurpose purpose);
 
+// Returns the checks that can fail on at least one of the nodes.
+[[nodiscard]] CheckSet checks_of_any(std::span<const PlacementNode> nodes);
+
 // Returns the nodes whose result is worse than `tolerated`, in the checks that VMs with equal
-// RuleKey do not share. For a VM without any problem, it only compares a word for each node.
+// RuleKey do not share. `possible` is checks_of_any(nodes), which a caller computes once for all
+// VMs: if neither the VM nor any node has a problem, no node is visited.
 [[nodiscard]] FlatSet<NodeId> unfit_nodes(const PlacementVm& vm,
-                                          std::span<const PlacementNode> nodes, NodePurpose purpose,
-                                          Fit tolerated);
+                                          std::span<const PlacementNode> nodes, CheckSet possible,
+                                          NodePurpose purpose, Fit tolerated);
 
 // Returns the first constraint that a guest on `node` would violate, or nullopt: a result of the
 // table that is worse than `tolerated`, then affinity, then capacity. `apply` calls this for every
