@@ -35,6 +35,14 @@ bool is_committed(const StepContext& context, const OpId& revision) {
   return context.may_execute() && !view_blocker(context.state()) && context.may_begin(revision);
 }
 
+// M1: with the permit, an unforced `drbdadm primary` would make a copy that is only consistent up
+// to date, although it may lack writes. A failed observation changes nothing.
+bool is_safe_with_permit(const Mirror& mirror, const LocalMirror& local) {
+  const MirrorFacts& facts = local.seen.facts;
+  if (facts.disk == MirrorDisk::unknown) return local.watch.permit;
+  return facts.primary || facts.disk == MirrorDisk::up_to_date || mirror.awaits_forced_promotion();
+}
+
 void run_first_due(StepContext& context, const std::string& name, LocalMirror& local,
                    const std::vector<MirrorAction>& actions) {
   for (const MirrorAction action : actions) {
@@ -154,7 +162,7 @@ void MirrorManager::reconcile(StepContext& context) {
 void MirrorManager::watch(StepContext& context, const std::string& name, const Mirror& mirror,
                           LocalMirror& local) {
   const NodeId self = context.self().node;
-  const bool permit = deserves_permit(mirror, self) &&
+  const bool permit = deserves_permit(mirror, self) && is_safe_with_permit(mirror, local) &&
                       (local.watch.permit || is_committed(context, mirror.revision));
   MirrorSetup setup = mirror_setup(context.state(), name, self);
   const bool unchanged = local.seen.revision == mirror.revision && local.watch.permit == permit &&
