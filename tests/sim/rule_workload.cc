@@ -210,13 +210,17 @@ std::optional<PlacementRules> RuleWorkload::initial_rules(const Declarations& in
   std::optional<PlacementRules> rules = vm.policy.placement;
   if (site == nullptr || !rules) return rules;
   // The rules of a standby VM were mapped from those of the home site.
-  const PlacementRules at_home =
-      *site->peer().cluster().declarations().vms.at(name).policy.placement;
+  const Declarations home = site->peer().cluster().declarations();
+  const PlacementRules& at_home = *home.vms.at(name).policy.placement;
+  const bool is_relaxed = std::ranges::any_of(home.recovery_plans, [&](const auto& plan) {
+    return plan.second.vms.contains(name) && plan.second.placement.rules == StandbyRules::relax;
+  });
   remove_selectors(*rules);
   rules->avoid.clear();
   rules->anti_affinity_by.clear();
-  std::erase_if(rules->anti_affinity,
-                [&](const std::string& other) { return !at_home.anti_affinity.contains(other); });
+  std::erase_if(rules->anti_affinity, [&](const std::string& other) {
+    return is_relaxed || !at_home.anti_affinity.contains(other);
+  });
   return rules;
 }
 

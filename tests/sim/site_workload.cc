@@ -52,6 +52,16 @@ bool is_rightly_rejected(const SimCluster& home, const PlanState& plan, const Co
   return uses_resources && reply.notices.front().contains(notice::plan_vm_uses_resources);
 }
 
+// Returns the VMs that an operator has stopped or unmanaged to their declared state.
+void manage_commanded_vms(SimCluster& cluster) {
+  const SimNode* best = cluster.authority();
+  if (best == nullptr) return;
+  for (const auto& [id, vm] : best->state().vms) {
+    if (vm.tombstone || !vm.commanded) continue;
+    cluster.send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
+  }
+}
+
 }  // namespace
 
 void draw_plans(SimOptions& sim, std::uint64_t seed) {
@@ -294,9 +304,9 @@ void SiteWorkload::send(SimSite& site, Prng& prng, SiteCommand request) {
 }
 
 // Adds --newest if a failover is rejected for lack of a shared instant.
-void SiteWorkload::order(SimSite& site, const SimNode& via, SiteCommand request) {
+ClientId SiteWorkload::order(SimSite& site, const SimNode& via, SiteCommand request) {
   const ClientId client = site.command(via.id(), request);
-  if (request.kind != SiteOpKind::failover || request.newest) return;
+  if (request.kind != SiteOpKind::failover || request.newest) return client;
   home_.env().queue.after(seconds(2), [&site, &via, client, request]() mutable {
     const ControlReply* reply = site.cluster().reply_to(client);
     if (reply == nullptr || reply->notices.empty() ||
@@ -307,6 +317,7 @@ void SiteWorkload::order(SimSite& site, const SimNode& via, SiteCommand request)
     request.newest = true;
     site.command(via.id(), request);
   });
+  return client;
 }
 
 void SiteWorkload::confirm_down(SimSite& site, Prng& prng) {
@@ -525,7 +536,29 @@ std::optional<SiteOpKind> SiteWorkload::remedy(const SimSite& site, const std::s
   return std::nullopt;
 }
 
+// Some plans cannot be switched over. If the only data of one of their VMs is at the recovery site,
+// the operator turns the home site off and takes the plan over there.
+void SiteWorkload::replace_rejected_switchover() {
+  const auto last = std::exchange(remedial_switchover_, std::nullopt);
+  if (!last) return;
+  const auto& [name, client] = *last;
+  const PlanState* plan = plan_at(sites_.home(), name);
+  const ControlReply* reply = home_.reply_to(client);
+  if (plan == nullptr || reply == nullptr || !is_rightly_rejected(home_, *plan, *reply)) return;
+  const std::uint32_t nodes = home_.options().nodes;
+  for (std::uint32_t number = 1; number <= nodes; ++number) home_.pull_cord(number);
+  sites_.recovery().command(NodeId(1), {.plan = name,
+                                        .kind = SiteOpKind::resume,
+                                        .confirm_down = sites_.home().name(),
+                                        .use_old_disks = true,
+                                        .wait = false});
+  home_.run_for(2 * kSiteSilence);
+  for (std::uint32_t number = 1; number <= nodes; ++number) home_.power_back(number);
+  last_remedy_ = home_.now();
+}
+
 void SiteWorkload::unblock() {
+  replace_rejected_switchover();
   settled_rounds_ = sites_.unsettled().empty() ? settled_rounds_ + 1 : 0;
   sites_.repair_pairing();
   set_min_point_age(Duration(0));
@@ -540,13 +573,14 @@ void SiteWorkload::unblock() {
       if (plan.home && plan.generation.value > 0) declare_members(*best, name);
       const std::optional<SiteOpKind> kind = remedy(*site, name);
       if (!kind) continue;
-      order(*site, *best,
-            {.plan = name,
-             .kind = *kind,
-             .overwrite = true,
-             .use_old_disks = kind == SiteOpKind::resume,
-             .wait = false,
-             .force = true});
+      const ClientId client = order(*site, *best,
+                                    {.plan = name,
+                                     .kind = *kind,
+                                     .overwrite = true,
+                                     .use_old_disks = kind == SiteOpKind::resume,
+                                     .wait = false,
+                                     .force = true});
+      if (plan.home && kind == SiteOpKind::switchover) remedial_switchover_.emplace(name, client);
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
     for (const auto& [id, vm] : best->state().vms) {
@@ -560,9 +594,8 @@ void SiteWorkload::unblock() {
         site->write(best->id(), id);
         site->cluster().send(best->id(), RestoreRequest{vm.name});
       }
-      if (!vm.commanded) continue;
-      site->cluster().send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
     }
+    manage_commanded_vms(site->cluster());
   }
 }
 
@@ -605,6 +638,8 @@ void SiteWorkload::check(Prng& /*prng*/) {
   set_min_point_age(Duration(0));
   for (const std::string& plan : plans_) {
     for (int turn = 0; turn < 2; ++turn) {
+      // Admission control may have denied this while the recovery site owned the plan.
+      manage_commanded_vms(sites_.home().peer().cluster());
       home_.run_for(minutes(1));
       for (SimSite* site : sites_.both()) check_standby(*site);
       if (!home_.violated() && plan_at(sites_.home(), plan) != nullptr) switch_over(plan);

@@ -6,6 +6,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tests/sim/actor.h"
@@ -42,12 +43,13 @@ class SiteWorkload final : public Actor {
   void later(SimTime delay, std::function<void()> action);
   void cut_power(SimSite& site, Prng& prng);
   void send(SimSite& site, Prng& prng, SiteCommand request);
-  void order(SimSite& site, const SimNode& via, SiteCommand request);
+  ClientId order(SimSite& site, const SimNode& via, SiteCommand request);
   void interrupt(SimSite& site, Prng& prng);
   void confirm_down(SimSite& site, Prng& prng);
   void declare_members(const SimNode& via, const std::string& name);
   [[nodiscard]] std::optional<SiteOpKind> remedy(const SimSite& site,
                                                  const std::string& name) const;
+  void replace_rejected_switchover();
   void reuse_disk(const std::string& name);
   void release_holds(SimCluster& cluster, const SimNode& via);
   void switch_over(const std::string& plan);
@@ -79,6 +81,8 @@ class SiteWorkload final : public Actor {
   int settled_rounds_ = 0;  // the consecutive calls of unblock() that have found both sites settled
   SimTime faults_end_{0};
   SimTime last_remedy_{0};  // or the end of the faults
+  // The plan and the client of the last switchover that unblock() has requested at the home site.
+  std::optional<std::pair<std::string, ClientId>> remedial_switchover_;
 };
 
 }  // namespace clusterd::sim
