@@ -242,17 +242,16 @@ bool RuleWorkload::wind_up() {
   if (change.upsert.vms.empty() && change.upsert.nodes.empty()) return true;
   // A VM that fits nowhere needs no reserve, so admission control can reject even this change. The
   // operator then follows the advice of the rejection.
-  const auto& history = authority->state().history;
-  const auto is_denial = [](const auto& event) {
-    return event.second.notice.contains(notice::admission_denied) ||
-           event.second.notice.contains(notice::admission_domain_denied);
-  };
-  if (history.size() >= kDenialsUntilAdvice &&
-      std::all_of(history.rbegin(), history.rbegin() + kDenialsUntilAdvice, is_denial)) {
+  if (denials_ >= kDenialsUntilAdvice) {
     (change.upsert.cluster = config.cluster)->admission = Admission::warn;
   }
-  cluster_.send(authority->id(), std::move(change));
+  const ClientId client = cluster_.send(authority->id(), std::move(change));
   cluster_.run_for(std::chrono::seconds(5));
+  const auto is_denial = [](const Notice& one) {
+    return one.contains(notice::admission_denied) || one.contains(notice::admission_domain_denied);
+  };
+  const ControlReply* reply = cluster_.reply_to(client);
+  if (reply != nullptr && std::ranges::any_of(reply->notices, is_denial)) ++denials_;
   return false;
 }
 

@@ -47,6 +47,7 @@ class RuleWorkload final : public Actor {
   SimCluster& cluster_;
   Prng prng_;
   bool quiet_ = false;
+  int denials_ = 0;  // how often admission control has rejected the change of wind_up()
 };
 
 // Requires all repairs to end (L4), and then checks the violations that remain.
