@@ -362,6 +362,8 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
       content.newest().disks, [&](const auto& disk) { return !disks_.contains(disk.first); });
   const bool is_within_share = has_removed_disk || (!is_too_long && log_->delta_space() <= share);
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
+  // Points expire before their deltas are applied, but only the end of that frees their space.
+  if (!is_within_share && applying_) return DataReply{DataCode::busy};
   // A smaller delta helps only if the file system is the limit. A first copy is kept.
   if (is_within_share && content.newest().time &&
       discard_backoff_.is_due(content.newest().name, log_->upload_space(),
