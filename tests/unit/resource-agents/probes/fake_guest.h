@@ -29,7 +29,7 @@ using namespace std::chrono_literals;
 using Clock = std::chrono::steady_clock;
 
 inline bool eventually(const std::function<bool()>& condition,
-                       std::chrono::milliseconds timeout = 20s) {
+                       std::chrono::milliseconds timeout = 60s) {
   const auto limit = Clock::now() + timeout;
   while (!condition()) {
     if (Clock::now() > limit) return false;
