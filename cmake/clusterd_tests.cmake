@@ -250,7 +250,10 @@ endfunction()
 # of inputs that CTest tries.
 function(clusterd_fuzz_tests)
   add_library(fuzz_support STATIC tests/fuzz/support/entry.cc)
-  get_property(layers GLOBAL PROPERTY clusterd_layers)
+  # The preset `fuzz` compiles only these layers and those that they depend on.
+  set(layers adapters_console adapters_control adapters_http adapters_store agent_drbd agent_libvirt
+    agent_probes codec config domain fencing_agent fencing_storage runtime site_delta web)
+  list(TRANSFORM layers PREPEND clusterd_)
   target_link_libraries(fuzz_support PUBLIC clusterd_options clusterd_sanitized ${layers}
     PkgConfig::pugixml PNG::PNG yaml-cpp nlohmann_json::nlohmann_json)
   add_custom_target(fuzz_targets)
