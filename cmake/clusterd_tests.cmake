@@ -7,13 +7,17 @@ function(clusterd_test_entries kind)
   file(GLOB_RECURSE files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tests/${kind}/*.cc)
   list(FILTER files INCLUDE REGEX "/tests/${CLUSTERD_UNIT_TESTS}")
   target_sources(unit_tests PRIVATE ${files})
+  set(seconds 300)
+  if(CLUSTERD_SANITIZE)
+    set(seconds 1200) # the longest tests take several minutes with a sanitizer
+  endif()
   foreach(file ${files})
     get_filename_component(stem ${file} NAME_WLE)
     file(RELATIVE_PATH name ${CMAKE_SOURCE_DIR}/tests/${kind} ${file})
     string(REGEX REPLACE "(_test)?\\.cc$" "" name ${name})
     string(REPLACE "/" "." name ${name})
     add_test(NAME ${kind}.${name} COMMAND ${ARGN} "[#${stem}]")
-    set_tests_properties(${kind}.${name} PROPERTIES LABELS ${kind} TIMEOUT 300
+    set_tests_properties(${kind}.${name} PROPERTIES LABELS ${kind} TIMEOUT ${seconds}
       ENVIRONMENT TSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/tsan.supp)
     set_property(TEST ${kind}.${name} APPEND PROPERTY
       ENVIRONMENT LSAN_OPTIONS=suppressions=${CMAKE_SOURCE_DIR}/tests/lsan.supp)
