@@ -90,8 +90,10 @@ bool DirectoryWatcher::add_watches(std::unique_lock<std::mutex>& lock) {
   bool complete = true;
   for (const std::string& path : missing) {
     lock.unlock();  // a hung mount must not block the callers of watch() and unwatch()
-    const int watch = ::inotify_add_watch(inotify_.get(), path.c_str(), kEvents | IN_ONLYDIR);
+    // In the other order, a directory that is created in between would be reported as changed
+    // before its watch begins.
     const bool readable = ::access(path.c_str(), R_OK) == 0;
+    const int watch = ::inotify_add_watch(inotify_.get(), path.c_str(), kEvents | IN_ONLYDIR);
     lock.lock();
     const auto directory = directories_.find(path);
     if (directory == directories_.end()) {
@@ -100,7 +102,7 @@ bool DirectoryWatcher::add_watches(std::unique_lock<std::mutex>& lock) {
     }
     directory->second.watch = watch;
     // If the kernel's limits prevent a watch, the handler polls the directory in this way.
-    if (readable) directory->second.any_changed = true;
+    if (watch >= 0 || readable) directory->second.any_changed = true;
     complete = complete && watch >= 0;
   }
   return complete;
