@@ -24,7 +24,8 @@ Result<std::shared_ptr<Connection>> Connection::open(const CorosyncCallbacks& ca
   Connection& self = *made;
   Status step = self.open_cmap(callbacks, context);
   if (step) step = self.open_quorum(callbacks, context);
-  if (step) step = self.open_votes();
+  if (step) step = open_votes(self.votes_);
+  if (step) step = open_votes(self.liveness_);
   if (step) step = self.open_cpg(callbacks, context);
   // Join last, so that the quorum data is already on its way when the first view needs it.
   if (step) step = self.join(group);
@@ -35,6 +36,7 @@ Result<std::shared_ptr<Connection>> Connection::open(const CorosyncCallbacks& ca
 Connection::~Connection() {
   if (cpg_ != 0) cpg_finalize(cpg_);
   if (votes_ != 0) votequorum_finalize(votes_);
+  if (liveness_ != 0) votequorum_finalize(liveness_);
   if (quorum_ != 0) quorum_finalize(quorum_);
   if (cmap_ != 0) cmap_finalize(cmap_);
   if (stats_ != 0) cmap_finalize(stats_);
@@ -90,12 +92,12 @@ Status Connection::open_quorum(const CorosyncCallbacks& callbacks, void* context
 
 // Tracking is not used, because votequorum notifies only when quorum changes, as libquorum does.
 // Other changes of the quorum device's vote must be polled.
-Status Connection::open_votes() {
+Status Connection::open_votes(votequorum_handle_t& handle) {
   votequorum_callbacks_t none{};
   const cs_error_t rc =
-      connect_if_trusted("votequorum", [&] { return votequorum_initialize(&votes_, &none); });
+      connect_if_trusted("votequorum", [&] { return votequorum_initialize(&handle, &none); });
   if (rc == CS_OK) return ok_status();
-  votes_ = 0;
+  handle = 0;
   return corosync_error("libvotequorum: cannot connect", rc);
 }
 
@@ -202,6 +204,12 @@ Status Connection::join(const std::string& group) {
 
 void Connection::leave() {
   cpg_leave(cpg_, &group_);
+}
+
+void Connection::await_response() const {
+  // An error is a response too. The dispatch calls report a connection that has ended.
+  votequorum_info unused{};
+  static_cast<void>(votequorum_getinfo(liveness_, self_.value, &unused));
 }
 
 Result<VoteFacts> Connection::read_votes() const {

@@ -49,6 +49,9 @@ class Connection {
   Connection& operator=(const Connection&) = delete;
 
   [[nodiscard]] Result<VoteFacts> read_votes() const;
+  // Sends a query that Corosync answers even during a ring change, and returns when it has answered
+  // or the connection has ended. It may run at the same time as the other calls.
+  void await_response() const;
   // Returns those of the nodes whose knet links are all down. Returns none if the transport has no
   // link statistics.
   [[nodiscard]] FlatSet<NodeId> read_unreachable(const FlatSet<NodeId>& nodes) const;
@@ -70,7 +73,7 @@ class Connection {
   Connection() = default;
   [[nodiscard]] Status open_cpg(const CorosyncCallbacks& callbacks, void* context);
   [[nodiscard]] Status open_quorum(const CorosyncCallbacks& callbacks, void* context);
-  [[nodiscard]] Status open_votes();
+  [[nodiscard]] static Status open_votes(votequorum_handle_t& handle);
   [[nodiscard]] Status open_cmap(const CorosyncCallbacks& callbacks, void* context);
   [[nodiscard]] Status join(const std::string& group);
   // Returns a number from the statistics map, or nullopt if the key is missing.
@@ -80,6 +83,7 @@ class Connection {
   cpg_handle_t cpg_ = 0;
   quorum_handle_t quorum_ = 0;
   votequorum_handle_t votes_ = 0;
+  votequorum_handle_t liveness_ = 0;  // for await_response(), because a handle serves one thread
   cmap_handle_t cmap_ = 0;
   cmap_handle_t stats_ = 0;  // 0 if this Corosync has no statistics map
   int cpg_fd_ = -1;

@@ -22,9 +22,6 @@ constexpr Duration kLongestSendPause{200};
 constexpr Duration kVotesAfterFailure{100};
 constexpr Duration kVotesWithDevice{1'000};
 constexpr Duration kVotesWithoutDevice{10'000};
-// A slower reading of the votes is a stall of Corosync. With a quorum device, this reveals every
-// stall above 2 s. Corosync needs 2.2 token timeouts to form a ring without this node.
-constexpr Duration kStalledReading{1'000};
 // Bytes of messages that may wait for the quorum status of their ring. Corosync delivers nothing
 // during a ring change, so this is reached only if one of its services hangs.
 constexpr std::size_t kMaxHeld = 64 * 1024 * 1024;
@@ -127,6 +124,7 @@ CorosyncGroup::CorosyncGroup(Loop& loop, GroupListener& listener, const Options&
       pause_(options.first_pause),
       worker_(loop),
       links_(loop, listener, options.link_interval, options.on_statistics),
+      stalls_(loop),
       qdevice_(loop) {
   open();
 }
@@ -134,6 +132,7 @@ CorosyncGroup::CorosyncGroup(Loop& loop, GroupListener& listener, const Options&
 CorosyncGroup::~CorosyncGroup() {
   unwatch();
   links_.stop();
+  stalls_.stop();
   for (const auto timer : {reopen_timer_, agreement_timer_, send_timer_, votes_timer_}) {
     loop_.cancel_timer(timer);
   }
@@ -169,11 +168,13 @@ void CorosyncGroup::opened(Result<std::shared_ptr<Connection>> result) {
   if (!watched) return lose(watched.error().message);
   watch_agreement();
   links_.start(connection_);
+  stalls_.start(connection_);
 }
 
 void CorosyncGroup::lose(const std::string& reason) {
   problem_ = reason;
   links_.stop();
+  stalls_.stop();
   if (connection_) {
     unwatch();
     worker_.submit([old = std::exchange(connection_, nullptr)]() mutable -> Worker::Completion {
@@ -266,14 +267,13 @@ void CorosyncGroup::read_votes() {
   reading_votes_ = true;
   votes_stale_ = false;
   worker_.submit([this, connection = connection_]() -> Worker::Completion {
-    const auto began = std::chrono::steady_clock::now();
     auto result = connection->read_votes();
-    const bool stalled = std::chrono::steady_clock::now() - began > kStalledReading;
     // The result is discarded if the connection has been replaced. The reference is weak so that
     // the connection's destructor, which blocks, never runs on the main loop.
-    return [this, weak = std::weak_ptr<Connection>(connection), result, stalled] {
+    return [this, weak = std::weak_ptr<Connection>(connection), result] {
       if (!connection_ || connection_ != weak.lock()) return;
-      if (stalled) listener_.on_stalled();
+      // Every view waits for such a reading, so a stall is reported before the next view.
+      if (stalls_.take_stall()) listener_.on_stalled();
       votes_read(result);
     };
   });

@@ -13,6 +13,7 @@
 #include "clusterd/adapters/corosync/connection.h"
 #include "clusterd/adapters/corosync/link_monitor.h"
 #include "clusterd/adapters/corosync/qdevice_monitor.h"
+#include "clusterd/adapters/corosync/stall_detector.h"
 #include "clusterd/adapters/corosync/view_pairing.h"
 #include "clusterd/os/worker.h"
 #include "clusterd/ports/loop.h"
@@ -101,6 +102,7 @@ class CorosyncGroup final : public Group {
   // These have threads, and are last so that they are destroyed first.
   Worker worker_;
   LinkMonitor links_;
+  StallDetector stalls_;
   QdeviceMonitor qdevice_;
 };
 

@@ -2,7 +2,7 @@
 //
 // Corosync's own notifications for these statistics arrive up to 1.5 s late (exec/stats.c), too
 // late to precede the ring change. The monitor has its own worker, because the group's worker
-// blocks in votequorum while a ring is forming, which is when the link status matters. Main loop
+// blocks in cmap while a ring is forming, which is when the link status matters. Main loop
 // only.
 #pragma once
 

@@ -63,15 +63,25 @@ def _nodelist_entry(node):
 """
 
 
+LATE_VOTE = """        heuristics {
+            mode: sync
+            exec_delay: /bin/sleep 2
+        }
+"""
+
+
 def _quorum_device(topology):
     # qnetd votes only when it has the state of every member, and it detects a silent node after 1.2
     # x timeout. The default timeout of 10 s would delay quorum by 12 s. lms requires the default
     # for `votes`, which is the number of nodes minus one.
     votes, algorithm = ("", "lms") if topology.last_host else ("        votes: 1\n", "ffsplit")
+    # The last survivor must not mistake a late vote for a stall of its own Corosync (R10).
+    # Heuristics delay the vote in every ring change.
+    heuristics = LATE_VOTE if topology.last_host else ""
     return f"""    device {{
         model: net
         timeout: {2 * topology.token_ms}
-{votes}        net {{
+{votes}{heuristics}        net {{
             tls: off
             host: {QNETD_ADDRESS}
             algorithm: {algorithm}

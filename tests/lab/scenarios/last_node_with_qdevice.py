@@ -4,6 +4,8 @@
 The quorum device is configured as in etc/corosync/four-nodes-and-qdevice.conf. When the first node
 dies, the next coordinator cannot reach the quorum device and is the only node without quorum. At
 the end the quorum device stops too: the last node keeps quorum, and `doctor` reports the device.
+Every ring change waits two seconds for the device's vote, which must not cost the last node its
+trust in the cluster state.
 """
 
 import json
