@@ -73,8 +73,8 @@ CLUSTERD_NOTICE(corosync_detection_time, (total, token, consensus),
 CLUSTERD_NOTICE(corosync_token_too_short, (times),
                 "{times}, so a busy node may be removed by mistake. Use a token of at least 1 s");
 CLUSTERD_NOTICE(corosync_token_too_long, (times),
-                "{times}, so its VMs are down for at least that long. Reduce token or "
-                "token_coefficient");
+                "{times}, so its VMs are down for at least that long. Set `token: 1500` and "
+                "`token_coefficient: 125` in corosync.conf");
 
 // Disk locks. `vms` is a locks_vm_list.
 CLUSTERD_NOTICE(locks_vm_list, (names, more), "{names}{more:? and % more}");

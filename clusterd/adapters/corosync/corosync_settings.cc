@@ -10,6 +10,7 @@
 #include "clusterd/adapters/corosync/cmap_nodelist.h"
 #include "clusterd/adapters/corosync/trusted_connect.h"
 #include "clusterd/base/text.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/notices/host.h"
 #include "clusterd/notices/render.h"
 
@@ -121,7 +122,9 @@ SettingFinding evaluate_timeouts(const CorosyncSettings& settings) {
   const Duration removal = settings.token + settings.consensus;
   const Notice times = notice::corosync_detection_time(removal, settings.token, settings.consensus);
   if (settings.token < Duration(1000)) return {weak, notice::corosync_token_too_short(times)};
-  if (removal > Duration(30000)) return {weak, notice::corosync_token_too_long(times)};
+  // No node could arm a watchdog with the default lease.
+  if (shortest_lease(removal) > WatchdogSettings{}.lease)
+    return {weak, notice::corosync_token_too_long(times)};
   return {good, times};
 }
 

@@ -16,6 +16,13 @@ namespace {
 // "ID NAME", ensures that the two are only ever used together.
 constexpr std::string_view kRetiredNodeId = "# Reserved nodeid of a removed node: ";
 
+// Corosync removes a node after 2.2 token timeouts. That must be twice the engine's
+// kSuspensionThreshold, also after the cluster has shrunk to two nodes (decision 0122).
+constexpr std::uint64_t kTokenMs = 1500;
+constexpr std::uint64_t kTwoNodeTokenMs = 3000;  // Corosync's default
+// The value of Proxmox VE 9.2. Corosync's own 650 ms would take 45 s to remove one of 32 nodes.
+constexpr std::uint64_t kTokenCoefficientMs = 125;
+
 std::uint32_t parse_corosync_id(std::string_view text) {
   std::uint32_t id = 0;
   return std::from_chars(text.data(), text.data() + text.size(), id).ec == std::errc{} ? id : 0;
@@ -60,11 +67,12 @@ CorosyncConf CorosyncConf::create(const std::string& cluster,
   std::string list;
   for (std::size_t i = 0; i < nodes.size(); ++i) list += corosync_node_section(nodes[i], i + 1);
   // Corosync adds token_coefficient only from the third node on.
-  const std::uint64_t token = token_ms.value_or(nodes.size() > 2 ? 1000 : 3000);
+  const std::uint64_t token = token_ms.value_or(nodes.size() > 2 ? kTokenMs : kTwoNodeTokenMs);
   std::string device;
   if (!qnetd.empty()) {
     // With this timeout, the device detects a failed node before Corosync has removed it.
-    const std::uint64_t effective = token + 650 * (std::max<std::size_t>(nodes.size(), 2) - 2);
+    const std::uint64_t effective =
+        token + kTokenCoefficientMs * (std::max<std::size_t>(nodes.size(), 2) - 2);
     device = fmt::format(
         "    device {{\n        model: net\n        votes: 1\n        timeout: {}\n"
         "        net {{\n            host: {}\n            algorithm: ffsplit\n"
@@ -75,11 +83,11 @@ CorosyncConf CorosyncConf::create(const std::string& cluster,
       "# Written by `clusterctl cluster setup`. Keep this file identical on all nodes.\n"
       "totem {{\n    version: 2\n    cluster_name: {}\n    transport: knet\n"
       "    crypto_cipher: aes256\n    crypto_hash: sha256\n"
-      "    token: {}\n    token_coefficient: 650\n}}\n"
+      "    token: {}\n    token_coefficient: {}\n}}\n"
       "nodelist {{\n{}}}\n"
       "quorum {{\n    provider: corosync_votequorum\n{}}}\n"
       "logging {{\n    to_syslog: yes\n    timestamp: hires\n}}\n",
-      cluster, token, list, device);
+      cluster, token, kTokenCoefficientMs, list, device);
   return CorosyncConf(text).with_matching_quorum();
 }
 

@@ -57,5 +57,5 @@ def completions(cluster, *line):
 
 
 if __name__ == "__main__":
-    # This token is the default of `cluster setup`, so the command runs as the tutorial prints it.
+    # With this value, `cluster setup` gets no --token, and runs as the tutorial prints it.
     run(body, node_count=3, token_ms=1000, tier="containers", programs=HOST_PROGRAMS)

@@ -1,5 +1,7 @@
+#include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/ctl/setup/corosync_conf.h"
 #include "clusterd/ctl/setup/setup_plan.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "tests/support/catch.h"
 
 namespace corosync_conf_edits_test {
@@ -45,6 +47,23 @@ TEST_CASE("corosync.conf: a quorum device takes the place of two_node") {
   const auto again = two.with_node(kThird).without_node("n1");
   CHECK(again.has_qdevice());
   CHECK(again.value("quorum.two_node").empty());
+}
+
+TEST_CASE("corosync.conf: the default timeouts suit every supported size") {
+  using clusterd::Duration;
+  std::vector<CorosyncNode> nodes{kFirst};
+  while (nodes.size() < 32) {
+    nodes.push_back({"n" + std::to_string(nodes.size() + 1), {"192.0.2.2"}});
+    const auto conf = CorosyncConf::create("prod", nodes, {}, "192.0.2.9");
+    const auto time = [&](const char* key) { return Duration(std::stol(conf.value(key))); };
+    const Duration token =
+        time("totem.token") + time("totem.token_coefficient") * (std::ssize(nodes) - 2);
+    const Duration removal = token * 22 / 10;
+    CAPTURE(nodes.size());
+    CHECK((removal >= Duration(3300) && removal <= Duration(12000)));
+    CHECK(clusterd::shortest_lease(removal) <= clusterd::WatchdogSettings{}.lease);
+    CHECK(clusterd::corosync::qdevice_detection_time(time("quorum.device.timeout")) < removal);
+  }
 }
 
 TEST_CASE("corosync.conf: the id of a removed node is used again only for the same name") {

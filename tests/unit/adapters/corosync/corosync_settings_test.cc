@@ -154,8 +154,11 @@ TEST_CASE("corosync settings: weak quorum, link and timeout settings are reporte
   SECTION("a token that is too short, and one that is too long") {
     settings.token = Duration(500);
     CHECK(is_only(weak(), notice::corosync_token_too_short));
-    settings.token = Duration(20500);
-    settings.consensus = Duration(24600);
+    settings.token = Duration(5250);  // 32 nodes with the defaults of `cluster setup`
+    settings.consensus = Duration(6300);
+    CHECK(weak().empty());
+    settings.token = Duration(12100);  // 16 nodes with Corosync's own defaults
+    settings.consensus = Duration(14520);
     CHECK(is_only(weak(), notice::corosync_token_too_long));
   }
 }
