@@ -150,9 +150,23 @@ def check_filter(scenario):
         expect(0 < count <= FILTER_LIMIT, f"{count} connections were accepted")
         n2.run(["virsh", "hostname"])
     wait_until(lambda: accepted(n1.enter()), 10.0, "closed connections no longer count")
+    check_untracked(cluster)
     n2.run(["nft", "flush", "table", "inet", "clusterd_libvirt"])
     expect(port_checks(cluster) == [("problem", "doctor_libvirt_port_exposed")],
            "a lost filter is a problem")
+
+
+def check_untracked(cluster):
+    """The filter exempts Corosync from connection tracking, unless a firewall relies on that."""
+    n2 = cluster.node("n2")
+    for state in ("untracked", "established"):
+        n2.run(["nft", "-f", "-"], stdin_text=(
+            "table inet host { chain input { type filter hook input priority 0;"
+            f" udp dport 5405 ct state {state} counter; }}; }}\n"))
+        admit(cluster, cluster.nodes)
+        wait_until(lambda: "packets 0 " not in n2.run(["nft", "list table inet host"]).stdout, 10.0,
+                   f"Corosync's packets are {state}")
+        n2.run(["nft", "delete table inet host"])
 
 
 def check_full_libvirt(scenario):
