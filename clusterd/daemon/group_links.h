@@ -68,6 +68,7 @@ class CorosyncLink final : private GroupListener {
     wake_();
   }
   void on_silent(const FlatSet<NodeId>& nodes) override {
+    ring_.on_silent(nodes);
     driver_.on_silent(nodes);
     wake_();
   }
@@ -77,6 +78,7 @@ class CorosyncLink final : private GroupListener {
     wake_();
   }
   void on_lost(const std::string& reason) override {
+    ring_.on_silent({});
     driver_.on_lost(reason);
     wake_();
   }

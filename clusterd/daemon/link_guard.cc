@@ -25,9 +25,21 @@ std::set<LinkPath> links_to_block(const corosync::KnetLinks& links,
                                   const corosync::LinkRemedy& remedy, NodeId self) {
   std::set<LinkPath> blocked;
   for (const auto& [path, endpoint] : links.endpoints) {
-    if (path.node != self && (remedy.leave || remedy.replaced.contains(path))) blocked.insert(path);
+    if (path.node == self) continue;
+    if (remedy.leave || remedy.replaced.contains(path) || remedy.excluded.contains(path.node)) {
+      blocked.insert(path);
+    }
   }
   return blocked;
+}
+
+// Anything else for which the node would be fenced counts as one VM.
+std::uint32_t count_held_vms(const ClusterState& state, const NodeBoot& host) {
+  std::size_t vms = state.nodes.at(host.node).facts.undeclared.size();
+  for (const auto& vm : state.vms.on(host.node)) {
+    if (vm.second.holders.contains(host)) ++vms;
+  }
+  return static_cast<std::uint32_t>(std::max<std::size_t>(vms, holds_vms(state, host) ? 1 : 0));
 }
 
 Notice link_problem(const corosync::PathQuality& quality) {
@@ -55,9 +67,14 @@ LinkGuard::LinkGuard(Loop& loop, const Controller& controller, const RingMonitor
 void LinkGuard::run_round() {
   const Duration length = round_length(applied_.links ? applied_.links->endpoints.size() : 0);
   timer_ = loop_.add_timer(length, [this] { run_round(); });
-  const FlatSet<NodeId> group = ring_.group();
-  sockets_.receive(table_);
-  for (const auto& probe : table_.next_round(ring_facts(group), length)) sockets_.send(probe);
+  // More than the probes of all nodes, which are foreign too while the key is being replaced.
+  constexpr Duration::rep kFloodPerSecond = 1000;
+  constexpr Duration kFloodAlarm{30000};
+  for (const auto& [link, foreign] : sockets_.receive(table_)) {
+    if (foreign < kFloodPerSecond * length.count() / 1000) continue;
+    flooded_until_[link] = watchdog::boottime() + kFloodAlarm;
+  }
+  for (const auto& probe : table_.next_round(ring_facts(), length)) sockets_.send(probe);
 
   const corosync::LinkRemedy& remedy = table_.remedy();
   const bool is_calm = remedy == corosync::LinkRemedy{} && !table_.knows_of_faults() &&
@@ -70,31 +87,36 @@ void LinkGuard::run_round() {
     if (has_fault_) event.faults["corosync"] = "no link to most other nodes is sound";
     hooks_.post(std::move(event));
   }
-  update_alarms(group);
+  update_alarms();
 }
 
-// A node without VMs loses nothing by leaving. Any other node tolerates an ordinary change of the
-// membership, unless the leases of the watchdogs would not last that long (R20).
-corosync::RingFacts LinkGuard::ring_facts(const FlatSet<NodeId>& group) const {
-  constexpr Duration kToleranceWithWatchdogs{2000};
+// A node with VMs tolerates an ordinary change of the membership, unless the leases of the
+// watchdogs would not last that long (R20). Any other node still tolerates a brief disturbance,
+// because the cluster loses a vote and a part of its reserve with it.
+corosync::RingFacts LinkGuard::ring_facts() const {
+  constexpr Duration kShortTolerance{2000};
   const ClusterState& state = controller_.state();
   const NodeIdentity& self = controller_.self();
   corosync::RingFacts facts;
   facts.corosync_runs = applied_.corosync_runs;
-  if (!applied_.links || !table_.knows_of_faults()) return facts;
-  facts.connected = applied_.links->connected;
-  facts.group = group;
   const auto node = state.nodes.find(self.node);
-  if (node == state.nodes.end()) return facts;
+  if (!applied_.links || node == state.nodes.end()) return facts;
   const HostFacts& host = node->second.facts;
+  facts.connected = applied_.links->connected;
+  facts.unreachable = ring_.silent();
+  facts.members = ring_.ring();
   facts.votes = applied_.links->votes;
   facts.device_votes = host.votes.device_votes;
   facts.quorum = host.votes.quorum;
   facts.late = ring_.is_late(watchdog::boottime());
   facts.may_leave = state.config.cluster.conditions.leave_ring && state.is_armed();
-  if (holds_vms(state, {self.node, self.boot}) || !host.undeclared.empty()) {
-    facts.tolerance = has_armed_watchdog(state) ? kToleranceWithWatchdogs
-                                                : std::max(ring_change_, RingMonitor::kInterval);
+  facts.removal = removal_;
+  facts.tolerance = kShortTolerance;
+  // A large node has thousands of VMs, so they are counted only when it can matter.
+  if (!table_.knows_of_faults() && facts.unreachable.empty() && !facts.late) return facts;
+  facts.vms = count_held_vms(state, {self.node, self.boot});
+  if (facts.vms != 0 && !has_armed_watchdog(state)) {
+    facts.tolerance = std::max(ring_change_, RingMonitor::kInterval);
   }
   return facts;
 }
@@ -146,7 +168,7 @@ void LinkGuard::on_applied(Applied applied) {
   table_.set_paths(mtus);
 }
 
-void LinkGuard::update_alarms(const FlatSet<NodeId>& group) {
+void LinkGuard::update_alarms() {
   // Longer than the pause after which a change of the nodelist is read.
   constexpr Duration kUnmeasuredLimit{45000};
   std::map<std::string, Notice> alarms;
@@ -157,10 +179,23 @@ void LinkGuard::update_alarms(const FlatSet<NodeId>& group) {
     alarms.emplace("left", notice::alarm_left_ring());
   }
   const Instant now = watchdog::boottime();
+  for (const auto& [link, until] : flooded_until_) {
+    if (now >= until) continue;
+    alarms.emplace(fmt::format("flood {}", link),
+                   notice::alarm_probe_port_flooded(std::uint32_t{port_}, std::to_string(link)));
+  }
+  for (const auto& [first, second] : table_.splits()) {
+    const auto& names = applied_.links->names;
+    if (!names.contains(first) || !names.contains(second)) continue;  // removed from the nodelist
+    alarms.emplace(fmt::format("split {} {}", first.value, second.value),
+                   notice::alarm_link_severed(names.at(first), names.at(second)));
+  }
+  const FlatSet<NodeId> group = ring_.group();
   erase_if(unmeasured_since_, [&](const auto& node) { return !group.contains(node.first); });
   if (applied_.links && !applied_.links->endpoints.empty()) {
     for (const NodeId node : group) unmeasured_since_.try_emplace(node, now);
     unmeasured_since_.erase(controller_.self().node);
+    for (const NodeId node : ring_.silent()) unmeasured_since_.erase(node);
   }
   for (const auto& [path, quality] : table_.measured()) {
     unmeasured_since_.erase(path.node);
@@ -190,6 +225,7 @@ void LinkGuard::add_alarms(std::vector<Notice>& alarms) const {
 
 void LinkGuard::complete(RingSnapshot& ring) {
   ring_change_ = Duration(static_cast<Duration::rep>(ring.ring_change * 1000));
+  removal_ = Duration(static_cast<Duration::rep>((ring.token + ring.consensus) * 1000));
   for (const auto& [path, quality] : table_.measured()) {
     for (RingSnapshot::Link& link : ring.links) {
       if (link.link != path.link || link.node != applied_.links->names.at(path.node)) continue;

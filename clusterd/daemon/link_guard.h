@@ -50,10 +50,10 @@ class LinkGuard {
   static Applied apply(Applied applied, const corosync::LinkRemedy& remedy, NodeId self,
                        bool may_restore_mtu);
   void run_round();
-  [[nodiscard]] corosync::RingFacts ring_facts(const FlatSet<NodeId>& group) const;
+  [[nodiscard]] corosync::RingFacts ring_facts() const;
   void start_applying();
   void on_applied(Applied applied);
-  void update_alarms(const FlatSet<NodeId>& group);
+  void update_alarms();
 
   Loop& loop_;
   const Controller& controller_;
@@ -66,6 +66,8 @@ class LinkGuard {
   Applied applied_;
   std::optional<Instant> applied_at_;  // nullopt while the worker is busy
   Duration ring_change_{0};
+  Duration removal_{0};
+  std::map<std::uint8_t, Instant> flooded_until_;  // by link
   FlatMap<NodeId, Instant> unmeasured_since_;
   std::map<std::string, Notice> alarms_;  // by a key that omits the measured values
   bool has_fault_ = false;                // as last posted

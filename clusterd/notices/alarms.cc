@@ -40,6 +40,9 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl doctor"},
     {"alarm_link_down", warning, "LinkDown", "Run on this node", "corosync-cfgtool -s"},
     {"alarm_link_degraded", warning, "LinkDown", "Run on both nodes", "ip -statistics link"},
+    {"alarm_link_severed", warning, "LinkDown", "Run on both nodes", "corosync-cfgtool -s"},
+    {"alarm_probe_port_flooded", warning, "LinkDown", "Run on this node",
+     "ss --udp --all --processes"},
     {"alarm_link_unmeasured", warning, "LinkDown", "Run on both nodes", "nft list ruleset"},
     {"alarm_link_control_failed", warning, "LinkDown", "Run on this node",
      "journalctl -u clusterd -n 100"},
@@ -282,7 +285,7 @@ constexpr AlarmType kAlarms[] = {
 // The arguments that become labels if they are text. They must not change while an alarm lasts,
 // because that restarts the delay of its alert.
 constexpr std::string_view kLabels[] = {
-    "cause", "device",     "kind",     "label", "limit",   "link",    "mirror", "node",
+    "cause", "device",     "kind",     "label", "limit",   "link",    "mirror", "node", "peer",
     "plan",  "repository", "resource", "site",  "storage", "subject", "value",  "vm"};
 
 }  // namespace alarm_rows

@@ -10,6 +10,12 @@ CLUSTERD_NOTICE(alarm_link_degraded, (link, node, problem),
 CLUSTERD_NOTICE(link_loses_packets, (percent), "loses {percent}% of its packets");
 CLUSTERD_NOTICE(link_drops_small_packets, (size), "drops even packets of {size} bytes");
 CLUSTERD_NOTICE(link_drops_large_packets, (size), "drops packets of more than {size} bytes");
+CLUSTERD_NOTICE(alarm_link_severed, (node, peer),
+                "{node} and {peer} cannot reach each other on any Corosync link, so only one of "
+                "them can stay in the cluster. Check the switches and firewalls between them");
+CLUSTERD_NOTICE(alarm_probe_port_flooded, (port, link),
+                "UDP port {port} of Corosync link {link} is being flooded with foreign packets. "
+                "Find the sender, and stop it");
 CLUSTERD_NOTICE(alarm_left_ring, (),
                 "This node has left the cluster, because its faulty links disturbed the other "
                 "nodes. It rejoins when a link has been repaired");

@@ -65,6 +65,7 @@ bool RingMonitor::on_message(NodeId sender, std::string_view bytes, Instant now)
 }
 
 void RingMonitor::on_view(const ViewChanged& view) {
+  ring_ = view.ring;
   missed_.clear();
   for (const GroupMember& member : view.members) {
     if (member.node != self_) missed_[member.node] = 0;

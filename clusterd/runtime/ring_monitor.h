@@ -36,6 +36,8 @@ class RingMonitor {
   [[nodiscard]] bool on_message(NodeId sender, std::string_view bytes, Instant now);
   // Expects probes from the members of `view` from now on.
   void on_view(const ViewChanged& view);
+  // Takes the nodes to which knet has no link.
+  void on_silent(const FlatSet<NodeId>& nodes) { silent_ = nodes; }
 
   // Returns whether this node lacks recent proof that the ring delivers.
   [[nodiscard]] bool is_stalled(Instant now) const { return now - proven_at_ >= kTimeout; }
@@ -45,6 +47,9 @@ class RingMonitor {
   }
   // Returns the other nodes of the latest view.
   [[nodiscard]] FlatSet<NodeId> group() const;
+  // Returns all nodes of the latest view's ring, including those without a daemon.
+  [[nodiscard]] const FlatSet<NodeId>& ring() const { return ring_; }
+  [[nodiscard]] const FlatSet<NodeId>& silent() const { return silent_; }
   // Returns the members that do not confirm delivery. It is empty while the ring is stalled.
   [[nodiscard]] FlatSet<NodeId> unconfirmed(Instant now) const;
   // Adds the findings to `local`. A stalled ring makes the replica count as outdated.
@@ -54,6 +59,8 @@ class RingMonitor {
   NodeId self_;
   Instant proven_at_;            // when the newest probe that has come back was sent
   FlatMap<NodeId, int> missed_;  // for each other member
+  FlatSet<NodeId> ring_;
+  FlatSet<NodeId> silent_;
 };
 
 // Returns whether a stalled ring would reset hosts (R20).

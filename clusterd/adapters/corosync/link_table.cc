@@ -6,9 +6,6 @@
 namespace clusterd::corosync {
 namespace {
 
-using Reports = std::map<NodeId, Reachability>;
-
-constexpr Duration kRejoinDelay{5000};
 constexpr Duration kTieDelay{20000};
 constexpr int kCalmDivisor = 4;  // a ring that is disturbed for over a fifth of the time counts
 
@@ -40,17 +37,6 @@ bool are_all_connected(const Reports& nodes) {
   });
 }
 
-// The nodes must be a majority by themselves, because a quorum device may decide otherwise.
-bool has_quorum(const Reports& nodes, const RingFacts& ring) {
-  std::uint64_t all = 0;
-  std::uint64_t present = 0;
-  for (const auto& [node, votes] : ring.votes) {
-    all += votes;
-    if (nodes.contains(node)) present += votes;
-  }
-  return 2 * present > all && present + ring.device_votes >= ring.quorum;
-}
-
 }  // namespace
 
 void LinkTable::set_paths(const std::map<LinkPath, std::uint32_t>& mtus) {
@@ -66,8 +52,9 @@ std::vector<LinkProbe> LinkTable::next_round(const RingFacts& ring, Duration ela
   std::erase_if(reports_, [&](const auto& report) { return !responding.contains(report.first); });
   choose_links(ring);
   decide_to_leave(ring, elapsed);
-  Reachability own = own_reachability();
-  own.votes = ring.corosync_runs && !remedy_.leave;
+  const Reachability own = resolve_splits(ring, elapsed);
+  remedy_.leave = has_left_ || split_.is_isolated();
+  remedy_.excluded = split_.blocked();
   std::vector<LinkProbe> probes;
   for (auto& [id, path] : paths_) {
     for (LinkProbe& probe : path.meter.next_round(path.mtu)) {
@@ -87,8 +74,10 @@ void LinkTable::receive(const LinkProbe& probe) {
   if (path->second.meter.receive(probe)) reports_[probe.from] = probe.reachability;
 }
 
-void LinkTable::excuse_gaps() {
-  for (auto& [id, path] : paths_) path.meter.excuse_gap();
+void LinkTable::excuse_drops(std::uint8_t link) {
+  for (auto& [id, path] : paths_) {
+    if (id.link == link) path.meter.excuse_drops();
+  }
 }
 
 std::map<LinkPath, PathQuality> LinkTable::measured() const {
@@ -114,6 +103,36 @@ Reachability LinkTable::own_reachability() const {
   for (const auto& [node, grade] : best_grades()) {
     (grade == PathGrade::unusable ? own.unusable : own.usable).insert(node);
   }
+  return own;
+}
+
+Reachability LinkTable::resolve_splits(const RingFacts& ring, Duration elapsed) {
+  Reachability own = own_reachability();
+  own.unsteady = own.usable;
+  for (const auto& [id, path] : paths_) {
+    if (path.meter.is_steady()) own.unsteady.erase(id.node);
+    if (ring.unreachable.contains(id.node)) own.severed.insert(id.node);
+  }
+  // Silent probes alone prove nothing: a firewall may drop them, or the other daemon may be down.
+  for (const auto& [id, path] : paths_) {
+    if (!path.meter.is_silent()) own.severed.erase(id.node);
+  }
+  std::uint64_t silent_rounds = UINT32_MAX;
+  for (const auto& [id, path] : paths_) {
+    if (!own.severed.contains(id.node)) continue;
+    silent_rounds = std::min(silent_rounds, path.meter.unconfirmed_rounds());
+  }
+  own.vms = ring.vms;
+  const auto take_decisions = [&] {
+    own.isolated = split_.is_isolated();
+    own.votes = ring.corosync_runs && !has_left_ && !own.isolated;
+  };
+  take_decisions();
+  Reports nodes = reports_;
+  nodes[self_] = own;
+  split_.update(nodes, ring, elapsed, elapsed * static_cast<Duration::rep>(silent_rounds));
+  take_decisions();
+  own.excluded = split_.excluded();
   return own;
 }
 
@@ -159,7 +178,7 @@ std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& rin
   std::erase_if(nodes, [](const auto& node) { return !node.second.votes; });
   nodes[self_] = own_reachability();
   while (const auto worst = worst_node(nodes)) nodes.erase(*worst);
-  if (nodes.contains(self_) || !are_all_connected(nodes) || !has_quorum(nodes, ring)) {
+  if (nodes.contains(self_) || !are_all_connected(nodes) || !ring.has_quorum(nodes)) {
     return std::nullopt;
   }
   FlatSet<NodeId> others;
@@ -169,13 +188,13 @@ std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& rin
 
 void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
   const auto others = ring.may_leave ? ring_without_self(ring) : std::nullopt;
-  if (remedy_.leave) {
+  if (has_left_) {
     unneeded_ = others ? Duration(0) : unneeded_ + elapsed;
-    remedy_.leave = unneeded_ < kRejoinDelay;
+    has_left_ = unneeded_ < kRejoinDelay;
     return;
   }
   at_fault_ = others ? at_fault_ + elapsed : Duration(0);
-  const bool is_disturbed = others && (ring.late || !std::ranges::includes(ring.group, *others));
+  const bool is_disturbed = others && (ring.late || !std::ranges::includes(ring.members, *others));
   if (!is_disturbed) {
     disturbed_ = std::max(disturbed_ - elapsed / kCalmDivisor, Duration(0));
     return;
@@ -191,7 +210,7 @@ void LinkTable::decide_to_leave(const RingFacts& ring, Duration elapsed) {
   // have not been found yet.
   if (own_reachability().unusable.size() < 2 && at_fault_ < kTieDelay) return;
   if (disturbed_ <= ring.tolerance || !is_failing) return;
-  remedy_.leave = true;
+  has_left_ = true;
   disturbed_ = unneeded_ = Duration(0);
 }
 

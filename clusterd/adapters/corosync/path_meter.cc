@@ -9,6 +9,8 @@ namespace {
 
 // With 30 % loss, this many probes in a row are lost once in two million rounds.
 constexpr std::uint64_t kSilentRounds = 12;
+// A probe is normally confirmed within two rounds.
+constexpr std::uint64_t kOverdueRounds = 3;
 // A link is lossy with this many gaps in kLossWindow probes. Gaps count, and not packets, so that
 // one outage is no loss but a flapping link is. 30 % loss is found after about 20 rounds.
 constexpr std::ptrdiff_t kLossyGaps = 4;
@@ -32,12 +34,13 @@ bool PathQuality::is_failing() const {
 
 std::vector<LinkProbe> PathMeter::next_round(std::uint32_t mtu) {
   mtu_ = mtu;
+  if (unconfirmed_rounds() >= kOverdueRounds) delayed_in_ = round_;
   LinkProbe probe{.from = {}, .to = {}, .session = session_, .round = ++round_};
   probe.echo_session = their_session_;
   probe.echo_round = their_round_;
   probe.quality = own_;
   erase_if(sizes_, [&](const auto& size) { return size.second + kSizeWindow <= their_round_; });
-  for (const auto& [size, round] : sizes_) probe.echo_size = size;
+  if (round_ >= excused_until_) probe.echo_size = sizes_.empty() ? 0 : sizes_.rbegin()->first;
   std::vector<LinkProbe> probes;
   const auto add = [&](std::uint32_t size) { probes.emplace_back(probe).size = size; };
   add(0);
@@ -74,6 +77,11 @@ bool PathMeter::receive(const LinkProbe& probe) {
   return true;
 }
 
+// A dropped probe is missed for as long as it would have been among the recent sizes.
+void PathMeter::excuse_drops() {
+  excused_until_ = round_ + kSizeWindow + kRoundsPerLargeProbe;
+}
+
 void PathMeter::count_gap(std::uint64_t lost) {
   gaps_.push_front(static_cast<std::uint8_t>(std::min(lost, kSilentRounds)));
   if (gaps_.size() > kRecoveryRounds) gaps_.pop_back();
@@ -87,13 +95,14 @@ void PathMeter::count_gap(std::uint64_t lost) {
   own_.losing = gaps_in(kSilentRounds) != 0;
 }
 
-void PathMeter::take_echo(std::uint32_t size) {
-  if (size >= mtu_) {
+void PathMeter::take_echo(std::optional<std::uint32_t> size) {
+  if (!size) return small_echoes_.clear();
+  if (*size >= mtu_) {
     small_echoes_.clear();
     if (++full_echoes_ >= kRecoveryRounds) own_.size_limit.reset();
     return;
   }
-  small_echoes_.push_back(size);
+  small_echoes_.push_back(*size);
   if (small_echoes_.size() > kSizeWindow) small_echoes_.pop_front();
   if (small_echoes_.size() < kSizeWindow) return;
   own_.size_limit = std::ranges::max(small_echoes_);
@@ -102,6 +111,15 @@ void PathMeter::take_echo(std::uint32_t size) {
 
 bool PathMeter::responds() const {
   return responded_in_ && round_ - *responded_in_ < kSilentRounds;
+}
+
+bool PathMeter::is_silent() const {
+  return unconfirmed_rounds() > kOverdueRounds;
+}
+
+bool PathMeter::is_steady() const {
+  return round_ - delayed_in_ >= kSilentRounds && unconfirmed_rounds() < kOverdueRounds &&
+         !quality().losing;
 }
 
 PathQuality PathMeter::quality() const {

@@ -37,13 +37,23 @@ struct PathQuality {
   CLUSTERD_FIELDS(s.loss, s.lossy, s.losing, s.size_limit);
 };
 
-// What a node has measured to the others. A node that does not respond is in neither set.
-struct Reachability {
-  FlatSet<NodeId> usable;    // by at least one link
-  FlatSet<NodeId> unusable;  // by all links on which it responds
-  bool votes = false;        // the node's Corosync is running, and may use its links
+// Maps each node that must stay out of the ring to a remaining node that it cannot reach.
+using Exclusions = FlatMap<NodeId, NodeId>;
 
-  CLUSTERD_FIELDS(s.usable, s.unusable, s.votes);
+// What a node has measured to the others. A node that does not respond is neither usable nor
+// unusable.
+struct Reachability {
+  FlatSet<NodeId> usable;      // by at least one link
+  FlatSet<NodeId> unusable;    // by all links on which it responds
+  bool votes = false;          // the node's Corosync is running, and may use its links
+  FlatSet<NodeId> unsteady{};  // usable, but no link is steady; see PathMeter::is_steady()
+  FlatSet<NodeId> severed{};   // neither the probes nor knet pass on any link
+  Exclusions excluded{};
+  std::uint32_t vms = 0;  // see RingFacts
+  bool isolated = false;  // the node has left the ring because it is excluded
+
+  CLUSTERD_FIELDS(s.usable, s.unusable, s.votes, s.unsteady, s.severed, s.excluded, s.vms,
+                  s.isolated);
 };
 
 struct LinkProbe {
@@ -56,8 +66,8 @@ struct LinkProbe {
   // The newest probe that the sender has received, and the largest of the recent ones.
   std::uint64_t echo_session = 0;
   std::uint64_t echo_round = 0;
-  std::uint32_t echo_size = 0;
-  PathQuality quality{};  // as far as the sender has measured it
+  std::optional<std::uint32_t> echo_size{};  // unknown while the sender's host drops probes
+  PathQuality quality{};                     // as far as the sender has measured it
   Reachability reachability{};
 
   CLUSTERD_FIELDS(s.from, s.to, s.link, s.session, s.round, s.size, s.echo_session, s.echo_round,
@@ -75,24 +85,33 @@ class PathMeter {
   // Takes an authenticated probe of the other node. Returns true if it is the newest one, and
   // echoes a recent probe of this daemon. Anything else may be a replay.
   bool receive(const LinkProbe& probe);
-  // Call this if this host itself has dropped packets. The next gap then does not count as loss.
-  void excuse_gap() { excused_until_ = round_ + 2; }
+  // Call this if this host itself has dropped probes. For some rounds, a missing probe then counts
+  // neither as loss nor as a limit of the size.
+  void excuse_drops();
 
   // Returns whether probes have recently passed in both directions.
   [[nodiscard]] bool responds() const;
+  // Returns the rounds since the newest probe that the other node has confirmed.
+  [[nodiscard]] std::uint64_t unconfirmed_rounds() const { return round_ - echoed_round_; }
+  // Returns whether the link has stopped passing probes in at least one direction. This is an early
+  // sign, which a busy daemon also causes.
+  [[nodiscard]] bool is_silent() const;
+  // Returns whether no recent probe was lost or late, in either direction.
+  [[nodiscard]] bool is_steady() const;
   // Returns the worse of both directions. While the link does not respond, the last result remains.
   [[nodiscard]] PathQuality quality() const;
 
  private:
   void count_gap(std::uint64_t lost);
-  void take_echo(std::uint32_t size);
+  void take_echo(std::optional<std::uint32_t> size);
 
   std::uint64_t session_;
   std::uint64_t round_ = 0;
   std::uint32_t mtu_ = 0;
   std::optional<std::uint64_t> responded_in_;  // the round
   std::uint64_t excused_until_ = 0;
-  PathQuality own_;  // the loss of incoming packets, and the size of outgoing ones
+  std::uint64_t delayed_in_ = 0;  // the latest round in which a confirmation was overdue
+  PathQuality own_;               // the loss of incoming packets, and the size of outgoing ones
   PathQuality theirs_;
 
   // What has arrived.

@@ -2,11 +2,13 @@
 
 #include <fmt/core.h>
 #include <gnutls/crypto.h>
+#include <linux/filter.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 
 #include <algorithm>
 #include <array>
+#include <span>
 #include <utility>
 
 #include "clusterd/base/assert.h"
@@ -17,6 +19,7 @@ namespace clusterd::corosync {
 namespace {
 
 constexpr std::size_t kTagSize = 32;
+constexpr std::size_t kMarkSize = 8;
 
 std::string tag_of(std::string_view text, std::string_view key) {
   std::string tag(kTagSize, '\0');
@@ -24,6 +27,34 @@ std::string tag_of(std::string_view text, std::string_view key) {
                                       text.size(), tag.data());
   CLUSTERD_ASSERT(status == 0);
   return tag;
+}
+
+// Only a program that can capture the probes learns the mark. It does not replace the tag.
+std::string mark_of(std::string_view key) {
+  return tag_of(key, "clusterd probe mark").substr(0, kMarkSize);
+}
+
+bool attach_program(const Descriptor& socket, int option, std::span<sock_filter> code) {
+  const sock_fprog program{static_cast<std::uint16_t>(code.size()), code.data()};
+  return ::setsockopt(socket.get(), SOL_SOCKET, option, &program, sizeof program) == 0;
+}
+
+// Steers datagrams with the mark to the second socket of the port, and all others to the first. A
+// filter on a single socket would not do, because it counts its discards as overflows.
+bool steer_by_mark(const Descriptor& socket, std::string_view mark) {
+  const auto word = [&](std::size_t at) {
+    std::uint32_t value = 0;
+    for (const char byte : mark.substr(at, 4)) value = value << 8 | static_cast<std::uint8_t>(byte);
+    return value;
+  };
+  // A load beyond the end of the datagram returns 0; see socket(7), SO_ATTACH_REUSEPORT_CBPF.
+  std::array<sock_filter, 6> code{{{BPF_LD | BPF_W | BPF_ABS, 0, 0, 0},
+                                   {BPF_JMP | BPF_JEQ | BPF_K, 0, 3, word(0)},
+                                   {BPF_LD | BPF_W | BPF_ABS, 0, 0, 4},
+                                   {BPF_JMP | BPF_JEQ | BPF_K, 0, 1, word(4)},
+                                   {BPF_RET | BPF_K, 0, 0, 1},
+                                   {BPF_RET | BPF_K, 0, 0, 0}}};
+  return attach_program(socket, SO_ATTACH_REUSEPORT_CBPF, code);
 }
 
 // The default path MTU discovery stays on. A router that reports a lower MTU then causes
@@ -34,8 +65,8 @@ Result<Descriptor> open_probe_socket(const std::string& address, std::uint16_t p
   const auto set = [&](int level, int option, int value) {
     return ::setsockopt(socket.get(), level, option, &value, sizeof value) == 0;
   };
-  // The address may be missing while its interface is down.
-  if (!socket || !set(IPPROTO_IP, IP_FREEBIND, 1) ||
+  // The address may be missing while its interface is down. Only the same user can share the port.
+  if (!socket || !set(IPPROTO_IP, IP_FREEBIND, 1) || !set(SOL_SOCKET, SO_REUSEPORT, 1) ||
       ::bind(socket.get(), reinterpret_cast<const sockaddr*>(&local), sizeof local) != 0) {
     return system_error(fmt::format("cannot use UDP port {} of {}", port, address), errno);
   }
@@ -57,11 +88,14 @@ std::uint32_t dropped_datagrams(const Descriptor& socket) {
 
 std::string seal_probe(const LinkProbe& probe, std::string_view key) {
   const std::string body = to_bytes(probe);
-  return tag_of(body, key) + to_bytes(body);
+  return mark_of(key) + tag_of(body, key) + to_bytes(body);
 }
 
 std::optional<LinkProbe> open_probe(std::string_view datagram, std::string_view key) {
-  if (datagram.size() < kTagSize) return std::nullopt;
+  if (datagram.size() < kMarkSize + kTagSize || !datagram.starts_with(mark_of(key))) {
+    return std::nullopt;
+  }
+  datagram.remove_prefix(kMarkSize);
   std::string body;
   Reader sealed(datagram.substr(kTagSize));
   sealed.read(body);
@@ -75,7 +109,8 @@ std::optional<LinkProbe> open_probe(std::string_view datagram, std::string_view 
 }
 
 Status ProbeSockets::configure(const KnetLinks& links) {
-  key_ = tag_of(links.key, "clusterd link probe");
+  const std::string key = tag_of(links.key, "clusterd link probe");
+  if (std::exchange(key_, key) != key) sockets_.clear();  // they have the old mark
   peers_.clear();
   std::erase_if(sockets_, [&](const auto& socket) {
     const auto own = links.endpoints.find({self_, socket.first});
@@ -86,12 +121,24 @@ Status ProbeSockets::configure(const KnetLinks& links) {
     if (path.node != self_) {
       peers_[path] = socket_address(endpoint.address, port_);
     } else if (!sockets_.contains(path.link)) {
-      auto socket = open_probe_socket(endpoint.address, port_);
-      if (!socket) status = socket.error();
-      if (socket) sockets_[path.link] = {endpoint.address, std::move(socket).value()};
+      if (Status opened = open(path.link, endpoint.address); !opened) status = opened;
     }
   }
   return status;
+}
+
+Status ProbeSockets::open(std::uint8_t link, const std::string& address) {
+  auto sink = open_probe_socket(address, port_);
+  if (!sink) return sink.error();
+  auto socket = open_probe_socket(address, port_);
+  if (!socket) return socket.error();
+  std::array<sock_filter, 1> discard{{{BPF_RET | BPF_K, 0, 0, 0}}};
+  if (!attach_program(sink.value(), SO_ATTACH_FILTER, discard) ||
+      !steer_by_mark(socket.value(), mark_of(key_))) {
+    return system_error(fmt::format("cannot filter UDP port {} of {}", port_, address), errno);
+  }
+  sockets_[link] = {address, std::move(sink).value(), std::move(socket).value()};
+  return ok_status();
 }
 
 void ProbeSockets::send(const LinkProbe& probe) const {
@@ -105,20 +152,28 @@ void ProbeSockets::send(const LinkProbe& probe) const {
            reinterpret_cast<const sockaddr*>(&peer->second), sizeof peer->second);
 }
 
-void ProbeSockets::receive(LinkTable& table) {
+std::map<std::uint8_t, std::uint32_t> ProbeSockets::receive(LinkTable& table) {
   constexpr int kMaxBatch = 2048;   // a flood must not stall the main loop
   std::array<char, 2048> buffer{};  // only padding is cut off
+  const auto new_drops = [](const Descriptor& socket, std::uint32_t& before) {
+    const std::uint32_t drops = dropped_datagrams(socket);
+    return drops - std::exchange(before, drops);
+  };
+  std::map<std::uint8_t, std::uint32_t> foreign;
   for (auto& [link, socket] : sockets_) {
-    // Otherwise, anyone who can flood the port could make the link appear lossy.
-    const std::uint32_t drops = dropped_datagrams(socket.descriptor);
-    if (std::exchange(socket.drops, drops) != drops) table.excuse_gaps();
+    // Otherwise, a flood of captured probes could make the link appear bad.
+    const std::uint32_t drops = new_drops(socket.descriptor, socket.drops);
+    if (drops != 0) table.excuse_drops(link);
+    foreign[link] = drops + new_drops(socket.sink, socket.discards);
     for (int count = 0; count < kMaxBatch; ++count) {
       const ssize_t size = ::recv(socket.descriptor.get(), buffer.data(), buffer.size(), 0);
       if (size < 0) break;
       const auto probe = open_probe({buffer.data(), static_cast<std::size_t>(size)}, key_);
       if (probe && probe->link == link) table.receive(*probe);
+      if (!probe) ++foreign[link];
     }
   }
+  return foreign;
 }
 
 }  // namespace clusterd::corosync

@@ -1,5 +1,7 @@
-// ProbeSockets sends and receives link probes, with one UDP socket for each Corosync link. A probe
-// is authenticated with HMAC-SHA256 and a key that is derived from Corosync's. No call blocks.
+// ProbeSockets sends and receives link probes on one UDP port of each Corosync link. A probe is
+// authenticated with HMAC-SHA256 and a key that is derived from Corosync's. It also begins with a
+// secret mark, and the kernel discards datagrams without that mark before they can displace a probe
+// (decision 0122). No call blocks.
 #pragma once
 
 #include <cstdint>
@@ -27,15 +29,20 @@ class ProbeSockets {
   [[nodiscard]] Status configure(const KnetLinks& links);
   // A probe that cannot be sent is lost, which the other node measures.
   void send(const LinkProbe& probe) const;
-  // Passes the waiting probes to `table`.
-  void receive(LinkTable& table);
+  // Passes the waiting probes to `table`. Returns, for each link, how many other datagrams have
+  // arrived since the last call, including any for which the kernel had no room.
+  std::map<std::uint8_t, std::uint32_t> receive(LinkTable& table);
 
  private:
   struct Socket {
     std::string address;
-    Descriptor descriptor;
-    std::uint32_t drops = 0;  // datagrams for which the kernel had no room
+    Descriptor sink;             // shares the port, and discards the datagrams without the mark
+    Descriptor descriptor;       // receives the others
+    std::uint32_t discards = 0;  // of `sink`
+    std::uint32_t drops = 0;     // of `descriptor`, for lack of room
   };
+
+  [[nodiscard]] Status open(std::uint8_t link, const std::string& address);
 
   NodeId self_;
   std::uint16_t port_;

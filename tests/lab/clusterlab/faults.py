@@ -28,6 +28,7 @@ FAULTS = {
 # Mainly faults that leave a node half working, and the power cuts that make them matter.
 PARTIAL_FAULTS = {
     "loss": 4, "delay": 3, "size_limit": 4, "one_way": 1, "one_way_link": 2, "flap": 3, "uplink": 3,
+    "split": 2, "probe_flood": 1.5, "probe_filter": 1,
     **{f"{verb}:{service}": 0.7 for verb in ("stop", "hang") for service in SERVICES},
     "power_cut": 3,
 }
@@ -184,6 +185,17 @@ class Injector:
         with self._lock:
             self._repairs.callback(network.set_uplink, topology, node.name, True)
             network.set_uplink(topology, node.name, False)
+
+    def _probe_flood(self, target):
+        """Like a filter of the probes, this fault justifies no fence."""
+        _require(target.node.powered, f"{target.node.name} is off")
+        with self._lock:
+            self._repairs.enter_context(network.flooded_probes(target.node))
+
+    def _probe_filter(self, target):
+        with self._lock:
+            self._repairs.callback(self._cluster.heal)
+            network.drop_probes(self._cluster.topology, target.node.name)
 
     def _kill(self, target):
         self._service(target).signal(signal.SIGKILL)

@@ -15,7 +15,7 @@ import tempfile
 import time
 
 from .system import LabError, run
-from .topology import QNETD_ADDRESS, LINKS
+from .topology import QNETD_ADDRESS, LINKS, RING_LINKS
 from .wait import wait_until
 
 NAMESPACE_ROOT = "/run/netns"
@@ -24,6 +24,15 @@ FAULT_TABLE = "clusterlab"
 MAX_NODES_WITH_ARP = 8
 FLAP_CYCLES = 100
 DELAY_PROGRAMS = {"vde_switch": "vde-switch", "wirefilter": "vde-wirefilter"}
+PROBE_PORT = 5404
+# Sends about 2,500 datagrams and 25 MB a second to each address, until its input is closed.
+FLOOD = f"""import select, socket, sys
+out = socket.socket(type=socket.SOCK_DGRAM)
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    for address in sys.argv[1:]:
+        for size in [60000] * 40 + [1400] * 100 + [1] * 110:
+            out.sendto(bytes(size), (address, {PROBE_PORT}))
+"""
 
 
 def enter(namespace):
@@ -135,6 +144,29 @@ def cut_links(topology, triples):
     _set_fault(topology, "cuts", rules)
 
 
+def sever(topology, first, second):
+    """Drops all packets between two nodes on the Corosync links, replacing earlier cuts."""
+    partition(topology, [[first], [second]], RING_LINKS)
+
+
+def drop_probes(topology, name, links=RING_LINKS, percent=100):
+    """Drops a random `percent` of the link probes to a node. Its firewall could drop them all."""
+    port = topology.plan(name).port
+    match = f"udp dport {PROBE_PORT} numgen random mod 100 <= {percent - 1}"
+    _set_fault(topology, f"probes_{name}",
+               [f'oifname "{port(link)}*" {match} drop' for link in links])
+
+
+@contextlib.contextmanager
+def flooded_probes(node):
+    """Lets an unprivileged user of `node` flood its port of the link probes on each link, until the
+    block ends or the node loses power. The flood would fill the port's buffer in every round."""
+    addresses = [node.plan.address(link) for link in RING_LINKS]
+    with node.popen(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups",
+                     "/usr/bin/python3", "-c", FLOOD, *addresses], cwd="/", stdin=subprocess.PIPE):
+        yield
+
+
 def drop_large_frames(topology, name, link, size):
     """Drops frames above `size` bytes to and from a node on one link."""
     _drop_on_port(topology, "size", name, link, f"meta length > {size}")
@@ -215,7 +247,7 @@ def _set_fault(topology, name, rules):
 
 
 def heal(topology):
-    """Removes all cuts, size limits, losses and flapping."""
+    """Removes all cuts, size limits, losses, flapping and filters of the probes."""
     lines = [f"table bridge {FAULT_TABLE}", f"delete table bridge {FAULT_TABLE}", ""]
     _nft(topology, ["-f", "-"], "\n".join(lines))
 

@@ -4,6 +4,7 @@ Each case needs a new lab with the parameters LAB. The VM runs on n1, and n5 is 
 Only a client that pings the guest decides whether the VM is back.
 """
 
+import contextlib
 import dataclasses
 import functools
 import os
@@ -30,7 +31,8 @@ WATCHDOG_TIMEOUT = 10
 @dataclasses.dataclass(frozen=True)
 class Case:
     """`inject(cluster)` causes the fault of `node`. `wait_named(cluster)` waits for its alarm;
-    without that function, the power fails at once."""
+    without that function, the power fails at once. If `inject` returns a context manager, the
+    fault lasts as long as its block."""
 
     node: str
     inject: object
@@ -61,8 +63,7 @@ def loss(links):
 
 def backup_uplink():
     def wait_named(cluster):
-        wait_until(lambda: has(_alarms(cluster, OBSERVER), "alarm_uplink_down", node=BACKUP),
-                   DEADLINE, f"an alarm names the uplink of {BACKUP}", 0.5)
+        wait_alarm(cluster, OBSERVER, "alarm_uplink_down", node=BACKUP)
     return Case(BACKUP, lambda cluster: network.set_uplink(cluster.topology, BACKUP, False),
                 wait_named)
 
@@ -76,6 +77,33 @@ def hung_libvirt():
     def inject(cluster):
         expect(cluster.node(BACKUP).kill_service("libvirtd", signal.SIGSTOP), "libvirtd is stopped")
     return Case(BACKUP, inject, may_be_lost=True)
+
+
+def probe_flood():
+    def wait_named(cluster):
+        wait_alarm(cluster, BAD, "alarm_probe_port_flooded")
+    return Case(BAD, lambda cluster: network.flooded_probes(cluster.node(BAD)), wait_named)
+
+
+def probe_filter():
+    return Case(BAD, lambda cluster: network.drop_probes(cluster.topology, BAD),
+                lambda cluster: wait_alarm(cluster, OBSERVER, "alarm_link_unmeasured", node=BAD))
+
+
+def silent_pair():
+    """Two idle neighbors in the ring cannot reach each other, so the higher id leaves."""
+    def wait_named(cluster):
+        wait_alarm(cluster, OBSERVER, "alarm_link_severed", node="n3", peer=BAD)
+        cluster.wait_formed(set(cluster.nodes) - {BAD}, DEADLINE)
+    return Case(BAD, lambda cluster: network.sever(cluster.topology, "n3", BAD), wait_named,
+                may_be_lost=True)
+
+
+def wait_alarm(cluster, via, code, raised=True, **args):
+    """Waits until `via` has an alarm with these arguments, or no longer has it. Returns the elapsed
+    seconds. Raises WaitTimeout."""
+    return wait_until(lambda: has(_alarms(cluster, via), code, **args) == raised, DEADLINE,
+                      f"{code} {args} on {via} is {raised}", 0.5)
 
 
 def _link_case(inject, links):
@@ -100,7 +128,9 @@ LINK_CASES = _LINK_CASES | {
     f"{name}_at_once": dataclasses.replace(case, wait_named=None, may_be_lost=True)
     for name, case in _LINK_CASES.items()}
 CASES = {"power_cut": power_cut(), **LINK_CASES, "backup_uplink": backup_uplink(),
-         "host_uplink": host_uplink(), "hung_libvirt": hung_libvirt()}
+         "host_uplink": host_uplink(), "hung_libvirt": hung_libvirt(),
+         "probe_flood": probe_flood(), "probe_filter": probe_filter(),
+         "silent_pair": silent_pair()}
 
 
 def wait_large_frames(cluster):
@@ -140,8 +170,8 @@ def measure(scenario, case, lead=0.0, watchdogs=False):
     with scenario.witness() as witness:
         set_up(cluster, watchdogs)
         since = last_event(cluster, OBSERVER)
-        with Client(cluster, [VM]) as client:
-            case.inject(cluster)
+        with Client(cluster, [VM]) as client, contextlib.ExitStack() as fault:
+            fault.enter_context(case.inject(cluster) or contextlib.nullcontext())
             began = time.monotonic()
             if case.wait_named:
                 case.wait_named(cluster)
@@ -153,6 +183,7 @@ def measure(scenario, case, lead=0.0, watchdogs=False):
                 began = time.monotonic()
             outage = client.wait_outage(VM, began, DEADLINE)
             scenario.measured("the client could not reach the guest for", outage)
+            fault.close()
             _repair(scenario, case, since)
             client.wait_outage(VM, time.monotonic(), DEADLINE)
         if not case.cuts_power:

@@ -3,9 +3,11 @@
 """The daemons report when they cannot measure a link, and undo their changes to Corosync.
 
 A daemon restarts while it has lowered Corosync's MTU, and another program holds the probes' port.
+A local user floods that port, which must neither make a link count as bad nor hide a fault.
 """
 
 import os
+import signal
 import subprocess
 import sys
 
@@ -14,16 +16,16 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import network, synthetic  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
+from clusterlab.partial_failures import wait_alarm  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import RING_LINKS  # noqa: E402
 from clusterlab.view import status, wait_online  # noqa: E402
-from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
 DEADLINE = 90.0
-PORT = 5404
 HOLD_PORT = f"""import socket, sys
 held = socket.socket(type=socket.SOCK_DGRAM)
-held.bind(("", {PORT}))
+held.bind(("", {network.PROBE_PORT}))
 print(flush=True)
 sys.stdin.read()"""
 
@@ -32,13 +34,9 @@ def body(scenario):
     cluster = scenario.cluster
     synthetic.initialize(cluster, DEADLINE)
     wait_online(cluster)
+    port_is_flooded(scenario, cluster)
     mtu_is_restored(scenario, cluster)
     port_is_taken(scenario, cluster)
-
-
-def wait_alarm(cluster, name, code, raised=True, **args):
-    wait_until(lambda: has(status(cluster, name)["alarms"], code, **args) == raised, DEADLINE,
-               f"{code} on {name} is {raised}", 0.5)
 
 
 def wait_mtu(cluster, size):
@@ -47,6 +45,25 @@ def wait_mtu(cluster, size):
         return int(words.split()[-1])
     wait_until(lambda: all(mtu(node) == size for node in cluster.nodes.values()), DEADLINE,
                f"knet_mtu is {size} on all nodes", 0.5)
+
+
+def port_is_flooded(scenario, cluster):
+    def is_unharmed():
+        alarms = [status(cluster, name)["alarms"] for name in cluster.nodes]
+        return not has(alarms, "alarm_link_degraded", "alarm_left_ring")
+    scenario.step("a local user of n3 floods the port, and the other daemons restart")
+    with network.flooded_probes(cluster.node("n3")):
+        wait_alarm(cluster, "n3", "alarm_probe_port_flooded")
+        for name in ("n2", "n1"):
+            cluster.node(name).kill_service("clusterd", signal.SIGTERM)
+            holds_for(is_unharmed, 8.0, "all links count as sound", 1.0)
+            wait_online(cluster)
+        scenario.step("a link that loses packets to n3 is found in spite of the flood")
+        network.drop_probes(cluster.topology, "n3", ["b"], 30)
+        wait_alarm(cluster, "n3", "alarm_link_degraded", link="1")
+        cluster.heal()
+    wait_alarm(cluster, "n3", "alarm_probe_port_flooded", raised=False)
+    wait_alarm(cluster, "n3", "alarm_link_degraded", raised=False)
 
 
 def mtu_is_restored(scenario, cluster):

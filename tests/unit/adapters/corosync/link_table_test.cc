@@ -20,13 +20,14 @@ struct Mesh {
   RingFacts ring;
   std::function<bool(const LinkProbe&)> drops = [](const LinkProbe&) { return false; };
   FlatSet<NodeId> without_corosync;
+  std::function<void(std::uint32_t)> before_round = [](std::uint32_t) {};  // of a node
   Prng prng{GENERATE(1U, 2U, 3U)};
 
   explicit Mesh(std::uint32_t nodes) {
     ring.may_leave = true;
     for (std::uint32_t self = 1; self <= nodes; ++self) {
       ring.votes[NodeId(self)] = 1;
-      ring.group.insert(NodeId(self));
+      ring.members.insert(NodeId(self));
       ring.connected.insert({{NodeId(self), 0}, {NodeId(self), 1}});
       std::map<LinkPath, std::uint32_t> paths;
       for (std::uint32_t other = 1; other <= nodes; ++other) {
@@ -41,6 +42,7 @@ struct Mesh {
     for (int round = 0; round < 4 * seconds; ++round) {
       for (std::uint32_t number = 1; number <= tables.size(); ++number) {
         ring.corosync_runs = !without_corosync.contains(NodeId(number));
+        before_round(number);
         for (const LinkProbe& probe : node(number).next_round(ring, kRound)) {
           if (!drops(probe)) node(probe.to.value).receive(probe);
         }
@@ -67,6 +69,48 @@ struct Mesh {
 
 using Numbers = std::vector<std::uint32_t>;
 using Replaced = std::set<LinkPath>;
+using Pairs = std::set<NodePair>;
+
+NodePair pair_of(std::uint32_t a, std::uint32_t b) {
+  return {NodeId(std::min(a, b)), NodeId(std::max(a, b))};
+}
+
+// A Mesh in which pairs of nodes are cut off from each other, and knet reacts at once.
+struct SplitMesh : Mesh {
+  Pairs cuts;
+  Pairs filtered;  // only the probes are dropped
+  Pairs unlinked;  // only knet is down
+  std::map<std::uint32_t, std::uint32_t> vms;
+
+  explicit SplitMesh(std::uint32_t nodes) : Mesh(nodes) {
+    ring.removal = Duration(3575);
+    ring.tolerance = Duration(2000);
+    drops = [this](const LinkProbe& probe) {
+      const NodePair pair = pair_of(probe.from.value, probe.to.value);
+      return cuts.contains(pair) || filtered.contains(pair);
+    };
+    before_round = [this](std::uint32_t self) {
+      ring.vms = vms[self];
+      ring.unreachable.clear();
+      for (std::uint32_t other = 1; other <= tables.size(); ++other) {
+        const NodePair pair = pair_of(self, other);
+        if (other != self && (cuts.contains(pair) || unlinked.contains(pair) ||
+                              blocks(self, other) || blocks(other, self))) {
+          ring.unreachable.insert(NodeId(other));
+        }
+      }
+    };
+  }
+  bool blocks(std::uint32_t self, std::uint32_t other) {
+    return node(self).remedy().leave || node(self).remedy().excluded.contains(NodeId(other));
+  }
+  void require_no_action(int seconds) {
+    for (int second = 0; second < seconds; ++second) {
+      run(1);
+      for (const LinkTable& table : tables) REQUIRE(table.remedy() == LinkRemedy{});
+    }
+  }
+};
 
 TEST_CASE("links: one outage and a restarted daemon are no fault") {
   Mesh mesh(3);
@@ -138,7 +182,7 @@ TEST_CASE("links: the node at fault leaves a disturbed ring, and rejoins after t
   if (GENERATE(false, true)) {
     mesh.ring.late = true;
   } else {
-    mesh.ring.group.erase(NodeId(3));
+    mesh.ring.members.erase(NodeId(3));
   }
   mesh.run(6);
   CHECK(mesh.leavers().empty());
@@ -231,6 +275,138 @@ TEST_CASE("links: a better link that knet has not connected replaces none") {
   mesh.drops = [](const LinkProbe& probe) { return probe.link == 0 && probe.size > 1000; };
   mesh.run(10);
   CHECK(mesh.node(1).remedy() == LinkRemedy{{{NodeId(2), 0}}, 1000});
+}
+
+TEST_CASE("links: probes that the receiving host has dropped are no evidence") {
+  Mesh mesh(3);
+  mesh.ring.late = true;
+  const bool only_large = GENERATE(false, true);
+  mesh.drops = [&](const LinkProbe& probe) {
+    const bool is_dropped =
+        probe.to.value == 3 && (only_large ? probe.size != 0 : mesh.prng.chance(300));
+    if (is_dropped) mesh.node(3).excuse_drops(probe.link);
+    return is_dropped;
+  };
+  for (int second = 0; second < 40; ++second) {
+    if (second == 30) mesh.repair();
+    mesh.run(1);
+    for (const LinkTable& table : mesh.tables) REQUIRE_FALSE(table.knows_of_faults());
+  }
+}
+
+TEST_CASE("links: of a split pair, the node with fewer VMs leaves before Corosync chooses") {
+  SplitMesh mesh(GENERATE(3U, 5U));
+  const std::uint32_t loser = GENERATE(1U, 2U);
+  mesh.vms = {{loser, 1}, {3 - loser, 2}};
+  mesh.cuts = {pair_of(1, 2)};
+  mesh.run(2);
+  CHECK(mesh.leavers() == Numbers{loser});
+  CHECK(mesh.blocks(3, loser));
+  mesh.ring.members.erase(NodeId(loser));
+  mesh.vms = {{loser, 3}};
+  mesh.run(60);
+  CHECK(mesh.leavers() == Numbers{loser});
+  for (const LinkTable& table : mesh.tables) CHECK(table.splits() == Pairs{pair_of(1, 2)});
+  mesh.cuts.clear();
+  mesh.run(7);
+  mesh.require_no_action(10);
+  for (const LinkTable& table : mesh.tables) CHECK(table.splits().empty());
+}
+
+TEST_CASE("links: the side of a split that Corosync has dropped stays out, also without power") {
+  SplitMesh mesh(3);
+  mesh.vms = {{1, 5}};
+  mesh.ring.members.erase(NodeId(1));
+  mesh.cuts = {pair_of(1, 2)};
+  mesh.run(10);
+  CHECK(mesh.leavers() == Numbers{1});
+  mesh.cuts.insert(pair_of(1, 3));
+  mesh.run(60);
+  CHECK((mesh.blocks(2, 1) && mesh.blocks(3, 1)));
+  CHECK(mesh.node(3).splits() == Pairs{pair_of(1, 2)});
+  SECTION("until its daemon reaches the other side") {
+    mesh.cuts.clear();
+  }
+  SECTION("until the cluster is disarmed") {
+    mesh.ring.may_leave = false;
+  }
+  SECTION("until the other side is lost") {
+    mesh.ring.members.erase(NodeId(2));
+  }
+  mesh.run(7);
+  mesh.require_no_action(5);
+}
+
+TEST_CASE("links: of a split into two groups, only one group leaves") {
+  SplitMesh mesh(5);
+  mesh.vms = {{1, 0}, {2, 1}, {4, 1}, {5, 1}};
+  mesh.cuts = {pair_of(1, 4), pair_of(1, 5), pair_of(2, 4), pair_of(2, 5)};
+  mesh.run(20);
+  CHECK(mesh.leavers() == Numbers{1, 2});
+}
+
+TEST_CASE("links: a split that does not disturb the ring is only reported") {
+  SplitMesh mesh(5);
+  mesh.cuts = {pair_of(1, 3)};
+  mesh.require_no_action(30);
+  for (const LinkTable& table : mesh.tables) CHECK(table.splits() == Pairs{pair_of(1, 3)});
+  mesh.ring.late = true;
+  mesh.run(4);
+  CHECK(mesh.leavers() == Numbers{3});
+}
+
+TEST_CASE("links: no node leaves while Corosync may be dropping the other side of a split") {
+  SplitMesh mesh(3);
+  mesh.filtered = {pair_of(1, 2)};
+  mesh.run(3);
+  mesh.cuts = mesh.filtered;  // knet notices it late
+  mesh.require_no_action(2);
+  mesh.ring.members.erase(NodeId(1));
+  mesh.run(10);
+  CHECK(mesh.leavers() == Numbers{1});
+}
+
+TEST_CASE("links: no node is excluded without a split that its absence would end") {
+  SplitMesh mesh(3);
+  mesh.vms = {{3, 5}};
+  mesh.ring.late = true;
+  SECTION("a node fails, and one of the others notices it first") {
+    mesh.cuts = {pair_of(1, 3)};
+    mesh.filtered = {pair_of(2, 3)};
+  }
+  SECTION("a firewall drops the probes of one host") {
+    mesh.filtered = {pair_of(1, 3), pair_of(2, 3)};
+  }
+  SECTION("a firewall drops the probes between two hosts") {
+    mesh.filtered = {pair_of(1, 3)};
+  }
+  SECTION("the Corosync of a node is down") {
+    mesh.unlinked = {pair_of(1, 3), pair_of(2, 3)};
+  }
+  SECTION("one pair recovers from an outage of the network later than the others") {
+    mesh.cuts = {pair_of(1, 2), pair_of(1, 3), pair_of(2, 3)};
+    mesh.require_no_action(10);
+    mesh.cuts = {pair_of(1, 3)};
+    mesh.require_no_action(2);
+    mesh.cuts.clear();
+  }
+  SECTION("the other side also loses packets to the rest") {
+    mesh.ring.late = false;
+    mesh.drops = [&, cut = mesh.drops](const LinkProbe& probe) {
+      return cut(probe) || (Mesh::touches(probe, 3) && probe.round % 4 == 0);
+    };
+    mesh.run(2);
+    mesh.cuts = {pair_of(1, 3)};
+  }
+  SECTION("the rest would lack quorum") {
+    mesh.ring.quorum = 3;
+    mesh.cuts = {pair_of(1, 3)};
+  }
+  SECTION("leaving is disabled") {
+    mesh.ring.may_leave = false;
+    mesh.cuts = {pair_of(1, 3)};
+  }
+  mesh.require_no_action(30);
 }
 
 TEST_CASE("links: a replayed probe is no evidence") {
