@@ -35,6 +35,7 @@
 #include "clusterd/engine/vm/health/health_monitor.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "clusterd/engine/vm/inventory/hook_guards.h"
+#include "clusterd/engine/vm/lifecycle/blocked_libvirt.h"
 #include "clusterd/engine/vm/lifecycle/local_cleanup.h"
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
@@ -82,6 +83,7 @@ struct Components {
   CalendarMonitor calendar;
   ConditionMonitor conditions;
   StuckStartExit stuck_start;
+  BlockedLibvirt blocked_libvirt;
   RepositoryMonitor repositories;
   ReconfigureExecutor reconfigurations{domains};
   MirrorManager mirrors;
@@ -95,7 +97,8 @@ struct Components {
                   s.snapshots, s.acks, s.digests, s.shutdown, s.coordinator, s.quiet, s.resources,
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
-                  s.conditions, s.stuck_start, s.repositories, s.reconfigurations, s.mirrors);
+                  s.conditions, s.stuck_start, s.repositories, s.reconfigurations, s.mirrors,
+                  s.blocked_libvirt);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

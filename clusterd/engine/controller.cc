@@ -111,6 +111,7 @@ class Controller::Impl final : public StepContext, public Components {
     vms.report_results(*this);
     fences.report_results(*this);
     vms.resolve_unknown(*this);
+    blocked_libvirt.reconcile(*this);
     migrations.cancel_without_quorum(*this);
     resources.reconcile(*this);
     mirrors.reconcile(*this);
@@ -155,6 +156,7 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const HypervisorConnection& event) {
     domains.on(*this, event);
     vms.on(*this, event);
+    blocked_libvirt.on(*this, event);
   }
   void on(const StorageObserved& event) { heartbeats.on(*this, event); }
   void on(const ReportDisks& event) { disks.on(*this, event); }

@@ -47,7 +47,7 @@ struct EffectTypes {
                    ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask,
                    RunInGuest, RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead,
                    RemoveBitmaps, CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
-                   DispatchReconfiguration, WatchMirror, RunMirrorAction>;
+                   DispatchReconfiguration, UnblockLibvirt, WatchMirror, RunMirrorAction>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -39,6 +39,17 @@ CLUSTERD_NOTICE(correlated_failure_serial_restart, (scope),
 CLUSTERD_NOTICE(health_restart_in_maintenance, (node),
                 "{node} is drained, so a stopped VM could not be restarted there");
 
+// What happens to a VM whose QEMU hangs.
+CLUSTERD_NOTICE(qemu_hang_timeout_pending, (timeout),
+                "it will be restarted before the hang has lasted {timeout}");
+CLUSTERD_NOTICE(qemu_hang_timed_out, (), "QEMU has exceeded qemu_hang_timeout");
+CLUSTERD_NOTICE(qemu_hang_storage_suspect, (node),
+                "it is not restarted because the storage of {node} may be the cause");
+CLUSTERD_NOTICE(qemu_hang_libvirt_suspect, (node),
+                "it is not restarted because libvirt on {node} may be the cause");
+CLUSTERD_NOTICE(qemu_hang_during_job, (),
+                "it is not restarted while a backup or a migration uses it");
+
 // What happens to a VM that is paused by an I/O error.
 CLUSTERD_NOTICE(io_error_no_relocation, (), "on_io_error does not allow a relocation");
 CLUSTERD_NOTICE(io_error_will_resume, (), "it will be resumed when its disk is accessible again");

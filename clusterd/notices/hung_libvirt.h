@@ -12,6 +12,12 @@ CLUSTERD_NOTICE(
 CLUSTERD_NOTICE(libvirt_not_killed, (error),
                 "The libvirt daemon does not respond, and clusterd cannot restart it: {error}. "
                 "Restart libvirtd or virtqemud by hand");
+CLUSTERD_NOTICE(libvirt_unblocking, (domain),
+                "Restarting the libvirt daemon, because the domain {domain} blocks it. The VMs "
+                "keep running (cluster.conditions.restart_libvirt)");
+CLUSTERD_NOTICE(libvirt_unblocking_with_qemu, (domain),
+                "Restarting the libvirt daemon and killing the QEMU process of {domain}, which "
+                "blocks it (cluster.conditions.stop_blocking_guest)");
 
 // The fence of a member on which a start is stuck.
 CLUSTERD_NOTICE(stuck_start_fence_due, (node, remaining),

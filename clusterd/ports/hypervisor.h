@@ -42,6 +42,8 @@ class Hypervisor {
   virtual void skip_shutdown(const SkipShutdown& request) = 0;
   // Posts GuestResumed, which is delayed if libvirt hangs.
   virtual void resume(const ResumeGuest& request) = 0;
+  // Makes no call to libvirt. A failure is only logged.
+  virtual void unblock(const UnblockLibvirt& request) = 0;
   // Posts exactly one ReconfigurationEnded, at the latest after the request's timeout. It does not
   // delay a stop.
   virtual void reconfigure(const DispatchReconfiguration& request) = 0;

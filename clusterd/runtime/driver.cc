@@ -338,6 +338,9 @@ void Driver::execute(const DispatchReconfiguration& effect) {
 void Driver::execute(const ResumeGuest& effect) {
   ports_.hypervisor.resume(effect);
 }
+void Driver::execute(const UnblockLibvirt& effect) {
+  ports_.hypervisor.unblock(effect);
+}
 void Driver::execute(const DispatchMigration& effect) {
   ports_.hypervisor.migrate(effect);
 }

@@ -38,6 +38,7 @@ cluster:
     preempt_timeout: 10s
     unhealthy_timeout: 10s
     io_error_timeout: 30s
+    qemu_hang_timeout: 60s
 
 fence_devices:
   bmc-n1:

@@ -359,6 +359,7 @@ groups:
 
       - alert: ClusterdVmAgentSilent
         expr: clusterd:alarm{runbook="VmAgentSilent"}
+        for: 1m
         annotations:
           summary: "The guest agent of VM {{ $labels.vm }} has stopped responding"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmAgentSilent.html

@@ -7,6 +7,7 @@
 #include <map>
 #include <mutex>
 #include <set>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -16,6 +17,7 @@
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
 #include "resource-agents/libvirt/connection/worker_pool.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 
 namespace clusterd::disks {
 namespace {
@@ -25,9 +27,10 @@ using libvirt::Session;
 using libvirt::Ticket;
 using libvirt::WorkKind;
 
-constexpr Duration kSampleInterval{30000};
+constexpr Duration kSampleInterval{10000};
 constexpr Duration kSuspectInterval{5000};  // also after a failed sample
-constexpr Duration kMonitorTimeout{15000};  // QEMU normally replies within milliseconds
+constexpr Duration kMonitorTimeout{9000};   // QEMU normally replies within milliseconds
+static_assert(kSampleInterval + kMonitorTimeout + kSuspectInterval < kQemuHangDetection);
 // One run of clusterd-rbd takes 0.15 s of processor time.
 constexpr Duration kInspectionInterval{15 * 60 * 1000};
 // An inspection that finds a problem is repeated after 2 s, 4 s and so on. The problem is reported
@@ -81,7 +84,8 @@ struct WatchedVm {
   bool sampling = false;                   // a sample is queued or running
   bool checking_monitor = false;           // a check of this `run` is scheduled or running
   bool qemu_hung = false;
-  std::optional<std::pair<DiskStatuses, bool>> posted;  // with `qemu_hung`
+  bool qemu_in_io = false;
+  std::optional<std::tuple<DiskStatuses, bool, bool>> posted;  // with those two
 };
 
 // One disk of one QEMU process.
@@ -117,6 +121,7 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     watched.generation = request.generation;
     watched.known = request.known;
     watched.qemu_hung = request.qemu_hung;
+    watched.qemu_in_io = request.qemu_hung;  // until the first check
     sample_now(request.vm, watched);
   }
 
@@ -178,9 +183,10 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
       if (status.lock != DiskLock::unidentified) status.problem = disk.queue_problem;
       if (status != DiskStatus{}) statuses[target] = std::move(status);
     }
-    const std::pair current(statuses, watched.qemu_hung);
+    const std::tuple current(statuses, watched.qemu_hung, watched.qemu_in_io);
     if (std::exchange(watched.posted, current) == current) return;
-    post(ReportDisks{vm, watched.generation, std::move(statuses), watched.qemu_hung});
+    post(ReportDisks{vm, watched.generation, std::move(statuses), watched.qemu_hung,
+                     watched.qemu_in_io});
   }
 
   WatchedVm* find(VmId vm, std::uint64_t run) {
@@ -308,10 +314,14 @@ class DiskWatcher::Core : public std::enable_shared_from_this<Core> {
     const libvirt::Domain domain = libvirt::find_domain(session, vm);
     if (!domain) return;
     const auto hung = is_monitor_hung(session, domain.get(), kMonitorTimeout);
+    const bool in_io =
+        hung == true && libvirt::may_qemu_wait_for_storage(virDomainGetName(domain.get()));
     const std::lock_guard lock(mutex_);
     WatchedVm* watched = find(vm, run);
-    if (watched == nullptr || !hung || *hung == watched->qemu_hung) return;
+    if (watched == nullptr || !hung) return;
+    if (*hung == watched->qemu_hung && in_io == watched->qemu_in_io) return;
     watched->qemu_hung = *hung;
+    watched->qemu_in_io = in_io;
     post_changes(vm, *watched);
   }
 

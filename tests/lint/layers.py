@@ -145,6 +145,7 @@ LAYERS = {
                                     ["curl/", "nlohmann/"], system=True),
     "resource-agents/disks": Layer(EDGE + ["clusterd/os", "clusterd/domain",
                                            "resource-agents/libvirt/inventory/brief_pause.h",
+                                           "resource-agents/libvirt/inventory/qemu_process.h",
                                            "resource-agents/libvirt/connection/session.h",
                                            "resource-agents/libvirt/connection/secrets.h",
                                            "resource-agents/libvirt/connection/worker_pool.h"],

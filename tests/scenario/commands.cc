@@ -264,7 +264,7 @@ void Player::add_world() {
   add_load();
 }
 
-// Faults inside guests, which only their health checks can detect.
+// Faults of guests and of their QEMU processes that leave the domain running.
 void Player::add_guests() {
   const auto in_guest = [this](const char* name, void (*act)(sim::SimProber&, VmId)) {
     commands_[name] = [this, act](const Words& words) {
@@ -282,6 +282,20 @@ void Player::add_guests() {
   in_guest("reboot-guest", [](sim::SimProber& p, VmId vm) { p.reboot(vm, ""); });
   in_guest("watchdog-fires",
            [](sim::SimProber& p, VmId vm) { p.reboot(vm, "its watchdog reset it"); });
+  // qemu vm1 hangs|waits|continues: `waits` is a hang on its storage.
+  commands_["qemu"] = [this](const Words& w) {
+    using enum sim::SimQemuHang;
+    const auto hang = word(w, 2) == "continues"        ? none
+                      : either(w[2], "hangs", "waits") ? own_fault
+                                                       : storage;
+    node_of_vm(w[1]).hypervisor().set_qemu_hang(sim::vm_id(vm_number(w[1])), hang);
+  };
+  // block-libvirt vm1 guest|client once|always
+  commands_["block-libvirt"] = [this](const Words& w) {
+    const BlockingDomain domain{sim::vm_id(vm_number(word(w, 1))),
+                                either(word(w, 2), "guest", "client")};
+    node_of_vm(w[1]).hypervisor().block_libvirt(domain, either(word(w, 3), "always", "once"));
+  };
   // guests n1 hang|unhang: affects all guests of the node.
   commands_["guests"] = [this](const Words& w) {
     const bool hung = either(word(w, 2), "hang", "unhang");

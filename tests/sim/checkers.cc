@@ -170,7 +170,32 @@ void Checkers::on_stop(const SimHost& host, const DispatchStop& request) {
   check_armed(host, request.op, "stops " + name_of(request.vm));
   const bool for_health = request.cause == Cause::unhealthy || request.cause == Cause::io_error;
   if (for_health) check_had_fault(host, request.vm);
+  if (request.kill) check_qemu_hung(host, request.vm);
   if (request.cause == Cause::evacuation) check_evacuation_stop(host, request.vm);
+}
+
+// A change of the hang may have come too late for the decision.
+void Checkers::check_qemu_hung(const SimHost& host, VmId vm) {
+  const auto domain = host.domains.find(vm);
+  if (domain == host.domains.end() || domain->second.qemu_hang == SimQemuHang::own_fault) return;
+  if (env_.queue.now() - domain->second.qemu_hang_since < seconds(30)) return;
+  fail("H2", name_of(host.id) + " kills the QEMU of " + name_of(vm) +
+                 ", which responds or waits for its storage");
+}
+
+void Checkers::on_unblock(const SimHost& host, const UnblockLibvirt& request, bool by_guest) {
+  const std::string what = "restarts libvirt because of " + name_of(request.vm);
+  check_may_act(host, what);
+  const DaemonView view = view_of_(host.id);
+  if (!view.known) return;
+  if (!view.state->is_armed()) fail("R28", name_of(host.id) + " " + what + " while disarmed");
+  if (!request.kill_qemu) return;
+  const auto vm = view.state->vms.find(request.vm);
+  const bool managed =
+      vm != view.state->vms.end() && desired(vm->second) != DesiredState::unmanaged;
+  if (managed && (by_guest || vm->second.restraints.forced_off)) return;
+  fail("H2", name_of(host.id) + " kills the QEMU of " + name_of(request.vm) +
+                 ", which is unmanaged or not at fault");
 }
 
 void Checkers::on_skip_shutdown(const SimHost& host, VmId vm) {
@@ -252,6 +277,7 @@ void Checkers::check_had_fault(const SimHost& host, VmId vm) {
   const SimDomain& guest = domain->second;
   const bool last_fault =
       guest.last_fault >= SimTime(0) && env_.queue.now() - guest.last_fault < kRecentFault;
+  if (guest.qemu_hang != SimQemuHang::none) return;
   if (last_fault || guest.hung || guest.app_dead || guest.state != DomainState::running) return;
   // The exception is an agent that the policy requires.
   const DaemonView view = view_of_(host.id);

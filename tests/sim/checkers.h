@@ -105,6 +105,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void on_stop(const SimHost& host, const DispatchStop& request) override;
   void on_skip_shutdown(const SimHost& host, VmId vm) override;
   void on_resume(const SimHost& host, VmId vm) override;
+  void on_unblock(const SimHost& host, const UnblockLibvirt& request, bool by_guest) override;
   // B1: balancing does not migrate a VM twice within its cooldown. R24: a stale copy never runs. S6
   // applies to power operations.
   void on_migrate(const SimHost& host, const DispatchMigration& request) override;
@@ -164,6 +165,7 @@ class Checkers final : public WorldObserver, public DispatchObserver {
                     std::function<std::optional<Defect>()> pending, SimTime waited = {});
   void check_cooldown(const SimHost& host, VmId vm);
   void check_had_fault(const SimHost& host, VmId vm);
+  void check_qemu_hung(const SimHost& host, VmId vm);
   void check_armed(const SimHost& host, OpId op, const std::string& what);
   [[nodiscard]] bool is_fence_requested(const SimHost& host, NodeId target) const;
   void check_fence(const SimHost& host, NodeId target);

@@ -9,6 +9,7 @@
 #include "clusterd/engine/admin/status/vm_status.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/balance.h"
+#include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/describe.h"
@@ -536,6 +537,9 @@ std::string SimCluster::guest_problem(const ClusterState& state, VmId id, const 
   for (const auto& [holder, observed] : vm.holders) {
     const SimDomain& guest = env_.world.hosts().at(holder.node).domains.at(id);
     if (guest.state == DomainState::paused_io_error) return name_of(id) + " waits for its disk";
+    if (health_settings(state, vm).on_unhealthy == OnUnhealthy::alert) continue;
+    if (guest.state == DomainState::crashed) return "the guest of " + name_of(id) + " has panicked";
+    if (guest.qemu_hang == SimQemuHang::own_fault) return "the QEMU of " + name_of(id) + " hangs";
   }
   const HealthPolicy* const policy = health_policy(state, vm);
   if (policy == nullptr || policy->on_unhealthy == OnUnhealthy::alert) return "";

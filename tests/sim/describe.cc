@@ -177,6 +177,7 @@ class Describer {
   }
   std::string operator()(const ReportDisks& b) const {
     std::string text = "ReportDisks: " + vm(b.vm);
+    if (b.qemu_hung) text += b.qemu_in_io ? ", QEMU hangs in I/O" : ", QEMU hangs";
     for (const auto& [name, disk] : b.disks) {
       text += ", " + name + (disk.io == DiskIo::ok ? " works" : " does not work");
       if (disk.client) text += " as " + disk.client->address;
@@ -439,6 +440,10 @@ class Describer {
                        e.op.str());
   }
   std::string operator()(const DispatchReconfiguration& e) const { return "changes " + vm(e.vm); }
+  std::string operator()(const UnblockLibvirt& e) const {
+    return (e.kill_qemu ? "restarts libvirt and kills " : "restarts libvirt because of ") +
+           vm(e.vm);
+  }
   std::string operator()(const ResumeGuest& e) const { return "tries to resume " + vm(e.vm); }
   std::string operator()(const DispatchMigration& e) const {
     return "migrates " + vm(e.vm) + " to " + node(e.target);

@@ -44,7 +44,8 @@ void SimDisks::disconnect() {
 }
 
 void SimDisks::watch(const WatchDisks& request) {
-  watches_[request.vm] = {request.generation, env_.queue.now(), std::nullopt};
+  watches_[request.vm] = {request.generation, env_.queue.now(), std::nullopt, std::nullopt};
+  if (!request.qemu_hung) watches_[request.vm].posted_hang = SimQemuHang::none;
   if (std::exchange(ticking_, true)) return;
   env_.on_host(host_, SimTime(0), [this, session = session_] {
     if (session == session_) tick();
@@ -63,16 +64,27 @@ void SimDisks::tick() {
 void SimDisks::sample(VmId vm, Watch& watch) {
   const auto image = env_.images.find(vm);
   const auto guest = host_.domains.find(vm);
-  if (image == env_.images.end() || guest == host_.domains.end()) return;
-  DiskStatus status{write_to(image->second, guest->second, env_.queue.now() - watch.since),
-                    DiskLock::removable};
-  status.client = {{NeedKind::network_disk, name_of(vm)}, client_of(guest->second.process)};
-  if (image->second.denied) {
-    status.lock = DiskLock::denied;
-    status.lease = kRbdLockTimeout;
+  if (guest == host_.domains.end()) return;
+  const SimDomain& domain = guest->second;
+  // Like the real adapter, this reports a new hang late, and its end with the next sample.
+  const bool noticed = watch.posted_hang != SimQemuHang::none ||
+                       env_.queue.now() - domain.qemu_hang_since >= kSeenAsHung;
+  const SimQemuHang hang = noticed ? domain.qemu_hang : SimQemuHang::none;
+  bool changed = std::exchange(watch.posted_hang, hang) != hang;
+  DiskStatuses disks;
+  if (image != env_.images.end()) {
+    DiskStatus& status = disks["vda"] = {
+        write_to(image->second, domain, env_.queue.now() - watch.since), DiskLock::removable};
+    status.client = {{NeedKind::network_disk, name_of(vm)}, client_of(domain.process)};
+    if (image->second.denied) {
+      status.lock = DiskLock::denied;
+      status.lease = kRbdLockTimeout;
+    }
+    changed = std::exchange(watch.posted, disks) != disks || changed;
   }
-  const DiskStatuses disks{{"vda", status}};
-  if (std::exchange(watch.posted, disks) != disks) post_(ReportDisks{vm, watch.generation, disks});
+  if (!changed) return;
+  post_(ReportDisks{vm, watch.generation, disks, hang != SimQemuHang::none,
+                    hang == SimQemuHang::storage});
 }
 
 void SimDisks::release(const ReleaseLocks& request) {

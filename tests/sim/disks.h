@@ -34,6 +34,7 @@ class SimDisks final : public Disks {
     Generation generation;
     SimTime since{0};
     std::optional<DiskStatuses> posted;
+    std::optional<SimQemuHang> posted_hang;  // nullopt: the log has a hang from an earlier daemon
   };
   void tick();
   void sample(VmId vm, Watch& watch);

@@ -19,6 +19,7 @@ void SimHypervisor::connect(Post post) {
   completed_.clear();
   armed_firmware_.clear();
   host_.grants.clear();
+  if (blocker_) report_blocker(seconds(18));
   if (!available_) return;
   post_later(env_.between(milliseconds(5), milliseconds(50)), HypervisorConnection{true, ""});
 }
@@ -29,11 +30,50 @@ void SimHypervisor::disconnect() {
 }
 
 void SimHypervisor::set_available(bool available) {
+  blocker_.reset();
+  ++blocks_;
   if (available_ == available) return;
   available_ = available;
   host_.libvirt_failed_at = env_.queue.now();
   post_later(milliseconds(20),
              HypervisorConnection{available, available ? "" : "libvirtd does not respond"});
+}
+
+void SimHypervisor::block_libvirt(BlockingDomain domain, bool repeats) {
+  if (!available_ || !host_.active(domain.vm)) return;
+  available_ = false;
+  host_.libvirt_failed_at = env_.queue.now();
+  blocker_ = domain;
+  blocks_again_ = repeats;
+  ++blocks_;
+  report_blocker(seconds(18));  // the longest time that the real adapter needs
+}
+
+void SimHypervisor::report_blocker(SimTime delay) {
+  env_.on_host(host_, delay, [this, blocks = blocks_] {
+    if (blocks != blocks_) return;
+    post(HypervisorConnection{false, "the domain " + name_of(blocker_->vm) + " blocks it",
+                              blocker_});
+  });
+}
+
+void SimHypervisor::unblock(const UnblockLibvirt& request) {
+  if (!blocker_ || blocker_->vm != request.vm) return;
+  const BlockingDomain domain = *blocker_;
+  observer_.on_unblock(host_, request, domain.by_guest);
+  const auto guest = host_.domains.find(domain.vm);
+  const std::uint64_t process = guest == host_.domains.end() ? 0 : guest->second.process;
+  // QEMU cannot end while DRBD holds its writes.
+  if (request.kill_qemu && env_.mirrors->guest_io(host_.id, domain.vm) != MirrorIo::waits) {
+    vanish(domain.vm, StopCause::failed);
+  }
+  set_available(true);
+  if (!blocks_again_) return;
+  env_.on_host(host_, seconds(5), [this, domain, process, blocks = blocks_] {
+    const auto again = host_.domains.find(domain.vm);
+    if (blocks != blocks_ || again == host_.domains.end()) return;
+    if (again->second.process == process) block_libvirt(domain, true);
+  });
 }
 
 void SimHypervisor::post(Event event) {
@@ -180,6 +220,13 @@ void SimHypervisor::set_domain_state(VmId vm, DomainState state) {
     guest.last_fault = env_.queue.now();
   guest.state = state;
   changed(vm, StopCause::none);
+}
+
+void SimHypervisor::set_qemu_hang(VmId vm, SimQemuHang hang) {
+  const auto domain = host_.domains.find(vm);
+  if (domain == host_.domains.end() || domain->second.qemu_hang == hang) return;
+  domain->second.qemu_hang = hang;
+  domain->second.qemu_hang_since = domain->second.last_fault = env_.queue.now();
 }
 
 void SimHypervisor::pause_if_storage_lost(VmId vm) {

@@ -24,6 +24,7 @@ class DispatchObserver {
   virtual void on_stop(const SimHost&, const DispatchStop&) {}
   virtual void on_skip_shutdown(const SimHost&, VmId) {}
   virtual void on_resume(const SimHost&, VmId) {}
+  virtual void on_unblock(const SimHost&, const UnblockLibvirt&, bool /*by_guest*/) {}
   virtual void on_devices_changed(const SimHost&, VmId) {}
   virtual void on_reconfigure(const SimHost&, const DispatchReconfiguration&) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
@@ -74,6 +75,7 @@ class SimHypervisor final : public Hypervisor {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void unblock(const UnblockLibvirt& request) override;
   void reconfigure(const DispatchReconfiguration& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;
@@ -95,6 +97,12 @@ class SimHypervisor final : public Hypervisor {
   // Simulates an I/O error, a guest panic, or a manual suspend or resume. Has no effect on a VM
   // that is not active here.
   void set_domain_state(VmId vm, DomainState state);
+  // Makes the VM's QEMU hang, or continue. Has no effect on a VM that is not active here.
+  void set_qemu_hang(VmId vm, SimQemuHang hang);
+  // Lets the domain block libvirt until that is restarted or set_available(true) is called. With
+  // `repeats`, the same QEMU process blocks every new libvirt too. Has no effect unless the VM is
+  // active here and libvirt is available.
+  void block_libvirt(BlockingDomain domain, bool repeats);
   // Disconnects or reconnects the VMs' disks. Paused guests stay paused until they are resumed.
   void set_storage(bool reached);
   // Runs `virsh start`, or QEMU directly if the hook is bypassed. Returns whether the VM started.
@@ -152,6 +160,7 @@ class SimHypervisor final : public Hypervisor {
   void post(Event event);
   void post_later(SimTime delay, Event event);
   void report_unavailable(OpId op, VmId vm);
+  void report_blocker(SimTime delay);
   Plan draw_plan();
   void pass_hook(const DispatchStart& request, const Plan& plan, std::uint64_t session);
   void appear(VmId vm, OpId op, const DispatchStart* request = nullptr);
@@ -195,6 +204,9 @@ class SimHypervisor final : public Hypervisor {
   std::function<void(VmId)> guest_up_;
   std::uint64_t session_ = 0;
   bool available_ = true;
+  std::optional<BlockingDomain> blocker_;
+  bool blocks_again_ = false;
+  std::uint64_t blocks_ = 0;  // changes with `blocker_`, which cancels the delayed actions
   bool stop_hangs_ = false;
   bool shutdowns_ignored_ = false;
   struct Stop {

@@ -71,6 +71,9 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"guest_load", &Nemesis::guest_load},
       {"rack_failure", &Nemesis::rack_failure},
       {"declared_devices", &Nemesis::declared_devices},
+      {"guest_panics", &Nemesis::guest_panics},
+      {"qemu_hangs", &Nemesis::qemu_hangs},
+      {"guest_blocks_libvirt", &Nemesis::guest_blocks_libvirt},
   };
   return kinds;
 }
@@ -295,6 +298,35 @@ void Nemesis::application_broken(Prng& prng) {
 void Nemesis::guest_reboots(Prng& prng) {
   const auto guest = any_guest(prng);
   if (guest) guest->first->prober().reboot(guest->second, "");
+}
+
+// A guest that is being migrated is left alone, because its copy would not have the panic.
+void Nemesis::guest_panics(Prng& prng) {
+  active_vm(prng, [](SimNode& node, VmId vm) {
+    const SimHost& host = node.host();
+    if (host.outgoing.contains(vm) || host.migrating_out.contains(vm)) return;
+    if (host.domains.at(vm).state != DomainState::running) return;
+    node.hypervisor().set_domain_state(vm, DomainState::crashed);
+  });
+}
+
+void Nemesis::qemu_hangs(Prng& prng) {
+  const SimQemuHang hang = prng.chance(600) ? SimQemuHang::own_fault : SimQemuHang::storage;
+  const SimTime lasts = between(prng, seconds(5), seconds(200));
+  const bool ends = hang == SimQemuHang::storage || prng.chance(500);
+  active_vm(prng, [&](SimNode& node, VmId vm) {
+    node.hypervisor().set_qemu_hang(vm, hang);
+    if (ends) later(lasts, [&node, vm] { node.hypervisor().set_qemu_hang(vm, SimQemuHang::none); });
+  });
+}
+
+void Nemesis::guest_blocks_libvirt(Prng& prng) {
+  active_vm(prng, [&](SimNode& node, VmId vm) {
+    const bool by_guest = prng.chance(700);
+    node.hypervisor().block_libvirt({vm, by_guest}, prng.chance(500));
+    later(between(prng, seconds(10), seconds(120)),
+          [&node] { node.hypervisor().set_available(true); });
+  });
 }
 
 void Nemesis::all_guests_hang(Prng& prng) {

@@ -73,6 +73,9 @@ class Nemesis final : public Actor {
   void application_dies(Prng& prng);
   void application_broken(Prng& prng);
   void guest_reboots(Prng& prng);
+  void guest_panics(Prng& prng);
+  void qemu_hangs(Prng& prng);  // by its own fault, or for a while on its storage
+  void guest_blocks_libvirt(Prng& prng);
   void all_guests_hang(Prng& prng);  // temporarily hangs all guests of one host
   static void unhang_guests(SimNode& node);
   void storage_lost(Prng& prng);  // on one host, or on all

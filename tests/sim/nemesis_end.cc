@@ -11,7 +11,11 @@ using std::chrono::seconds;
 // Leaves a single hung guest for the cluster to detect. Several on one host would take too long.
 void Nemesis::unhang_guests(SimNode& node) {
   std::vector<VmId> hung;
+  bool leaves_qemu = true;
   for (const auto& [vm, domain] : node.host().domains) {
+    if (domain.qemu_hang != SimQemuHang::own_fault || !std::exchange(leaves_qemu, false)) {
+      node.hypervisor().set_qemu_hang(vm, SimQemuHang::none);
+    }
     if (domain.hung || domain.app_dead) hung.push_back(vm);
   }
   if (hung.size() < 2) return;

@@ -89,9 +89,9 @@ Duration start(const Configuration& configuration) {
 }
 
 // Covers a guest that never passes its checks, even after a repair. At worst, the other guests of
-// its node fail at the same time.
+// its node fail at the same time. The QEMU of any guest may hang.
 Duration health_time(const Configuration& configuration) {
-  Duration longest{0};
+  Duration longest = configuration.cluster.timers.qemu_hang_timeout + kMaxCorrelationDelay;
   for (const auto& [name, vm] : configuration.vms) {
     const HealthPolicy health = resolve(configuration, vm).health;
     Duration rounds{0};

@@ -18,6 +18,9 @@
 
 namespace clusterd::sim {
 
+// Why the monitor of a QEMU process does not reply.
+enum class SimQemuHang : std::uint8_t { none, own_fault, storage };
+
 struct SimDomain {
   DomainState state = DomainState::running;
   OpId started_by;
@@ -32,6 +35,8 @@ struct SimDomain {
   RunningDevices devices{};
   std::optional<SimTime> frozen_from{};  // its file systems; a freeze may take effect late
   bool on_overlay = false;               // of an instant restore
+  SimQemuHang qemu_hang = SimQemuHang::none;
+  SimTime qemu_hang_since{0};  // when `qemu_hang` last changed
 
   [[nodiscard]] bool agent_responds() const {
     return agent && !hung && !agent_dead && state == DomainState::running;

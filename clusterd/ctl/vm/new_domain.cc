@@ -6,6 +6,7 @@
 #include <sstream>
 
 #include "clusterd/base/text.h"
+#include "clusterd/domain/panic_device.h"
 #include "clusterd/notices/vm_create.h"
 #include "clusterd/os/tool.h"
 
@@ -127,6 +128,7 @@ Result<GeneratedDomain> generate_domain(const config::NodeSettings& node, const 
   if (done) done = replace_placeholder_disks(root, wanted);
   if (done) done = pin_machine_type(root, node.libvirt_uri);
   if (!done) return done.error();
+  domain::add_panic_device(root);
   // The size is stated once, so that an edit of it cannot be without effect.
   root.remove_child("currentMemory");
   if (root.child("cpu").child("numa")) root.remove_child("memory");

@@ -42,8 +42,9 @@ struct ConditionSettings {
   Duration clear_after{30000};
   std::set<std::string> probe_bridges;  // on which the nodes test whether they reach each other
   Duration sensor_interval{60000};
-  bool leave_ring = true;       // a node whose links stall the ring leaves it
-  bool restart_libvirt = true;  // if it hangs
+  bool leave_ring = true;           // a node whose links stall the ring leaves it
+  bool restart_libvirt = true;      // if it hangs
+  bool stop_blocking_guest = true;  // kills a QEMU whose guest blocks libvirt again
   OnStuckStart on_stuck_start = OnStuckStart::fence_if_idle;
   Duration stuck_start_timeout{45000};
 
@@ -55,6 +56,7 @@ struct ConditionSettings {
                 Key("probe_bridges", s.probe_bridges, as::kName.items(64)),
                 Key("sensor_interval", s.sensor_interval, as::duration(Duration(1000))),
                 Key("leave_ring", s.leave_ring), Key("restart_libvirt", s.restart_libvirt),
+                Key("stop_blocking_guest", s.stop_blocking_guest),
                 Key("on_stuck_start", s.on_stuck_start),
                 Key("stuck_start_timeout", s.stuck_start_timeout, as::kTimeout));
   friend bool operator==(const ConditionSettings&, const ConditionSettings&) = default;

@@ -142,6 +142,7 @@ struct Timers {
   Duration preempt_timeout{10000};    // the longest shutdown of a preempted guest
   Duration unhealthy_timeout{10000};  // the longest shutdown of an unhealthy guest
   Duration io_error_timeout{30000};   // see OnIoError::relocate
+  Duration qemu_hang_timeout{60000};  // the longest hang of QEMU, including its detection
 
   CLUSTERD_KEYS(Key("hello_timeout", s.hello_timeout, as::kTimeout),
                 Key("ack_timeout", s.ack_timeout, as::kTimeout),
@@ -160,7 +161,8 @@ struct Timers {
                 Key("start_after_timeout", s.start_after_timeout, as::kDelay),
                 Key("preempt_timeout", s.preempt_timeout, as::kDelay),
                 Key("unhealthy_timeout", s.unhealthy_timeout, as::kDelay),
-                Key("io_error_timeout", s.io_error_timeout, as::kDelay));
+                Key("io_error_timeout", s.io_error_timeout, as::kDelay),
+                Key("qemu_hang_timeout", s.qemu_hang_timeout, as::duration(Duration(45000))));
   friend bool operator==(const Timers&, const Timers&) = default;
 };
 
@@ -422,7 +424,7 @@ struct HealthPolicy {
   // Without declared checks, a guest agent that has responded once is pinged. If it then stays
   // silent for this long, an alarm is raised, and nothing else happens.
   bool default_check = true;
-  Duration default_alarm_after{300000};
+  Duration default_alarm_after{15000};
 
   CLUSTERD_KEYS(Key("boot_grace", s.boot_grace, as::kDelay), Key("guest_agent", s.guest_agent),
                 Key("probes", s.probes, schema::Format().items(64)),

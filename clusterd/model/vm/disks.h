@@ -70,14 +70,18 @@ struct DiskStatus {
 // By the name of the target, such as vda. Omits the disks whose status is the default.
 using DiskStatuses = std::map<std::string, DiskStatus>;
 
+// A hung QEMU is reported within this time. That leaves room for the diagnostics before a stop.
+inline constexpr Duration kQemuHangDetection{30000};
+
 // Event and log entry: the disks of a VM that is active on the sender. Sent after every change.
 struct ReportDisks {
   VmId vm;
   Generation generation;  // as given in WatchDisks
   DiskStatuses disks;
-  bool qemu_hung = false;  // QEMU's monitor does not reply, so the I/O status may be outdated
+  bool qemu_hung = false;   // QEMU's monitor does not reply, so the I/O status may be outdated
+  bool qemu_in_io = false;  // it hangs, and one of its threads waits for a storage in the kernel
 
-  CLUSTERD_FIELDS(s.vm, s.generation, s.disks, s.qemu_hung);
+  CLUSTERD_FIELDS(s.vm, s.generation, s.disks, s.qemu_hung, s.qemu_in_io);
 };
 
 // Event and log entry: the result of ReleaseLocks.
@@ -99,10 +103,11 @@ struct WatchedDisks {
   OpId released_by;  // the start to which the last LocksReleased belongs
   ClusterTime released_at;
   std::string release_problem;
-  bool qemu_hung = false;  // see ReportDisks; current as long as `disks` is
+  bool qemu_hung = false;   // see ReportDisks; current as long as `disks` is
+  bool qemu_in_io = false;  // likewise
 
   CLUSTERD_FIELDS(s.host, s.generation, s.disks, s.released_by, s.released_at, s.release_problem,
-                  s.qemu_hung);
+                  s.qemu_hung, s.qemu_in_io);
   friend bool operator==(const WatchedDisks&, const WatchedDisks&) = default;
 };
 

@@ -128,13 +128,33 @@ struct DomainsListed {
   CLUSTERD_FIELDS(s.query_id, s.ok, s.domains, s.facts, s.defined);
 };
 
-// Event: libvirt has become usable or unusable. It is usable while it delivers events and accepts
-// new connections. After `up`, the engine lists all domains.
+// A domain whose lock libvirt does not release. No other domain of the node can start meanwhile.
+struct BlockingDomain {
+  VmId vm;
+  bool by_guest = false;  // libvirt is busy with what this guest has sent
+
+  CLUSTERD_FIELDS(s.vm, s.by_guest);
+  friend bool operator==(const BlockingDomain&, const BlockingDomain&) = default;
+};
+
+// Event: libvirt has become usable or unusable, or the cause has changed. It is usable while it
+// delivers events, accepts new connections and can access all domains. After `up`, the engine lists
+// all domains.
 struct HypervisorConnection {
   bool up = false;
   std::string problem;
+  std::optional<BlockingDomain> blocked_by{};  // never set while libvirt waits for a storage
 
-  CLUSTERD_FIELDS(s.up, s.problem);
+  CLUSTERD_FIELDS(s.up, s.problem, s.blocked_by);
+};
+
+// Kills the libvirt daemon, so that the service manager starts a new one. Has no effect unless the
+// domain still blocks libvirt. It has no reply, and does not show that the VM is absent (R23).
+struct UnblockLibvirt {
+  VmId vm;
+  bool kill_qemu = false;  // also kills the QEMU process of the domain
+
+  CLUSTERD_FIELDS(s.vm, s.kill_qemu);
 };
 
 // Permanently marks the domain as "protected" on this node's disk. The libvirt hook then rejects

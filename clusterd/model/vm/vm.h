@@ -208,9 +208,10 @@ struct DispatchStart {
   DeviceChanges changes{};        // the hypervisor applies them to `xml`
   bool instant = false;           // the guest boots from the overlays of an instant restore
   ChangeRecord changed_blocks{};  // from the last stop
+  bool reports_panics = false;    // the hypervisor adds a panic device if `xml` has none
 
   CLUSTERD_FIELDS(s.op, s.vm, s.name, s.generation, s.xml, s.timeout, s.firmware, s.changes,
-                  s.instant, s.changed_blocks);
+                  s.instant, s.changed_blocks, s.reports_panics);
 };
 
 // Why a guest is being stopped. Its node saves this together with the guest's diagnostics.
@@ -232,9 +233,10 @@ struct DispatchStop {
   Cause cause = Cause::desired;
   std::optional<DiagnosticsRequest> diagnostics{};  // if set, they are saved before the stop
   bool records_changes = false;                     // the result should have a change record
+  bool kill = false;  // QEMU hangs, so it receives SIGKILL without a request to terminate
 
   CLUSTERD_FIELDS(s.op, s.vm, s.shutdown_timeout, s.destroy_timeout, s.cause, s.diagnostics,
-                  s.records_changes);
+                  s.records_changes, s.kill);
 };
 
 // Makes the stop `op` destroy the guest now, instead of waiting for the rest of its shutdown

@@ -21,5 +21,6 @@
     <channel type='unix'>
       <target type='virtio' name='org.qemu.guest_agent.0'/>
     </channel>
+    <panic model='isa'/>
   </devices>
 </domain>

@@ -1,10 +1,8 @@
 #include "resource-agents/libvirt/connection/daemon_killer.h"
 
 #include <fcntl.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
-#include <csignal>
 
 #include "clusterd/os/file.h"
 
@@ -24,17 +22,16 @@ pid_t pid_file_owner(const Descriptor& file) {
 
 // The daemon locks its pid file for as long as it runs. The content of the file may be outdated,
 // and the peer of the socket is systemd if that has created the socket.
-Result<DaemonKiller::Process> DaemonKiller::find_process() const {
+Result<ProcessHandle> DaemonKiller::find_process() const {
   for (const char* name : {"/virtqemud.pid", "/libvirtd.pid"}) {
     const std::string path = run_ + name;
     const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     if (!file && errno != ENOENT) return system_error("cannot open " + path, errno);
     const pid_t pid = file ? pid_file_owner(file) : 0;
     if (pid == 0) continue;
-    Descriptor handle(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-    if (!handle) return system_error("cannot open the process that has locked " + path, errno);
+    Result<ProcessHandle> process = ProcessHandle::open(pid);
     // The pid may have been reused before it was opened.
-    if (pid_file_owner(file) == pid) return Result<Process>(Process{pid, std::move(handle)});
+    if (!process || pid_file_owner(file) == pid) return process;
   }
   return Error{"no process has locked virtqemud.pid or libvirtd.pid in " + run_};
 }
@@ -57,15 +54,25 @@ Result<std::optional<pid_t>> DaemonKiller::kill_if_hung(Instant now) {
   if (!hung_ || (last_kill_ && now - *last_kill_ < backoff_)) return std::optional<pid_t>();
   hung_ = false;
   if (!process_) return process_.error();
-  const Process& process = process_.value();
-  if (::syscall(SYS_pidfd_send_signal, process.handle.get(), SIGKILL, nullptr, 0) != 0) {
-    if (errno == ESRCH) return std::optional<pid_t>();  // it has ended in the meantime
-    return system_error("cannot kill process " + std::to_string(process.pid), errno);
-  }
+  const Result<bool> killed = process_.value().kill();
+  if (!killed) return killed.error();
+  if (!killed.value()) return std::optional<pid_t>();  // it has ended in the meantime
   const bool recurs = last_kill_ && now - *last_kill_ < backoff_ + kMaxBackoff;
   backoff_ = recurs ? std::min(backoff_ * 2, kMaxBackoff) : kFirstBackoff;
   last_kill_ = now;
-  return std::optional(process.pid);
+  return std::optional(process_.value().pid());
+}
+
+Status DaemonKiller::kill() {
+  const std::lock_guard lock(mutex_);
+  if (!process_) return process_.error();
+  const Result<bool> killed = process_.value().kill();
+  return killed ? ok_status() : killed.error();
+}
+
+std::optional<pid_t> DaemonKiller::pid() {
+  const std::lock_guard lock(mutex_);
+  return process_ ? std::optional(process_.value().pid()) : std::nullopt;
 }
 
 }  // namespace clusterd::libvirt

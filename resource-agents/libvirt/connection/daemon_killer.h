@@ -16,7 +16,7 @@
 
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
-#include "clusterd/os/descriptor.h"
+#include "clusterd/os/process_handle.h"
 
 namespace clusterd::libvirt {
 
@@ -33,17 +33,17 @@ class DaemonKiller {
   // lasts. Returns its pid, or nullopt if it did nothing. Fails, once for each hang, if the process
   // could not be identified or signalled.
   [[nodiscard]] Result<std::optional<pid_t>> kill_if_hung(Instant now);
+  // Kills the daemon without those conditions. Fails if it could not be identified or signalled.
+  [[nodiscard]] Status kill();
+  // Returns the daemon that last responded, or nullopt if it could not be identified.
+  [[nodiscard]] std::optional<pid_t> pid();
 
  private:
-  struct Process {
-    pid_t pid = 0;
-    Descriptor handle;  // a pidfd, which never refers to a later process with the same pid
-  };
-  [[nodiscard]] Result<Process> find_process() const;
+  [[nodiscard]] Result<ProcessHandle> find_process() const;
 
   const std::string run_;
   std::mutex mutex_;
-  Result<Process> process_ = Error{"libvirt has never responded"};
+  Result<ProcessHandle> process_ = Error{"libvirt has never responded"};
   bool hung_ = false;
   std::optional<Instant> last_kill_;
   Duration backoff_{0};

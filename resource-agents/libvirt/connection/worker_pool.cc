@@ -53,6 +53,8 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
       return Lane{2, *work.vm};
     case WorkKind::snapshots:
       return Lane{7, *work.vm};
+    case WorkKind::blocker_search:
+      return Lane{8, *work.vm};
     case WorkKind::connection_check:
       break;
   }

@@ -10,6 +10,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/domain.h"
+#include "clusterd/domain/panic_device.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -25,11 +26,9 @@ void set_text(pugi::xml_node parent, const char* name, const std::string& text) 
   child_or_new(parent, name).text().set(text.c_str());
 }
 
-// Keeps the actions that preserve diagnostics. Only clusterd may restart a guest.
+// Only clusterd may restart a guest, and it first saves the screen with the panic message.
 std::string crash_action(const std::string& declared) {
-  if (declared == "preserve" || declared == "coredump-destroy") return declared;
-  if (declared == "coredump-restart") return "coredump-destroy";
-  return "destroy";
+  return declared.starts_with("coredump") ? "coredump-destroy" : "preserve";
 }
 
 // Returns true for <PREFIX:operation> in clusterd's namespace. libvirt prints the namespace
@@ -145,6 +144,7 @@ Result<std::string> prepare_domain_xml(const std::string& declared, const StartT
   set_text(domain, "on_poweroff", "destroy");
   set_text(domain, "on_reboot", "restart");
   set_text(domain, "on_crash", crash_action(declared_crash));
+  if (tag.reports_panics) clusterd::domain::add_panic_device(domain);
   for (const auto& disk : domain.child("devices").children("disk")) {
     auto io = disk.child("driver").attribute("io");
     if (std::strcmp(io.value(), "io_uring") == 0) io.set_value("threads");

@@ -20,13 +20,15 @@ struct StartTag {
   VmId vm;
   std::string name;
   Generation generation;
+  bool reports_panics = false;
 };
 
 // Returns the XML with which a declared domain is created as a transient domain. The changes are:
 // - The name and the UUID are those of `tag`. The metadata gets `tag.op`, which the hook checks.
 // - on_poweroff is destroy, so that a guest that shuts down leaves no domain behind.
 // - on_reboot is restart. With destroy, a reboot would appear as a final shutdown by the guest.
-// - on_crash never restarts the guest, because that would bypass the restart policy.
+// - on_crash preserves the guest or dumps its core. The cluster decides on a restart.
+// - With `tag.reports_panics`, a panic device is added if the machine supports one.
 // - io_uring, whose writes can land undetected after a killed QEMU has exited, becomes 'threads'.
 // - Emulated TPMs get persistent_state='yes', because libvirt otherwise deletes their state.
 // - The capability that prepare_incoming_xml() may have hidden from an adopted domain is restored.

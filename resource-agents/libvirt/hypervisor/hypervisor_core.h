@@ -18,6 +18,7 @@
 #include "resource-agents/libvirt/inventory/hook_check.h"
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/inventory/observe_devices.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 #include "resource-agents/libvirt/operations/operations.h"
 #include "resource-agents/libvirt/stores/firmware_watch.h"
 
@@ -52,9 +53,14 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   // HypervisorConnection. It is `up` only while both are good.
   void set_event_connection(const HypervisorConnection& state);
   void set_refusal(const std::optional<std::string>& cause);
-  // Checks from `due` on, at intervals, that libvirt accepts a new connection, and requests a
-  // listing if the hook has to be checked again.
+  // Checks from `due` on, at intervals, that libvirt accepts a new connection and can access all
+  // domains, and requests a listing if the hook has to be checked again.
   void check_connections(Clock::time_point due);
+  // These find the domain that has made a check fail with `cause`, and add it to `refusal`.
+  void search_blocker(const std::string& cause);
+  void look_up_domains(Session& session, Clock::time_point deadline);
+  void confirm_blocker(Session& session, const std::string& cause, Clock::time_point deadline);
+  void set_blocker(HypervisorConnection state, std::optional<ProcessHandle> qemu);
   void log(const std::string& line) {
     const std::lock_guard lock(log_mutex);
     if (options.log && !log_closed) options.log(line);
@@ -127,9 +133,15 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   const LibvirtOptions options;
   std::mutex log_mutex;
   bool log_closed = false;      // an abandoned thread may outlive the log
-  std::mutex connection_mutex;  // for the next two members, and for the order of their events
+  std::mutex connection_mutex;  // for the next four members, and for the order of their events
   bool receives_events = false;
-  std::optional<std::string> refusal;  // why libvirt accepts no new connection
+  std::optional<HypervisorConnection> refusal;  // why the checks fail
+  struct Lookup {
+    RecordedDomain domain;
+    Clock::time_point since;
+  };
+  std::optional<Lookup> lookup;                // the call that look_up_domains() is making
+  std::optional<ProcessHandle> blocking_qemu;  // of `refusal->blocked_by`, if it still runs
   DaemonKiller killer;
   Outbox outbox;
   CallCounter calls;

@@ -3,7 +3,7 @@
 // One connection receives events. Calls run on worker threads, each with its own connection and a
 // deadline. A call that misses its deadline is reported as unknown. If it takes effect later, a
 // DomainChanged event makes the engine query the domain again. Only migration progress is polled,
-// and whether libvirt accepts new connections.
+// and whether libvirt could start a domain.
 //
 // Only one instance may exist at a time, because libvirt has one event loop per process. The
 // caller's thread never calls libvirt, and accesses only the files of guard_files.h.
@@ -71,6 +71,7 @@ class LibvirtHypervisor final : public Hypervisor, public GuestAgent {
   void stop(const DispatchStop& request) override;
   void skip_shutdown(const SkipShutdown& request) override;
   void resume(const ResumeGuest& request) override;
+  void unblock(const UnblockLibvirt& request) override;
   void reconfigure(const DispatchReconfiguration& request) override;
   void migrate(const DispatchMigration& request) override;
   void cancel(const CancelMigration& request) override;

@@ -75,11 +75,27 @@ std::vector<std::string> numbers_in(const std::string& folder, std::string& prob
   return found;
 }
 
-// Returns true if the thread is blocked on I/O (D), or is running and may be about to block (R).
-bool is_in_kernel(const std::string& thread, std::string& problem) {
+// Returns the letter of the thread's state, or 0 if it cannot be read.
+char thread_state(const std::string& thread, std::string& problem) {
   const std::string stat = read_file(thread + "/stat", problem);  // "4036 (NAME) D 1 ..."
   const std::string rest = stat.substr(std::min(stat.rfind(')'), stat.size()));
-  return rest.starts_with(") D ") || rest.starts_with(") R ");
+  return rest.size() > 2 ? rest[2] : '\0';
+}
+
+// Returns true if the thread is blocked on I/O (D), or is running and may be about to block (R).
+bool is_in_kernel(const std::string& thread, std::string& problem) {
+  const char state = thread_state(thread, problem);
+  return state == 'D' || state == 'R';
+}
+
+// Returns whether `test(directory of the thread, problem)` holds for a thread of the process.
+template <class Test>
+bool has_thread(pid_t pid, const std::string& proc_directory, const Test& test) {
+  std::string unreadable;
+  const std::string threads = fmt::format("{}/{}/task/", proc_directory, pid);
+  return std::ranges::any_of(numbers_in(threads, unreadable), [&](const std::string& number) {
+    return test(threads + number, unreadable);
+  });
 }
 
 // Returns the domain name from the PID file that every QEMU keeps open, or an empty string.
@@ -178,6 +194,36 @@ Result<std::map<VmId, pid_t>> processes_by_uuid(const QemuUsers& users,
   if (processes.empty()) problem = "there are no processes in " + proc_directory;
   if (!problem.empty()) return Error{problem};
   return found;
+}
+
+std::optional<VmId> vm_of_process(pid_t pid, const std::string& proc_directory) {
+  std::string unreadable;
+  const auto uuid =
+      uuid_argument(read_file(fmt::format("{}/{}/cmdline", proc_directory, pid), unreadable));
+  return uuid ? std::optional(VmId{*uuid}) : std::nullopt;
+}
+
+// An exiting process gives up its memory first, and its status then has no size.
+bool is_exiting(pid_t pid, const std::string& proc_directory) {
+  std::string unreadable;
+  const std::string status =
+      read_file(fmt::format("{}/{}/status", proc_directory, pid), unreadable);
+  return !status.empty() && status_numbers(status, "VmSize").empty() &&
+         has_thread(pid, proc_directory, is_in_kernel);
+}
+
+bool waits_for_storage(pid_t pid, const std::string& proc_directory) {
+  return has_thread(pid, proc_directory, [](const std::string& thread, std::string& problem) {
+    return thread_state(thread, problem) == 'D' ||
+           read_file(thread + "/wchan", problem).starts_with("request_wait_answer");
+  });
+}
+
+bool has_running_thread(pid_t pid, const std::string& name, const std::string& proc_directory) {
+  const std::string line = name.substr(0, 15) + "\n";
+  return has_thread(pid, proc_directory, [&](const std::string& thread, std::string& problem) {
+    return read_file(thread + "/comm", problem) == line && thread_state(thread, problem) == 'R';
+  });
 }
 
 }  // namespace clusterd::libvirt

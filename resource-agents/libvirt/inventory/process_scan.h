@@ -29,4 +29,17 @@ using QemuUsers = std::optional<std::set<uid_t>>;
 [[nodiscard]] Result<std::map<VmId, pid_t>> processes_by_uuid(
     const QemuUsers& users, const std::string& proc_directory = "/proc");
 
+// The following functions describe one process. They return nullopt or false if it is unreadable.
+
+// Returns the VM in the command line of the process. Can block, as processes_by_uuid() does.
+[[nodiscard]] std::optional<VmId> vm_of_process(pid_t pid,
+                                                const std::string& proc_directory = "/proc");
+// Returns whether the process is exiting. That takes long with much memory or with pending I/O.
+[[nodiscard]] bool is_exiting(pid_t pid, const std::string& proc_directory = "/proc");
+// Returns whether a thread is in uninterruptible sleep, or waits for a FUSE server.
+[[nodiscard]] bool waits_for_storage(pid_t pid, const std::string& proc_directory = "/proc");
+// Returns whether a thread with this name is running. The kernel keeps only 15 bytes of a name.
+[[nodiscard]] bool has_running_thread(pid_t pid, const std::string& name,
+                                      const std::string& proc_directory = "/proc");
+
 }  // namespace clusterd::libvirt

@@ -11,6 +11,7 @@
 #include "resource-agents/libvirt/files/domain_xml.h"
 #include "resource-agents/libvirt/guest/agent_calls.h"
 #include "resource-agents/libvirt/inventory/observe.h"
+#include "resource-agents/libvirt/inventory/qemu_process.h"
 #include "resource-agents/libvirt/operations/classify_error.h"
 #include "resource-agents/libvirt/operations/instant_disks.h"
 
@@ -142,6 +143,15 @@ bool shut_down(Session& session, const OperationContext& context, const Dispatch
   return wait_until_absent(session, context, request, since, begun + request.shutdown_timeout);
 }
 
+// libvirt would send SIGTERM first, and hold the domain's lock for ten seconds while it waits.
+Status kill_hung_qemu(virDomainPtr domain) {
+  const auto recorded = recorded_domain(virDomainGetName(domain));
+  const auto qemu = recorded && recorded->vm == id_of(domain) ? open_qemu(*recorded) : std::nullopt;
+  if (!qemu) return ok_status();
+  const Result<bool> killed = qemu->kill();
+  return killed ? ok_status() : killed.error();
+}
+
 }  // namespace
 
 VmOperationEnded perform_start(Session& session, const OperationContext& context,
@@ -160,8 +170,8 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
   auto xml = domain::apply_changes(request.xml, request.changes);
   if (xml && request.instant) xml = with_instant_disks(session.run_dir(), request.vm, xml.value());
   if (xml) {
-    xml =
-        prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation});
+    xml = prepare_domain_xml(xml.value(), {request.op, request.vm, request.name, request.generation,
+                                           request.reports_panics});
   }
   if (!xml) {
     return resolve_failed_start(session, context, request, StartError::invalid_definition,
@@ -240,6 +250,8 @@ VmOperationEnded perform_stop(Session& session, const OperationContext& context,
     return {request.op, request.vm, Outcome::unknown, DomainState::absent, still.error().message};
   }
   if (const Domain domain = find_domain(session, request.vm)) {
+    const Status killed = request.kill ? kill_hung_qemu(domain.get()) : ok_status();
+    if (!killed) detail = killed.error().message;
     const int destroyed = session.call("virDomainDestroyFlags", [&] {
       return virDomainDestroyFlags(domain.get(), VIR_DOMAIN_DESTROY_DEFAULT);
     });

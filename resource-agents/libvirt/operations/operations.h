@@ -33,7 +33,7 @@ struct OperationContext {
 // Requests a shutdown, waits, and then destroys the domain. A query of the domain determines the
 // outcome. The guest is not destroyed if its shutdown time was cut short, either because the stop
 // waited too long for a thread or because the daemon is exiting. StopWaiter::skip() ends
-// the wait, and the guest is then destroyed.
+// the wait, and the guest is then destroyed. With `request.kill`, QEMU is killed before that.
 [[nodiscard]] VmOperationEnded perform_stop(Session& session, const OperationContext& context,
                                             const DispatchStop& request,
                                             Clock::time_point deadline);

@@ -27,6 +27,7 @@ DATABASE_RECIPE = os.path.join(os.path.dirname(GUEST_INIT), "database")
 AGENT_MODULES = ["virtio_pci", "virtio_console"]
 OTHER_MODULES = ["virtio_blk", "virtio_net", "button", "evdev"]
 UEFI_MODULES = ["efivarfs"]  # loaded by firmware.py
+PANIC_MODULES = ["pvpanic-mmio"]  # loaded by guest_faults.py
 
 # The kernel image inside a bzImage starts with the magic bytes of its compression.
 COMPRESSIONS = ((b"\x02\x21\x4c\x18", ["lz4", "-dc"]), (b"\xfd7zXZ\x00", ["xz", "-dc"]),
@@ -197,6 +198,7 @@ def _build_initramfs(version, target):
         _install_modules(version, AGENT_MODULES, root, "agent")
         _install_modules(version, OTHER_MODULES, root, "other")
         _install_modules(version, UEFI_MODULES, root, "uefi")
+        _install_modules(version, PANIC_MODULES, root, "panic")
         _pack(root, target)
 
 

@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import guests  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
+from clusterlab.guest_faults import panic_guest  # noqa: E402
 from clusterlab.notices import event_kinds, find, has, select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import events, initialize_and_wait, kinds, last_event, vms  # noqa: E402
@@ -132,9 +133,7 @@ def guest_reboots(scenario, cluster):
 def kernel_panics(scenario, cluster):
     wait_health(cluster, ["vm3"], "healthy")
     scenario.step("vm3's kernel panics without rebooting, and QEMU keeps running")
-    in_guest(cluster, "vm3",
-             "echo 0 > /proc/sys/kernel/panic; sleep 0.2; echo c > /proc/sysrq-trigger",
-             wait=False)
+    panic_guest(cluster, "vm3", driver=False)
     expect_restart(scenario, cluster, "vm3", "check_guest_agent")
     memory_dump_is_saved(scenario, cluster)
 

@@ -33,7 +33,7 @@ def body(scenario):
     drains_are_predicted(scenario, cluster)
     doctor_uses_the_running_disks(scenario, cluster)
     (_, qemu), = cluster.qemu_pids()[vms(cluster, "n1")["vm2"]["uuid"]]
-    os.kill(qemu, signal.SIGSTOP)  # it takes up to 50 s to be noticed, which the next steps use
+    os.kill(qemu, signal.SIGSTOP)  # it takes up to 25 s to be noticed, which the next steps use
     movable_vm_is_drained(scenario, cluster)
     failed_fence_is_shown(scenario, cluster)
     hung_qemu_raises_an_alarm(scenario, cluster, qemu)
@@ -42,7 +42,8 @@ def body(scenario):
 def declaration(migration):
     return {"workers": ["n1", "n2"], "backup": "n3", "vms_per_node": 1, "migration": migration,
             "hardware": {"vm2": {"block": False}}, "fence_timeout": "5s",
-            "health": dict.fromkeys(("vm1", "vm2"), "{ default_check: { enabled: false } }")}
+            "health": dict.fromkeys(("vm1", "vm2"),
+                                    "{ default_check: { enabled: false }, on_unhealthy: alert }")}
 
 
 def guests_are_unchecked(scenario, cluster):

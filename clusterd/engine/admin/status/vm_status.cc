@@ -18,10 +18,12 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/health.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
@@ -334,6 +336,14 @@ Health reported_health(const ClusterState& state, const VmState& vm, VmStatus st
 std::optional<Notice> guest_problem(const ClusterState& state, const VmId& id, const VmState& vm,
                                     const NodeBoot& host, HealthBlockers& blockers) {
   const ObservedState& observed = vm.holders.at(host);
+  if (observed.health == Health::suspect && is_qemu_hung(state, id)) {
+    if (!restarts_when_unhealthy(state, vm)) {
+      return notice::vm_unhealthy_alert_only(observed.health_reason);
+    }
+    if (auto blocker = start_blocker(state)) return blocker;
+    return qemu_hang_blocker(state, id, host)
+        .value_or(notice::qemu_hang_timeout_pending(state.config.cluster.timers.qemu_hang_timeout));
+  }
   if (observed.health != Health::unhealthy) return observed.health_reason;
   if (!restarts_when_unhealthy(state, vm)) {
     return notice::vm_unhealthy_alert_only(observed.health_reason);

@@ -12,6 +12,7 @@ void DiskMonitor::on(StepContext&, const ReportDisks& event) {
   if (watch == watches_.end() || watch->second.generation != event.generation) return;
   watch->second.observed = event.disks;
   watch->second.qemu_hung = event.qemu_hung;
+  watch->second.qemu_in_io = event.qemu_in_io;
   unlogged_.add(event.vm);
 }
 
@@ -57,8 +58,11 @@ void DiskMonitor::report_statuses(StepContext& context, const VmId& vm) {
   const bool nothing_logged = logged == nullptr || logged->disks.empty();
   const bool disks_logged =
       watch.observed->empty() ? nothing_logged : *watch.observed == current_disks(state, vm);
-  if (disks_logged && watch.qemu_hung == is_qemu_hung(state, vm)) return;
-  context.propose(ReportDisks{vm, watch.generation, *watch.observed, watch.qemu_hung});
+  const bool qemu_logged = watch.qemu_hung == is_qemu_hung(state, vm) &&
+                           (!watch.qemu_hung || watch.qemu_in_io == logged->qemu_in_io);
+  if (disks_logged && qemu_logged) return;
+  context.propose(
+      ReportDisks{vm, watch.generation, *watch.observed, watch.qemu_hung, watch.qemu_in_io});
   unlogged_.add(vm);
 }
 

@@ -27,8 +27,9 @@ class DiskMonitor {
     Generation generation;
     std::optional<DiskStatuses> observed;
     bool qemu_hung = false;
+    bool qemu_in_io = false;
 
-    CLUSTERD_FIELDS(s.generation, s.observed, s.qemu_hung);
+    CLUSTERD_FIELDS(s.generation, s.observed, s.qemu_hung, s.qemu_in_io);
   };
 
   void unwatch(StepContext& context, const VmId& vm);

@@ -92,6 +92,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
   }
   WatchedDisks& logged = vm.disks.watched ? *vm.disks.watched : vm.disks.watched.emplace();
   logged.qemu_hung = body.qemu_hung;
+  logged.qemu_in_io = body.qemu_in_io;
   logged.host = *host;
   logged.generation = body.generation;
   logged.disks = body.disks;

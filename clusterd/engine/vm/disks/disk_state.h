@@ -29,7 +29,7 @@ std::optional<Notice> on(ApplyContext& entry, const LocksReleased& body);
 inline constexpr Duration kReleaseAlarm{15 * 60 * 1000};
 
 // Adds the problems of the VM's disks to its report. A running guest whose I/O fails or hangs, or
-// whose QEMU hangs, is shown as unhealthy. That affects only the report and causes no restart.
+// whose QEMU hangs, is shown as unhealthy. That affects only the report.
 void report_disks(const ClusterState& state, const VmId& id, ClusterTime now, VmReport& report);
 // Adds an alarm for each problem of a lock. The alarm for an unhealthy VM covers the others.
 void report_disk_alarms(StatusReport& report);

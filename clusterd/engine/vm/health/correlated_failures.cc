@@ -5,6 +5,8 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/health.h"
 
@@ -17,7 +19,9 @@ bool fail_together(const Guests& guests) {
   return guests.failing >= 2 && guests.failing * 2 > guests.evaluated;
 }
 
+// A crashed guest does not recover by itself, whatever the cause was, so it is never counted.
 bool is_failing(const ObservedState& observed) {
+  if (observed.state == DomainState::crashed) return false;
   return observed.health == Health::suspect || observed.health == Health::unhealthy;
 }
 
@@ -43,6 +47,7 @@ void count_guest(Guests& guests, const ClusterState& state, const VmState& vm,
                  const ObservedState& observed, ClusterTime now) {
   const bool in_operation = vm.operation && now < vm.operation->since + kSerialRestartTimeout;
   if (in_operation || is_booting(state, vm, observed, now)) guests.restarting = true;
+  if (observed.state == DomainState::crashed) return;
   switch (observed.health) {
     case Health::none:
     case Health::unchecked:
@@ -154,9 +159,22 @@ void add_blocker(HealthBlocker& result, const CorrelatedFailure& failure, const 
 
 }  // namespace
 
+const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm) {
+  static const HealthPolicy kDefaults;
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return kDefaults;
+  const HealthPolicy* declared = effective_value(state.config, *declaration, &VmPolicy::health);
+  return declared != nullptr ? *declared : kDefaults;
+}
+
 bool restarts_when_unhealthy(const ClusterState& state, const VmState& vm) {
-  const HealthPolicy* const policy = health_policy(state, vm);
-  return policy != nullptr && policy->on_unhealthy != OnUnhealthy::alert;
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  const HealthPolicy& policy = health_settings(state, vm);
+  if (declaration == nullptr || policy.on_unhealthy == OnUnhealthy::alert) return false;
+  return has_checks(policy) || is_qemu_hung(state, declaration->domain.uuid) ||
+         std::ranges::any_of(vm.holders, [](const auto& holder) {
+           return holder.second.state == DomainState::crashed;
+         });
 }
 
 bool update_correlated_failures(ClusterState& state, const VmId& vm, const NodeBoot& host,
@@ -195,6 +213,10 @@ HealthBlocker HealthBlockers::of(const VmId& vm, const NodeBoot& host) {
   if (auto unsafe = disk_blocker(state_, vm, state_.vms.at(vm))) return {std::move(unsafe)};
   if (auto held = vm_storage().held_io(state_, state_.vms.at(vm), host.node)) {
     return {std::move(held)};
+  }
+  if (state_.vms.at(vm).holders.at(host).state == DomainState::crashed) return {};
+  if (is_qemu_hung(state_, vm)) {
+    if (auto outside = qemu_hang_blocker(state_, vm, host)) return {std::move(outside)};
   }
   HealthBlocker result;
   if (const auto& failure = state_.nodes.at(host.node).correlated_failure) {

@@ -21,7 +21,11 @@ inline constexpr Duration kMaxCorrelationDelay{300000};
 // When guests are restarted one at a time, each delays the next by at most this long.
 inline constexpr Duration kSerialRestartTimeout{180000};
 
-// Returns true if the VM has health checks and its `on_unhealthy` is not `alert`.
+// Returns the VM's `health` section, even if that has no checks, or the defaults if it has none.
+[[nodiscard]] const HealthPolicy& health_settings(const ClusterState& state, const VmState& vm);
+
+// Returns true if the VM's `on_unhealthy` is not `alert`, and it has health checks, has crashed or
+// has a hung QEMU.
 [[nodiscard]] bool restarts_when_unhealthy(const ClusterState& state, const VmState& vm);
 
 enum class Moment { before_a_change, after_a_change };

@@ -99,10 +99,14 @@ CheckStatus check_status(const CheckState& state) {
 }
 
 // An agent also stops responding while its guest shuts down or reboots, so the failures below the
-// threshold are not even a suspicion.
-Health default_health(const GuestAgentCheck& check, const CheckState& state) {
+// threshold are not even a suspicion. After a reboot, the guest also has its boot_grace.
+Health default_health(const GuestWatch& watch, const CheckState& state) {
   if (state.last == CheckOutcome::passed) return Health::healthy;
-  return state.failures >= check.failure_threshold ? Health::agent_silent : Health::none;
+  const GuestAgentCheck& check = *watch.policy.guest_agent;
+  const bool booting = watch.rebooted && !state.has_passed;
+  const auto tolerated = booting ? watch.policy.boot_grace / check.interval : 0;
+  return state.failures >= check.failure_threshold + tolerated ? Health::agent_silent
+                                                               : Health::none;
 }
 
 }  // namespace
@@ -113,10 +117,11 @@ std::optional<HealthPolicy> default_policy(const HealthPolicy& declared) {
   const Duration silence = declared.default_alarm_after;
   GuestAgentCheck check;
   check.timeout = Duration(3000);  // a hung guest occupies a thread of libvirt for this long
-  check.interval = std::clamp(silence / 10, Duration(1000), Duration(30000));
+  check.interval = std::clamp(silence / 2, Duration(1000), Duration(30000));
   const auto intervals = (silence + check.interval - Duration(1)) / check.interval;
   check.failure_threshold = static_cast<std::uint32_t>(intervals) + 1;
   HealthPolicy policy;
+  policy.boot_grace = declared.boot_grace;
   policy.guest_agent = check;
   policy.on_unhealthy = OnUnhealthy::alert;
   return policy;
@@ -126,7 +131,7 @@ GuestDetails guest_details(const GuestWatch& watch, Generation generation) {
   GuestDetails details;
   for (const auto& [name, state] : watch.checks) {
     if (state.last) details.checks[name] = {check_status(state), state.detail};
-    if (watch.is_default) details.default_health = default_health(*watch.policy.guest_agent, state);
+    if (watch.is_default) details.default_health = default_health(watch, state);
   }
   if (details.checks.empty()) return {};
   details.generation = generation;
@@ -179,6 +184,7 @@ void record_check(GuestWatch& watch, const GuestChecked& result) {
 void record_reboot(GuestWatch& watch, Instant now) {
   watch.silent_boots = passed_checks(watch).empty() ? watch.silent_boots + 1 : 0;
   if (!is_in_reboot_loop(watch)) watch.since = now;
+  watch.rebooted = true;
   watch.checks.clear();
   watch.addresses.reset();
   if (watch.repair == RepairAttempt::running)

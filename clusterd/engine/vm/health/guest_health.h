@@ -59,9 +59,11 @@ struct GuestWatch {
   Instant next_evaluation;         // the last timer that HealthMonitor has set
   bool is_default = false;         // `policy` is from default_policy(), and `status` is unused
   std::optional<std::vector<std::string>> addresses;  // nullopt until they are tracked
+  bool rebooted = false;                              // since this watch began
 
   CLUSTERD_FIELDS(s.number, s.name, s.policy, s.since, s.checks, s.inherited, s.status, s.repair,
-                  s.healthy_since, s.silent_boots, s.next_evaluation, s.is_default, s.addresses);
+                  s.healthy_since, s.silent_boots, s.next_evaluation, s.is_default, s.addresses,
+                  s.rebooted);
 };
 
 // Returns the policy that runs the default check of `declared`, which must have no checks itself.

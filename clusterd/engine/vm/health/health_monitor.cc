@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/health/probe_exclusions.h"
 #include "clusterd/notices/health.h"
@@ -20,10 +21,8 @@ bool is_cached_as_running(const DomainCache& domains, const VmId& vm) {
 std::optional<HealthPolicy> default_policy_of(const ClusterState& state,
                                               const ReplicaIndex::Vm& vm) {
   if (vm.held == nullptr || !vm.held->had_agent) return std::nullopt;
-  const VmDeclaration* declaration = vm_declaration(state, *vm.state);
-  if (declaration == nullptr) return std::nullopt;
-  const HealthPolicy* declared = effective_value(state.config, *declaration, &VmPolicy::health);
-  return default_policy(declared != nullptr ? *declared : HealthPolicy{});
+  if (vm_declaration(state, *vm.state) == nullptr) return std::nullopt;
+  return default_policy(health_settings(state, *vm.state));
 }
 
 }  // namespace
@@ -98,6 +97,7 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
       end_watch(context, id);
       due_.add(id);
     }
+    hangs_.clear();
     return {};
   }
   while (!timers_.empty() && timers_.begin()->first <= context.now()) {
@@ -112,6 +112,7 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
   for (const VmId& id : scope.deleted(state.vms, paused_)) {
     if (!is_resuming(id)) paused_.erase(id);
   }
+  hangs_.prune(state);
   bool began = false;
   scope.for_each(state.vms, [&](const VmId& id, const VmState& vm) {
     const ReplicaIndex::Vm row = ReplicaIndex::row(id, vm, context.self_boot());
@@ -120,6 +121,7 @@ VmScope HealthMonitor::reconcile(StepContext& context, const VmScope& changed,
       if (!watch->second.is_default) evaluate(context, id, watch->second);
       share_details(context, row, watch->second);
     }
+    if (hangs_.update(context, row, vm.operation && has_begun(vm.operation->id))) due_.add(id);
     resume_if_paused(context, row);
   });
   if (began || (scope.is_all() && !watches_.empty())) {
@@ -167,21 +169,28 @@ std::optional<Notice> HealthMonitor::recovery(const VmId& id, Cause cause) const
   }
   const GuestWatch* watch = find_watch(id);
   const bool unhealthy = watch != nullptr && watch->status.health == Health::unhealthy;
-  if (unhealthy || domain == DomainState::crashed) return std::nullopt;
+  if (unhealthy || domain == DomainState::crashed || hangs_.has_timed_out(id)) return std::nullopt;
   return notice::guest_recovered_before_stop();
 }
 
-DiagnosticsRequest HealthMonitor::diagnostics(const VmId& id, const VmState& vm) const {
+DiagnosticsRequest HealthMonitor::diagnostics(const ClusterState& state, const VmId& id) const {
+  const VmState& vm = state.vms.at(id);
   const CachedDomain& domain = domains_.domains().at(id);
   DiagnosticsRequest request{vm.name, pause_reason(domain.state), {}, false};
+  if (hangs_.has_timed_out(id)) {
+    request.summary = notice::qemu_hang_timed_out();
+    return request;
+  }
+  // Skip the memory dump for I/O errors: the fault is outside the guest.
+  if (vm.operation->cause == Cause::unhealthy) {
+    request.memory_dump = health_settings(state, vm).memory_dump;
+  }
   const GuestWatch* watch = find_watch(id);
   if (watch == nullptr) return request;
   const auto agent = watch->checks.find(kAgentCheck);
   request.agent = agent == watch->checks.end() ? domain.agent : agent->second.failures == 0;
   if (!request.summary) request.summary = watch->status.reason;
   request.checks = failing_checks(*watch);
-  // Skip the memory dump for I/O errors: the fault is outside the guest.
-  if (vm.operation->cause == Cause::unhealthy) request.memory_dump = watch->policy.memory_dump;
   return request;
 }
 

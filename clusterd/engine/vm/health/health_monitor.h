@@ -18,6 +18,7 @@
 #include "clusterd/engine/kernel/step_context.h"
 #include "clusterd/engine/vm/health/guest_exchange.h"
 #include "clusterd/engine/vm/health/guest_health.h"
+#include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 
 namespace clusterd {
@@ -46,6 +47,7 @@ class HealthMonitor {
   [[nodiscard]] SharedGuests shared_guests() const { return exchange_.received(); }
   // Returns nullptr unless the guest is watched under a declared policy.
   [[nodiscard]] const GuestWatch* find_watch(const VmId& vm) const;
+  [[nodiscard]] const QemuHangs& hangs() const { return hangs_; }
   // Returns whether a ResumeGuest for the VM has no reply yet.
   [[nodiscard]] bool is_resuming(const VmId& vm) const;
 
@@ -56,13 +58,13 @@ class HealthMonitor {
   // delayed the cluster too and be over by now. Returns false until the guest has had time to fail
   // again; call it in every round until then.
   [[nodiscard]] bool try_last_resume(StepContext& context, const VmId& id, const VmState& vm);
-  // Returns why the stop is no longer needed, or nullopt if it is. A guest that is neither crashed
-  // nor watched counts as healthy.
+  // Returns why the stop is no longer needed, or nullopt if it is. A guest that is not watched
+  // counts as healthy, unless it has crashed or its QEMU hangs.
   [[nodiscard]] std::optional<Notice> recovery(const VmId& id, Cause cause) const;
-  [[nodiscard]] DiagnosticsRequest diagnostics(const VmId& id, const VmState& vm) const;
+  [[nodiscard]] DiagnosticsRequest diagnostics(const ClusterState& state, const VmId& id) const;
 
   CLUSTERD_FIELDS(s.watches_, s.next_watch_, s.exclusions_, s.timers_, s.reboot_reasons_,
-                  s.logged_reboots_, s.paused_, s.due_, s.exchange_);
+                  s.logged_reboots_, s.paused_, s.due_, s.exchange_, s.hangs_);
 
  private:
   // A guest that an I/O error has paused. It is resumed with an exponential back-off.
@@ -100,6 +102,7 @@ class HealthMonitor {
   // not a change of their own, such as quorum.
   VmScope due_;
   GuestExchange exchange_;
+  QemuHangs hangs_;
 };
 
 }  // namespace clusterd

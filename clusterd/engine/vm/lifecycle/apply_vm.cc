@@ -178,8 +178,7 @@ std::optional<Notice> on(ApplyContext& entry, const StopVm& body) {
   VmState& vm = state.vms.at(body.vm);
   Duration timeout = effective_shutdown_timeout(state, vm, body.cause) +
                      state.config.cluster.timers.destroy_timeout * 2;
-  const HealthPolicy* health = health_policy(state, vm);
-  if (body.cause == Cause::unhealthy && health != nullptr) timeout += health->memory_dump;
+  if (body.cause == Cause::unhealthy) timeout += health_settings(state, vm).memory_dump;
   vm.generation = vm.generation.next();
   vm.operation = new_operation(entry, VmOpKind::stop, body.on, body.cause, timeout);
   record(state, EventKind::vm_stopping, body.on.node, body.vm,

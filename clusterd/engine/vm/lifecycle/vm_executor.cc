@@ -9,6 +9,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/change_records.h"
+#include "clusterd/engine/vm/health/correlated_failures.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/vm.h"
 
@@ -253,10 +254,12 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
                       operation.cause};
     if (!vm.restraints.forced_off) {
       stop.shutdown_timeout = effective_shutdown_timeout(state, vm, operation.cause);
-      if (conditional) stop.diagnostics = health_.diagnostics(id, vm);
+      if (conditional) stop.diagnostics = health_.diagnostics(state, id);
       stop.records_changes = !conditional && tracks_changes(state, id);
       local.awaits_guest = true;
     }
+    stop.kill = health_.hangs().has_timed_out(id);
+    if (stop.kill) stop.shutdown_timeout = Duration(0);
     context.emit(std::move(stop));
     return;
   }
@@ -285,6 +288,8 @@ void VmExecutor::start_or_stop(StepContext& context, const VmId& id, const VmSta
   start.changed_blocks = vm.disks.changed_blocks;
   const VmRestore* restore = find_restore(state, id);
   start.instant = restore != nullptr && restore->boot == operation.id;
+  // Without a restart, the device would only keep a guest from rebooting itself after a panic.
+  start.reports_panics = health_settings(state, vm).on_unhealthy != OnUnhealthy::alert;
   context.emit(std::move(start));
 }
 

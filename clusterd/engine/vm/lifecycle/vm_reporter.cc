@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/health.h"
 
 namespace clusterd {
 namespace {
@@ -107,14 +108,18 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
   report.external = domain.external;
   if (domain.state == DomainState::absent) return report;
   const bool busy = vm.state->operation.has_value();
-  if (domain.state == DomainState::crashed && !busy && health_policy(state, *vm.state) != nullptr) {
+  // A stop that was planned for a hung QEMU is cancelled if that hang is no longer known.
+  const bool hang_ended = vm.held != nullptr && domain.state == DomainState::running &&
+                          vm.held->health_reason == notice::qemu_hang_timed_out &&
+                          !health_.hangs().has_timed_out(vm.id);
+  if (domain.state == DomainState::crashed && !busy) {
     report.health = Health::unhealthy;
     report.health_reason = pause_reason(domain.state);
   } else if (const GuestWatch* watch = health_.find_watch(vm.id)) {
     report.health = watch->status.health;
     report.health_reason = watch->status.reason;
     report.passed_checks = passed_checks(*watch);
-  } else if (vm.held != nullptr && busy) {
+  } else if (vm.held != nullptr && busy && !hang_ended) {
     // A guest is not watched during an operation, and keeps its last health status.
     report.health = vm.held->health;
     report.health_reason = vm.held->health_reason;
@@ -122,6 +127,10 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
   } else if (vm.held != nullptr && health_policy(state, *vm.state) != nullptr) {
     // The guest is paused or unmanaged. The checks that have passed must pass again afterwards.
     report.passed_checks = vm.held->passed_checks;
+  }
+  if (auto hang = health_.hangs().status(vm.id); hang && report.health != Health::unhealthy) {
+    report.health = hang->health;
+    report.health_reason = std::move(hang->reason);
   }
   return report;
 }

@@ -30,7 +30,7 @@ TEST_CASE("domain xml: the prepared XML has the operation, the UUID and the life
   CHECK(read_domain_facts(xml.value()).started_by == tag().op);
   CHECK(contains(xml.value(), std::string("<uuid>") + kUuid));
   CHECK(contains(xml.value(), "<on_poweroff>destroy</on_poweroff>"));
-  CHECK(contains(xml.value(), "<on_crash>destroy</on_crash>"));
+  CHECK(contains(xml.value(), "<on_crash>preserve</on_crash>"));
   CHECK(contains(xml.value(), "<on_reboot>restart</on_reboot>"));
 }
 
@@ -44,6 +44,23 @@ TEST_CASE("domain xml: the balloon does not undo the growth of a NUMA cell") {
   CHECK(keeps_balloon("2048"));
 }
 
+TEST_CASE("domain xml: a panic device is added only where it is wanted, supported and missing") {
+  const auto adds = [](const std::string& type, const std::string& more, bool wanted = true) {
+    StartTag start = tag();
+    start.reports_panics = wanted;
+    const std::string xml = domain("<os><type " + type + ">hvm</type></os>" + more);
+    return contains(prepare_domain_xml(xml, start).value(), "<panic model=\"isa\"");
+  };
+  const std::string q35 = "arch='x86_64' machine='pc-q35-7.2'";
+  CHECK(adds(q35, ""));
+  CHECK(adds("arch='i686' machine='pc'", "<devices><memballoon model='none'/></devices>"));
+  CHECK_FALSE(adds(q35, "", false));
+  CHECK_FALSE(adds("arch='x86_64' machine='microvm'", ""));
+  CHECK_FALSE(adds("arch='aarch64' machine='virt'", ""));
+  CHECK_FALSE(adds(q35, "<devices><panic model='hyperv'/></devices>"));
+  CHECK_FALSE(adds(q35, "<qemu:commandline><qemu:arg value='pvpanic-pci'/></qemu:commandline>"));
+}
+
 TEST_CASE("domain xml: no crash action lets libvirt restart the guest") {
   const auto crash = [](const std::string& declared) {
     const auto xml = prepare_domain_xml(domain("<on_crash>" + declared + "</on_crash>"), tag());
@@ -51,8 +68,9 @@ TEST_CASE("domain xml: no crash action lets libvirt restart the guest") {
     const auto begin = xml.value().find("<on_crash>") + 10;
     return xml.value().substr(begin, xml.value().find('<', begin) - begin);
   };
-  CHECK(crash("restart") == "destroy");
-  CHECK(crash("rename-restart") == "destroy");
+  CHECK(crash("restart") == "preserve");
+  CHECK(crash("destroy") == "preserve");
+  CHECK(crash("rename-restart") == "preserve");
   CHECK(crash("preserve") == "preserve");
   CHECK(crash("coredump-destroy") == "coredump-destroy");
   CHECK(crash("coredump-restart") == "coredump-destroy");

@@ -1,0 +1,104 @@
+#include "clusterd/engine/vm/health/qemu_hangs.h"
+
+#include <algorithm>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/notices/health.h"
+
+namespace clusterd {
+namespace {
+
+bool has_unresponsive_need(const VmState& vm, NodeId node) {
+  const auto problems = vm.readiness.unready.find(node);
+  return problems != vm.readiness.unready.end() &&
+         std::ranges::any_of(problems->second, [](const NeedProblem& problem) {
+           return problem.cause == CheckCause::timeout || problem.cause == CheckCause::unreachable;
+         });
+}
+
+// A hung QEMU cannot report its own I/O any more, so that of the other guests counts too.
+bool may_storage_hang_qemu(const ClusterState& state, const VmId& id, const NodeBoot& host) {
+  const VmState& vm = state.vms.at(id);
+  if (watched_disks(state, id)->qemu_in_io) return true;
+  if (has_unresponsive_need(vm, host.node)) return true;
+  if (vm_storage().held_io(state, vm, host.node)) return true;
+  for (const auto& [name, storage] : state.nodes.at(host.node).storages) {
+    if (storage.lost) return true;
+  }
+  for (const auto& [other, guest] : state.vms.on(host.node)) {
+    const auto held = guest.holders.find(host);
+    if (held == guest.holders.end()) continue;
+    if (held->second.state == DomainState::paused_io_error) return true;
+    for (const auto& [name, disk] : current_disks(state, other)) {
+      if (disk.io == DiskIo::hung || (disk.io == DiskIo::failing && other == id)) return true;
+    }
+  }
+  return false;
+}
+
+}  // namespace
+
+std::optional<Notice> qemu_hang_blocker(const ClusterState& state, const VmId& id,
+                                        const NodeBoot& host) {
+  if (may_storage_hang_qemu(state, id, host)) {
+    return notice::qemu_hang_storage_suspect(node_name(state, host.node));
+  }
+  if (!state.nodes.at(host.node).facts.problem.empty()) {
+    return notice::qemu_hang_libvirt_suspect(node_name(state, host.node));
+  }
+  const bool captured = std::ranges::any_of(state.backups.jobs, [&](const auto& entry) {
+    const BackupJob& job = entry.second;
+    return job.run && job.task.kind == BackupJobKind::backup && job.task.vm == id;
+  });
+  if (captured || state.vms.at(id).holders.at(host).migrating_out) {
+    return notice::qemu_hang_during_job();
+  }
+  return std::nullopt;
+}
+
+bool QemuHangs::update(StepContext& context, const ReplicaIndex::Vm& vm, bool stop_begun) {
+  // QEMU is not watched during an operation, and may recover if the stop is delayed.
+  constexpr Duration kEvidenceLifetime{10000};
+  const ClusterState& state = context.state();
+  const auto& operation = vm.state->operation;
+  if (operation && operation->cause == Cause::unhealthy && has_timed_out(vm.id) &&
+      (stop_begun || context.cluster_now() < operation->since + kEvidenceLifetime)) {
+    return true;
+  }
+  const bool runs = vm.held != nullptr && vm.held->state == DomainState::running;
+  if (!runs || operation || desired(*vm.state) != DesiredState::running ||
+      active_on(*vm.state) != context.self_boot() || !is_qemu_hung(state, vm.id)) {
+    hangs_.erase(vm.id);
+    return false;
+  }
+  Hang& hang = hangs_[vm.id];
+  if (qemu_hang_blocker(state, vm.id, context.self_boot())) {
+    hang = {};
+    return true;
+  }
+  if (!hang.unexplained_since) hang.unexplained_since = context.now();
+  const Instant due =
+      *hang.unexplained_since + (context.timers().qemu_hang_timeout - kQemuHangDetection);
+  hang.timed_out = context.now() >= due;
+  if (!hang.timed_out) context.wake_at(due);
+  return true;
+}
+
+void QemuHangs::prune(const ClusterState& state) {
+  std::erase_if(hangs_, [&](const auto& hang) { return !state.vms.contains(hang.first); });
+}
+
+std::optional<HealthStatus> QemuHangs::status(const VmId& vm) const {
+  if (has_timed_out(vm)) return HealthStatus{Health::unhealthy, notice::qemu_hang_timed_out()};
+  if (hangs_.contains(vm)) return HealthStatus{Health::suspect, std::nullopt};
+  return std::nullopt;
+}
+
+bool QemuHangs::has_timed_out(const VmId& vm) const {
+  const auto found = hangs_.find(vm);
+  return found != hangs_.end() && found->second.timed_out;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,37 @@
+// Finds the active domains and their QEMU processes in libvirt's status files, without a call to
+// libvirt. The functions can block, so call them on a worker thread.
+#pragma once
+
+#include <sys/types.h>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/ids.h"
+#include "clusterd/os/process_handle.h"
+#include "resource-agents/libvirt/files/external_migration.h"
+
+namespace clusterd::libvirt {
+
+struct RecordedDomain {
+  VmId vm;
+  std::string name;
+  pid_t pid = 0;  // its process may have ended, and the pid may have been reused
+};
+
+// Returns the domain `name`, or nullopt if it has no valid status file.
+[[nodiscard]] std::optional<RecordedDomain> recorded_domain(
+    const std::string& name, const std::string& directory = kStatusDirectory);
+// Returns all domains with a valid status file. Fails if the directory exists but is unreadable.
+[[nodiscard]] Result<std::vector<RecordedDomain>> recorded_domains(
+    const std::string& directory = kStatusDirectory);
+
+// Returns the domain's process, or nullopt unless that pid has the domain's UUID in its arguments.
+[[nodiscard]] std::optional<ProcessHandle> open_qemu(const RecordedDomain& domain);
+
+// Returns whether a thread of the QEMU of the domain `name` waits for a storage in the kernel. Also
+// returns true if the process is not known, because the storage cannot be ruled out then.
+[[nodiscard]] bool may_qemu_wait_for_storage(const std::string& name);
+
+}  // namespace clusterd::libvirt
