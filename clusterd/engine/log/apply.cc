@@ -92,6 +92,19 @@ std::optional<Notice> dispatch_entry(ApplyContext& context) {
       context.message.body);
 }
 
+// Returns whether no VM can start for a reason that may last, unlike a pending view.
+bool is_halted(const ClusterState& state) {
+  return !state.is_armed() || state.view.authority == Authority::restricted;
+}
+
+// The limits of the waits before a start, such as start_after_timeout, must not have expired while
+// the cluster could start nothing.
+void restart_start_waits(ClusterState& state) {
+  for (const auto& [id, vm] : state.vms) {
+    if (should_run(vm) && vm.holders.empty()) state.vms.at(id).eligible_since = state.time;
+  }
+}
+
 bool may_change_configuration(const Body& body) {
   return std::holds_alternative<ChangeConfiguration>(body) ||
          std::holds_alternative<ApplyOffer>(body) ||
@@ -140,7 +153,11 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   const std::uint64_t first_event = state.next_event;
   std::optional<Configuration> config;
   if (may_change_configuration(entry.message.body)) config = state.config;
+  const auto* view = std::get_if<InstallView>(&entry.message.body);
+  const bool cold_start = view != nullptr && view->cold_start;
+  const bool was_halted = cold_start || is_halted(state);
   std::optional<Notice> rejection = dispatch_entry(context);
+  if (was_halted && !is_halted(state)) restart_start_waits(state);
   const bool reconfigured = config && config->version != state.config.version;
   if (reconfigured) follow_configuration(state, *config);
   record_author(state, entry, first_event, rejection);
@@ -149,9 +166,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   settle_mirrors(state, entry.message.body, reconfigured);
   // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs
   // too.
-  const auto* view = std::get_if<InstallView>(&entry.message.body);
-  settle_tasks(state, (view != nullptr && view->cold_start) ||
-                          (config && config->repositories != state.config.repositories));
+  settle_tasks(state, cold_start || (config && config->repositories != state.config.repositories));
   return {std::move(rejection), std::move(context.note), context.task};
 }
 

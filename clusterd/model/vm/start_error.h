@@ -67,8 +67,9 @@ struct StartFailures {
   std::uint32_t attempts = 0;        // failed starts from `since` on
   NodeId last;                       // the node of the most recent failure
   FlatMap<NodeId, FailedStart> nodes;
+  bool repaired = false;  // the node of the open start has been repaired since that start began
 
-  CLUSTERD_FIELDS(s.since, s.attempts, s.last, s.nodes);
+  CLUSTERD_FIELDS(s.since, s.attempts, s.last, s.nodes, s.repaired);
   friend bool operator==(const StartFailures&, const StartFailures&) = default;
 };
 

@@ -124,7 +124,7 @@ std::optional<NodeId> awaited_node(const ClusterState& state, const StartDemand&
 }
 
 // The first start of a VM waits for the checks, or the fastest node would receive every new VM. A
-// recovery never waits.
+// recovery does not wait for them.
 std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, ClusterTime now,
                                   std::optional<ClusterTime>& next) {
   const ClusterTime end = vm.eligible_since + kResourceCheckTimeout;
@@ -135,6 +135,17 @@ std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, 
     return notice::start_waits_for_checks(node_name(state, id));
   }
   return std::nullopt;
+}
+
+// Returns whether the VM's rebooted node would lose it only because of the results of its checks.
+// Just after a boot, libvirt may be slow and a mount may be late, so these results often improve.
+bool lags_in_readiness(const ClusterState& state, const VmState& vm, NodeId home) {
+  const Readiness own = readiness_on(vm, home);
+  return own != Readiness::different_storage &&
+         std::ranges::any_of(state.view.members, [&](const auto& member) {
+           return member.second.phase == MemberPhase::synced &&
+                  readiness_on(vm, member.first) < own;
+         });
 }
 
 // Returns why the VM should not start yet, or nullopt. Lowers `next` to the end of that delay.
@@ -155,9 +166,11 @@ std::optional<Notice> start_delay(const ClusterState& state, const StartDemand& 
   if (auto checks = check_delay(state, vm, now, next)) return checks;
   if (vm.eligible_since + kInventoryGrace <= now) return std::nullopt;
   const auto awaited = awaited_node(state, wanted);
-  if (!awaited) return std::nullopt;
+  const auto home = rebooted_last_node(state, vm);
+  if (!awaited && !(home && lags_in_readiness(state, vm, *home))) return std::nullopt;
   keep_earliest(next, vm.eligible_since + kInventoryGrace);
-  return notice::start_waits_for_inventory(node_name(state, *awaited));
+  return awaited ? notice::start_waits_for_inventory(node_name(state, *awaited))
+                 : notice::start_waits_for_checks(node_name(state, *home));
 }
 
 std::optional<StartDemand> start_demand(const ClusterState& state, const VmId& id,

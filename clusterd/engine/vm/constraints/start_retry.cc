@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <tuple>
+#include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/engine/kernel/apply_context.h"
@@ -143,6 +144,9 @@ bool record_start_failure(const ClusterState& state, VmState& vm, const VmOperat
                 backoff(kFirstSlowRetry, state.config.cluster.timers.failed_retry, failure.count);
 
   StartFailures& starts = vm.failures.starts;
+  if (std::exchange(starts.repaired, false) && error_class == StartErrorClass::node) {
+    failure.retry_at = state.time;
+  }
   erase_if(starts.nodes, [&](const auto& entry) { return !state.nodes.contains(entry.first); });
   if (!starts.since) starts.since = state.time;
   ++starts.attempts;
@@ -157,6 +161,7 @@ void record_start_success(VmState& vm, NodeId node) {
   vm.migration.room = {};
   starts.since.reset();
   starts.attempts = 0;
+  starts.repaired = false;
   erase_if(starts.nodes, [&](const auto& entry) {
     return entry.first == node || !is(&entry.second, StartErrorClass::node);
   });

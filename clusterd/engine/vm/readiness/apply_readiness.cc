@@ -103,6 +103,53 @@ void replace_reference(ClusterState& state, const VmId& id, NodeId sender,
   if (is_first) share_storage(state, id);
 }
 
+// Returns whether a start is expected to fail or to hang. Storage that is merely unproven is not
+// such a problem: after the death of its recorder, no node can prove it.
+bool prevents_start(const NeedProblem& problem) {
+  return problem.cause >= CheckCause::timeout;
+}
+
+// Returns whether a synced member has checked the VM's needs, and has found no such problem.
+bool has_usable_node(const ClusterState& state, const VmState& vm) {
+  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+    if (member.second.phase != MemberPhase::synced || is_check_pending(vm, member.first))
+      return false;
+    const auto found = vm.readiness.unready.find(member.first);
+    return found == vm.readiness.unready.end() ||
+           std::ranges::none_of(found->second, prevents_start);
+  });
+}
+
+// The problem may have been the cause of a failed start on the node, or may still make the open
+// start fail (start_retry.h).
+void end_start_backoff(VmState& vm, NodeId node) {
+  StartFailures& starts = vm.failures.starts;
+  const auto& open = vm.operation;
+  if (open && open->kind == VmOpKind::start && open->executor.node == node) starts.repaired = true;
+  if (!starts.since) return;
+  // The failure is forgotten, because it would also rank the node after all that have none.
+  erase_if(starts.nodes, [&](const auto& entry) {
+    return entry.first == node && class_of(entry.second.error) == StartErrorClass::node;
+  });
+}
+
+// Reacts if `next`, which is about to replace the node's conclusion, lacks one of its problems.
+void follow_repair(const ClusterState& state, VmState& vm, NodeId node, const NeedProblems& next) {
+  const auto before = vm.readiness.unready.find(node);
+  if (before == vm.readiness.unready.end()) return;
+  const auto has_ended = [&](const NeedProblem& old) {
+    return prevents_start(old) && std::ranges::none_of(next, [&](const NeedProblem& problem) {
+             return problem.need == old.need && prevents_start(problem);
+           });
+  };
+  if (std::ranges::none_of(before->second, has_ended)) return;
+  end_start_backoff(vm, node);
+  // No node could start the VM until now, so the waits for `start_after` and for its previous node
+  // begin only now.
+  if (should_run(vm) && !active_on(vm) && !has_usable_node(state, vm))
+    vm.eligible_since = state.time;
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
@@ -118,12 +165,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
       if (!may_keep_storage(vm->second, {entry.sender, member->boot})) continue;
       replace_reference(state, id, entry.sender, *report.storage);
     }
-    // A node that has just been repaired need not wait for the back-off of its failed start.
-    auto& failed = vm->second.failures.starts.nodes;
-    if (report.problems.empty() && failed.contains(entry.sender) &&
-        readiness_on(vm->second, entry.sender) == Readiness::failed) {
-      failed.at(entry.sender).retry_at = std::min(failed.at(entry.sender).retry_at, state.time);
-    }
+    follow_repair(state, vm->second, entry.sender, report.problems);
     VmReadiness& known = vm->second.readiness;
     if (report.problems.empty()) {
       known.unready.erase(entry.sender);

@@ -95,6 +95,7 @@ void ReadinessMonitor::on_applied(StepContext& context, NodeId sender, const Bod
 bool ReadinessMonitor::reconcile(StepContext& context) {
   if (!context.synced()) return false;
   follow_changes(context);
+  recheck_waiting_vms(context);
   if (context.now() >= defer_until_) unreported_.merge(std::exchange(deferred_, {}));
   if (!queued_.empty()) {
     context.wake_at(context.now());
@@ -132,6 +133,23 @@ std::set<VmId> ReadinessMonitor::vms_on(const std::set<std::uint64_t>& file_syst
 
 bool ReadinessMonitor::is_idle() const {
   return awaited_.empty() && queued_.empty() && deferred_.empty();
+}
+
+// No event announces that a block device or a storage server is back, and a VM that is down should
+// not wait for the periodic check.
+void ReadinessMonitor::recheck_waiting_vms(StepContext& context) {
+  constexpr Duration kInterval{5000};
+  if (waiting_.empty()) return recheck_at_.reset();
+  if (recheck_at_ && context.now() >= *recheck_at_) {
+    recheck_at_.reset();
+    for (const VmId& id : waiting_) {
+      const auto vm = context.state().vms.find(id);
+      if (vm == context.state().vms.end()) continue;
+      if (readiness_on(vm->second, context.self().node) == Readiness::failed) queued_[id] = true;
+    }
+  }
+  if (!recheck_at_) recheck_at_ = context.now() + kInterval;
+  context.wake_at(*recheck_at_);
 }
 
 void ReadinessMonitor::follow_changes(StepContext& context) {
@@ -186,6 +204,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   const bool has_needs = found != state.vms.end() && found->second.readiness.needs != Digest{};
   const Needs needs = has_needs ? needs_of(state, found->second) : Needs{};
   const Watched before = std::exchange(vms_[id], {});
+  waiting_.erase(id);
   for (const Digest key : before.needs) {
     if (needs.contains(key)) continue;
     unreported_.merge(conflicting_vms(key));
@@ -209,6 +228,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   now.held = vm.holders.contains(self);
   now.active = active_on(vm) == self;
   now.waiting = should_run(vm) && vm.holders.empty();
+  if (now.waiting) waiting_.insert(id);
   const bool moved = now.held != before.held || now.active != before.active;
   const bool failed = now.failed_starts > before.failed_starts;
   const bool second_chance = (failed || (now.waiting && !before.waiting)) &&

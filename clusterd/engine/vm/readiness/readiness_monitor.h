@@ -39,7 +39,8 @@ class ReadinessMonitor {
 
   CLUSTERD_FIELDS(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_,
                   s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
-                  s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_);
+                  s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_,
+                  s.waiting_, s.recheck_at_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -58,6 +59,7 @@ class ReadinessMonitor {
                     s.waiting, s.huge_pages);
   };
 
+  void recheck_waiting_vms(StepContext& context);
   void follow_changes(StepContext& context);
   // Returns whether the VM uses huge pages and has arrived on this node or left it.
   bool follow_vm(StepContext& context, const VmId& id, bool check_all, CheckResources& request);
@@ -85,6 +87,8 @@ class ReadinessMonitor {
   std::uint32_t requested_ = 0;       // NodeChecks::requested, when the checks were last repeated
   std::optional<Instant> first_results_due_;
   bool has_first_results_ = false;
+  std::set<VmId> waiting_;             // those of vms_ that wait for a node
+  std::optional<Instant> recheck_at_;  // set while there are any
 };
 
 }  // namespace clusterd
