@@ -97,6 +97,7 @@ struct Describer {
              {"wait", shown(r.wait)},
              {"until_boot", shown(r.until_boot)},
              {"this_node", shown(r.this_node)},
+             {"for_shutdown", shown(r.for_shutdown)},
              {"condition", r.condition},
              {"reason", r.reason}}};
   }

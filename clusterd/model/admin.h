@@ -126,9 +126,10 @@ struct NodeCommandEntry {
   std::string by;
   std::optional<Decision> decision = {};  // for a drain
   std::string condition{};                // the subject to set or clear
+  bool for_shutdown = false;              // see NodeCommand
 
   CLUSTERD_FIELDS(s.host, s.kind, s.force, s.command, s.until_boot, s.reason, s.by, s.decision,
-                  s.condition);
+                  s.condition, s.for_shutdown);
 };
 
 // `recheck` has every node check the needs of all VMs again (R33).

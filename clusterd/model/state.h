@@ -77,13 +77,15 @@ struct NodeState {
   std::map<std::string, DisplayText> external_faults;
   // The daemon has left a running cluster at `daemon_down_since`, so the node is not booting.
   bool daemon_died = false;
+  std::optional<PowerWatch> power_watch;
+  std::optional<BootId> stopping_boot;  // this boot has announced the shutdown of its host
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
                   s.maintenance, s.unclean_exits, s.fence_requested, s.correlated_failure,
                   s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
-                  s.external_faults, s.daemon_died);
+                  s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot);
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 

@@ -98,6 +98,8 @@ CLUSTERD_NOTICE(command_confirm_dead, (reason), "confirmed by an operator{reason
 CLUSTERD_NOTICE(command_drain, (node, reason), "Command: drain {node}{reason:? (reason: %)}");
 CLUSTERD_NOTICE(command_drain_until_boot, (node, reason),
                 "Command: drain {node} until it has rebooted{reason:? (reason: %)}");
+CLUSTERD_NOTICE(command_drain_for_shutdown, (node),
+                "The host of {node} is shutting down, and the node is drained");
 CLUSTERD_NOTICE(command_drain_extended, (node, reason),
                 "Command: keep {node} drained after it reboots{reason:? (reason: %)}");
 CLUSTERD_NOTICE(command_undrain, (node, reason), "Command: undrain {node}{reason:? (reason: %)}");

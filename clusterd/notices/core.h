@@ -44,14 +44,15 @@ CLUSTERD_NOTICE(drain_would_lose_quorum, (nodes),
                 "The cluster would lose quorum and could not recover VMs if all drained nodes "
                 "({nodes}) were powered off. Run `clusterctl node undrain NODE` first, or use "
                 "--force if these nodes will never be off at the same time");
+CLUSTERD_NOTICE(shutdown_drain_disabled, (), "cluster.drain_on_shutdown is false");
+CLUSTERD_NOTICE(shutdown_loses_quorum, (),
+                "the nodes that are not shutting down would have no quorum");
 CLUSTERD_NOTICE(fence_rate_limit_reached, (fenced, limit),
                 "clusterd has suspended fencing: {fenced:% node was|% nodes were} fenced in the "
-                "last hour, and cluster.fencing.max_per_hour is {limit}. Run `clusterctl node "
-                "fence NODE` to override");
+                "last hour, and cluster.fencing.max_per_hour is {limit}");
 CLUSTERD_NOTICE(fence_below_min_healthy, (healthy, nodes, percent),
                 "clusterd has suspended fencing: only {healthy} of {nodes} nodes are healthy, "
-                "and cluster.fencing.min_healthy is {percent}%. Run `clusterctl node fence NODE` "
-                "to override");
+                "and cluster.fencing.min_healthy is {percent}%");
 CLUSTERD_NOTICE(node_lacks_quorum, (),
                 "this node has no quorum although other nodes do. Check its connection to the "
                 "quorum device with `corosync-qdevice-tool -s`. If it is connected, it is waiting "

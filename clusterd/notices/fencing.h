@@ -51,9 +51,18 @@ CLUSTERD_NOTICE(fence_waits_for_priority, (remaining),
                 "the node has precedence in a fence race and will be fenced in {remaining} "
                 "(cluster.fencing.priority_delay)");
 CLUSTERD_NOTICE(fence_attempt_pending, (attempt), "fencing attempt {attempt} is pending");
-CLUSTERD_NOTICE(fence_wait_after_failure, (node, wait, last_failure),
-                "{wait}; last failure: {last_failure}; if you have verified that the node is "
-                "off, run `clusterctl node confirm-dead {node}`");
+CLUSTERD_NOTICE(fence_wait_after_failure, (wait, last_failure),
+                "{wait}; last failure: {last_failure}");
+CLUSTERD_NOTICE(fence_wait_confirm_dead, (wait, node),
+                "{wait}; if you have verified that {node} is off, run `clusterctl node "
+                "confirm-dead {node}`");
+CLUSTERD_NOTICE(fence_wait_override, (wait, node),
+                "{wait}; to override this, run `clusterctl node fence {node}`");
+CLUSTERD_NOTICE(rejoin_wait, (remaining),
+                "it has {remaining} left to rejoin (cluster.timers.rejoin_timeout)");
+CLUSTERD_NOTICE(rejoin_wait_powered_on, (wait, node),
+                "{wait}; its fence device reports \"on\"; if it is not going to rejoin, run "
+                "`clusterctl node fence {node} --force`");
 CLUSTERD_NOTICE(fence_wait_with_watchdog, (fence, watchdog), "{fence}; otherwise {watchdog}");
 CLUSTERD_NOTICE(fence_wait_blocks_others, (wait, node, others),
                 "{wait}; the fence of {others} may have powered off {node} instead, so the VMs of "
@@ -86,6 +95,8 @@ CLUSTERD_NOTICE(death_by_fence, (devices, executor), "{devices} reported \"off\"
 CLUSTERD_NOTICE(death_by_precheck, (devices, executor),
                 "{devices} twice reported \"off\" to {executor} before the Corosync membership "
                 "changed, so no fence was needed");
+CLUSTERD_NOTICE(death_by_status, (devices),
+                "{devices} twice reported \"off\", so no fence was needed");
 CLUSTERD_NOTICE(death_by_watchdog, (wait, members),
                 "its watchdog reset is confirmed by {members} after {wait} without contact");
 CLUSTERD_NOTICE(death_by_reboot, (), "the machine has rebooted");

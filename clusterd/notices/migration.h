@@ -41,6 +41,7 @@ CLUSTERD_NOTICE(migration_guest_off, (vm),
 CLUSTERD_NOTICE(migration_abort_by_operator, (), "an operator cancelled the migration");
 CLUSTERD_NOTICE(migration_abort_source_stopping, (), "the daemon on the source node is stopping");
 CLUSTERD_NOTICE(migration_abort_target_stopping, (node), "the daemon on {node} is stopping");
+CLUSTERD_NOTICE(migration_abort_target_shutdown, (node), "the host of {node} is shutting down");
 CLUSTERD_NOTICE(migration_abort_target_not_synced, (node), "{node} is no longer a synced member");
 CLUSTERD_NOTICE(migration_abort_quorum_lost, (node), "{node} has lost quorum");
 CLUSTERD_NOTICE(migration_abort_vm_not_wanted, (), "the VM is no longer supposed to run");

@@ -89,6 +89,8 @@ CLUSTERD_NOTICE(remains_test_copies, (plan),
                 "the test copies of plan {plan}: run `clusterctl site end-test {plan}`");
 CLUSTERD_NOTICE(reply_drain_done, (node), "{node} is drained: no VMs remain");
 CLUSTERD_NOTICE(reply_drain_partial, (node, vms), "These VMs remain on {node}:\n  {vms:*\n  }");
+CLUSTERD_NOTICE(reply_drain_skipped, (node, reason),
+                "{node} receives no more VMs, but its own stop with the host: {reason}");
 CLUSTERD_NOTICE(reply_drain_timed_out, (node),
                 "VMs or tasks remain on {node}. It stays drained, and they leave when they can");
 CLUSTERD_NOTICE(reply_drain_superseded, (node), "{node} is no longer drained");

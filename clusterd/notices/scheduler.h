@@ -101,6 +101,8 @@ CLUSTERD_NOTICE(relocation_waits_for_slot, (node, migrations),
 CLUSTERD_NOTICE(relocation_waits_for_stability, (), "waiting for the node to remain stable");
 CLUSTERD_NOTICE(relocation_backoff, (problem),
                 "the last migration failed ({problem}) and will be retried");
+CLUSTERD_NOTICE(relocation_given_up, (targets, problem),
+                "the migration to {targets} failed ({problem}), so the VM stops with its host");
 
 // ---- failed starts -----------------------------------------------------------------------------
 

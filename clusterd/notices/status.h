@@ -33,6 +33,7 @@ CLUSTERD_NOTICE(node_shut_down, (), "shut down cleanly");
 CLUSTERD_NOTICE(node_shut_down_must_rejoin, (),
                 "shut down cleanly; unless it rejoins within cluster.timers.rejoin_timeout, it "
                 "will be fenced and its VMs will start on other nodes");
+CLUSTERD_NOTICE(node_shut_down_with_vms, (wait), "shut down cleanly without being emptied: {wait}");
 CLUSTERD_NOTICE(node_powering_on, (confirmation),
                 "{confirmation}; the node is being powered on again");
 CLUSTERD_NOTICE(node_never_seen, (),

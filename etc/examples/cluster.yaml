@@ -6,6 +6,7 @@ cluster:
   admission: enforce
   on_quorum_loss: freeze
   on_daemon_death: alert
+  drain_on_shutdown: true
   overcommit: { memory: 1.0, vcpus: 4.0, degraded_memory: 1.0 }
   limits: { parallel_starts_per_node: 16, parallel_migrations_per_node: 2 }
   migration: { transport: tls, bandwidth: 800, auto_converge: true, timeout: 10m } # bandwidth in MiB/s
@@ -18,6 +19,7 @@ cluster:
     min_healthy: 50%
     startup_wait: 3m
     after_fence: power_on
+    confirm_power_off: true
     watchdog: { lease: 20s }        # used with on_quorum_loss: self_fence
     allow_unsafe_watchdog: false
   timers:

@@ -371,16 +371,24 @@ void check_fenced(const Step& step, NodeId id, BootId boot) {
 
 // Without a power-off, every device must be verified and the host must be unable to sleep (R18).
 void check_found_off(const Step& step, NodeId id, BootId boot) {
-  const auto* found = step.did<FoundOff>();
-  REQUIRE(found != nullptr);
-  REQUIRE(found->target == NodeBoot{id, boot});
-  REQUIRE_FALSE(found->level.empty());
   const NodeState& was = step.before.nodes.at(id);
-  REQUIRE(was.loss);
-  REQUIRE_FALSE(was.facts.may_sleep);
-  for (const std::string& device : found->level) {
-    require_trusted(was.device_status.at(device), boot);
+  std::vector<std::string> level;
+  if (const auto* found = step.did<FoundOff>()) {
+    REQUIRE(found->target == NodeBoot{id, boot});
+    REQUIRE(was.loss);
+    level = found->level;
+  } else {
+    const auto* second = step.did<PowerOperationResult>();
+    REQUIRE(second != nullptr);
+    REQUIRE(step.before.armed);
+    REQUIRE(was.power.value().target == NodeBoot{id, boot});
+    REQUIRE(was.power_watch.value().status == Power::off);
+    level = was.power_watch->level;
+    for (const std::string& device : level) REQUIRE(second->statuses.at(device) == Power::off);
   }
+  REQUIRE_FALSE(level.empty());
+  REQUIRE_FALSE(was.facts.may_sleep);
+  for (const std::string& device : level) require_trusted(was.device_status.at(device), boot);
 }
 
 // The node reported an armed watchdog, and its timeout expired on a strict majority of synced

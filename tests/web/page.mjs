@@ -205,7 +205,7 @@ async function runbookLink(browser) {
   await serving("lost", async (origin) => {
     const page = await openPage(browser, origin);
     const advice = page.locator("[data-code=alarm_node_fencing] .advice");
-    assert.equal(await advice.locator("code").innerText(), "clusterctl fence-test n1");
+    assert.equal(await advice.locator("code").innerText(), "clusterctl node confirm-dead n1");
     await advice.locator("a").click();
     await page.getByRole("heading", { name: "ClusterdFencingStalled" }).waitFor();
     await page.finish();

@@ -95,7 +95,8 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
 int command_nodes(const Options& options, NodeCommand request, const NameSelection& selection,
                   bool dry_run) {
   const bool drains = request.kind == NodeCommandKind::drain;
-  // clusterd-drain.service uses --this-node during a host shutdown, where a forecast has no reader.
+  // During the shutdown of a host, a forecast has no reader.
+  request.this_node = request.this_node || request.for_shutdown;
   if (request.this_node) return run_command(options, request);
   std::set<std::string> names = selection.names;
   if (names.size() != 1) {
@@ -197,6 +198,10 @@ Commands node_commands() {
         {.name = "--this-node",
          .target = &request.this_node,
          .help = "Drain the node on which the daemon runs, instead of a named one",
+         .excludes = {"name", "--selector", "--dry-run"}},
+        {.name = "--for-shutdown",
+         .target = &request.for_shutdown,
+         .help = "Announce that this host is shutting down, and drain it until its next boot",
          .excludes = {"name", "--selector", "--dry-run"}},
         {"--no-wait", &no_wait, "Do not wait until the VMs have left"},
         {"--force", &request.force,

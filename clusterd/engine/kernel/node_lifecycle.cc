@@ -29,6 +29,9 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
   loss.next_attempt = state.time;
   if (node.fence_requested == node.boot) loss.manual = ManualFence::requested;
   loss.shut_down_cleanly = node.clean_shutdown.has_value();
+  if (node.power_watch && node.power_watch->status == Power::on) loss.last_status = Power::on;
+  loss.stays_off = loss.shut_down_cleanly && loss.last_status != Power::on &&
+                   loss.manual != ManualFence::requested;
   loss.at = state.position.index;
   node.fence_requested.reset();
   node.loss = loss;
@@ -90,6 +93,7 @@ void cancel_power_on(NodeState& node) {
 void end_maintenance(ClusterState& state, NodeId id) {
   state.nodes.at(id).maintenance = false;
   state.nodes.at(id).drained_boot.reset();
+  state.nodes.at(id).stopping_boot.reset();
   for (auto& [task_id, task] : state.tasks.open) {
     if (task.kind != TaskKind::drain || task.status->node != id) continue;
     task.result = {TaskOutcome::cancelled, {notice::reply_drain_superseded(task.subject)}};

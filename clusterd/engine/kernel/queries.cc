@@ -236,23 +236,51 @@ std::optional<Notice> shutdown_notice(const ClusterState& state) {
   return notice::cluster_shut_down();
 }
 
-std::optional<Notice> drain_blocker(const ClusterState& state, const FlatSet<NodeId>& nodes) {
+namespace {
+
+// Returns whether Corosync would have quorum with only the members that are not in `off`.
+bool keeps_quorum_without(const ClusterState& state, const FlatSet<NodeId>& off) {
   std::uint64_t all = state.view.device_votes;
   std::uint64_t left = state.view.device_votes;
+  for (const auto& [id, votes] : state.view.votes) {
+    all += votes;
+    if (!off.contains(id) && member_of(state, id) != nullptr) left += votes;
+  }
+  const bool two_nodes = state.view.votes.size() == 2 && state.view.wait_for_all;
+  return left * 2 > all || (two_nodes && left * 2 == all);
+}
+
+}  // namespace
+
+std::optional<Notice> drain_blocker(const ClusterState& state, const FlatSet<NodeId>& nodes) {
+  FlatSet<NodeId> drained;
   std::vector<std::string> names;
   bool drains_more = false;
   for (const auto& [id, node] : state.nodes) {
-    const bool drained = node.maintenance || nodes.contains(id);
-    drains_more = drains_more || (drained && !node.maintenance);
-    if (drained) names.push_back(node_name(state, id));
-    const auto votes = state.view.votes.find(id);
-    if (votes == state.view.votes.end()) continue;
-    all += votes->second;
-    if (!drained && member_of(state, id) != nullptr) left += votes->second;
+    if (!node.maintenance && !nodes.contains(id)) continue;
+    drains_more = drains_more || !node.maintenance;
+    drained.insert(id);
+    names.push_back(node_name(state, id));
   }
-  const bool two_nodes = state.view.votes.size() == 2 && state.view.wait_for_all;
-  if (!drains_more || left * 2 > all || (two_nodes && left * 2 == all)) return std::nullopt;
+  if (!drains_more || keeps_quorum_without(state, drained)) return std::nullopt;
   return notice::drain_would_lose_quorum(names);
+}
+
+bool is_cluster_powering_off(const ClusterState& state) {
+  FlatSet<NodeId> stopping;
+  for (const auto& [id, node] : state.nodes) {
+    const bool in_ring = member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
+    if (in_ring && is_shutting_down(node)) stopping.insert(id);
+  }
+  return !stopping.empty() && !keeps_quorum_without(state, stopping);
+}
+
+std::optional<Notice> shutdown_drain_blocker(const ClusterState& state, NodeId node) {
+  if (!is_shutting_down(state.nodes.at(node))) return std::nullopt;
+  if (!state.config.cluster.drain_on_shutdown) return notice::shutdown_drain_disabled();
+  if (is_cluster_powering_off(state)) return notice::shutdown_loses_quorum();
+  // A pending view is committed within moments.
+  return state.view.authority == Authority::pending ? disarm_notice(state) : start_blocker(state);
 }
 
 std::optional<Notice> start_blocker(const ClusterState& state) {

@@ -43,6 +43,10 @@ namespace clusterd {
 [[nodiscard]] bool holds_vms(const ClusterState& state, const NodeBoot& host);
 // Returns true if the node is in maintenance and holds no VM, so that it is expected to be off.
 [[nodiscard]] bool is_fully_drained(const ClusterState& state, NodeId id);
+// Returns true if the node's current boot has announced the shutdown of its host.
+[[nodiscard]] inline bool is_shutting_down(const NodeState& node) {
+  return node.stopping_boot == node.boot;
+}
 
 // Returns true if at least half of the nodes are synced members; `without` is treated as unsynced.
 // Every majority of the nodes, as needed to trust a state, then includes one of them (R10).
@@ -166,6 +170,13 @@ struct Undeclared {
 // Blocks a drain of `nodes` if Corosync would lose quorum with these and all drained nodes off.
 [[nodiscard]] std::optional<Notice> drain_blocker(const ClusterState& state,
                                                   const FlatSet<NodeId>& nodes);
+// Returns true if a node of the ring is shutting down, and the members that are not would have no
+// quorum, as when a UPS shuts down all hosts. VMs that moved now would only pile up on the last
+// hosts.
+[[nodiscard]] bool is_cluster_powering_off(const ClusterState& state);
+// Returns why the VMs of a node that is shutting down stay there, or nullopt if they leave or the
+// node is not shutting down. The shutdown must not wait for any of these reasons to end.
+[[nodiscard]] std::optional<Notice> shutdown_drain_blocker(const ClusterState& state, NodeId node);
 // Returns notice::cluster_disarmed, or nullopt if the cluster is armed.
 [[nodiscard]] std::optional<Notice> disarm_notice(const ClusterState& state);
 // Returns notice::cluster_shut_down, or nullopt if the cluster is not shut down.

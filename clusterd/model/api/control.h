@@ -90,8 +90,10 @@ struct NodeCommand {
   std::string reason;       // for the history; may be empty
   bool this_node = false;   // the command applies to the node that receives it, instead of `name`
   std::string condition{};  // the subject to set or clear
-  CLUSTERD_FIELDS(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node,
-                  s.condition);
+  // drain: the host is shutting down whatever the reply is. This implies `until_boot`.
+  bool for_shutdown = false;
+  CLUSTERD_FIELDS(s.name, s.kind, s.force, s.wait, s.until_boot, s.reason, s.this_node, s.condition,
+                  s.for_shutdown);
 };
 struct ClusterCommand {
   ClusterCommandKind kind = ClusterCommandKind::disarm;

@@ -34,8 +34,10 @@ bool is_for_operators(const VmCommand& request) {
 }
 
 bool is_for_operators(const NodeCommand& request) {
-  const auto& [name, kind, force, wait, until_boot, reason, this_node, condition] = request;
-  return (kind == NodeCommandKind::drain || kind == NodeCommandKind::undrain) && !force;
+  const auto& [name, kind, force, wait, until_boot, reason, this_node, condition, for_shutdown] =
+      request;
+  return (kind == NodeCommandKind::drain || kind == NodeCommandKind::undrain) && !force &&
+         !for_shutdown;
 }
 
 // Another repository may have other readers and writers, and no prune removes a named point.

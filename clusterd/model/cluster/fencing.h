@@ -125,12 +125,31 @@ struct Loss {
   // The intent of the first fence that may have cut power without reporting "off". Its effect may
   // come at any later time, so that fence counts as lasting until the death is confirmed.
   std::optional<LogIndex> unclear_fence;
+  // It stopped cleanly and was not found running afterwards, so it may be off on purpose.
+  bool stays_off = false;
 
   CLUSTERD_FIELDS(s.boot, s.since, s.cold_start, s.manual, s.attempts, s.status_queries,
                   s.next_attempt, s.last_status, s.last_failure, s.failover, s.may_be_booting,
                   s.watchdog_expired_on, s.watchdog_expired_at, s.shut_down_cleanly, s.at,
-                  s.lost_during_fence, s.ambiguous, s.unclear_fence);
+                  s.lost_during_fence, s.ambiguous, s.unclear_fence, s.stays_off);
   friend bool operator==(const Loss&, const Loss&) = default;
+};
+
+// The least time between the two "off" results that replace a fence (R18). A BMC that is resetting,
+// or that replies from a cache, may report "off" once.
+inline constexpr Duration kOffInterval{1000};
+// The time between two queries of an absent node that has not been found off.
+inline constexpr Duration kPowerQueryInterval{5000};
+
+// The latest power status of a node that is outside the ring and not confirmed dead (R18).
+struct PowerWatch {
+  Power status = Power::unknown;
+  std::vector<std::string> level;  // the devices that reported it
+  ClusterTime at;
+  std::uint32_t queries = 0;  // finished since the node left
+
+  CLUSTERD_FIELDS(s.status, s.level, s.at, s.queries);
+  friend bool operator==(const PowerWatch&, const PowerWatch&) = default;
 };
 
 // Log entry that starts a power operation. A fence powers off the devices of one level and then

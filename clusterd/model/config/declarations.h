@@ -232,31 +232,33 @@ struct ClusterSettings {
   ConditionSettings conditions{};
   std::uint64_t backup_memory_per_node = 2ULL << 30;   // bytes, for concurrent jobs (J1)
   std::map<std::string, RoleBinding> access_groups{};  // by the name of a local group
+  bool drain_on_shutdown = true;  // the VMs leave a host that has announced its shutdown
+  bool confirm_power_off = true;  // queries the power of an absent node that is not fenced (R18)
 
-  CLUSTERD_KEYS(Key("name", s.name, as::kName),
-                Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
-                Key("reserve.failure_domains", s.reserve_failure_domains, as::kName.items(16)),
-                Key("admission", s.admission), Key("on_quorum_loss", s.on_quorum_loss),
-                Key("on_daemon_death", s.on_daemon_death), Key("overcommit", s.overcommit),
-                Key("limits.parallel_starts_per_node", s.parallel_starts_per_node, as::kLimit),
-                Key("limits.parallel_migrations_per_node", s.parallel_migrations_per_node,
-                    as::kLimit),
-                Key("fencing.min_healthy", s.min_healthy_percent, as::kPercent),
-                Key("fencing.startup_wait", s.startup_wait, as::kDelay),
-                Key("fencing.after_fence", s.after_fence), Key("timers", s.timers),
-                Key("fencing.max_per_hour", s.max_fences_per_hour, as::kLimit),
-                Key("fencing.priority_delay", s.priority_delay, as::kDelay),
-                Key("migration", s.migration), Inline("fencing", s.watchdog),
-                Key("storage_heartbeats", s.storage_heartbeats, as::kPath),
-                Key("balance", s.balance),
-                Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
-                    as::count(1, limits::kTries)),
-                Key("description", s.description, as::kDescription),
-                Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets),
-                Key("conditions", s.conditions),
-                Key("limits.backup_memory_per_node", s.backup_memory_per_node,
-                    as::size(1ULL << 20, limits::kMemory)),
-                Key("access.groups", s.access_groups));
+  CLUSTERD_KEYS(
+      Key("name", s.name, as::kName),
+      Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
+      Key("reserve.failure_domains", s.reserve_failure_domains, as::kName.items(16)),
+      Key("admission", s.admission), Key("on_quorum_loss", s.on_quorum_loss),
+      Key("on_daemon_death", s.on_daemon_death), Key("overcommit", s.overcommit),
+      Key("limits.parallel_starts_per_node", s.parallel_starts_per_node, as::kLimit),
+      Key("limits.parallel_migrations_per_node", s.parallel_migrations_per_node, as::kLimit),
+      Key("fencing.min_healthy", s.min_healthy_percent, as::kPercent),
+      Key("fencing.startup_wait", s.startup_wait, as::kDelay),
+      Key("fencing.after_fence", s.after_fence), Key("timers", s.timers),
+      Key("fencing.max_per_hour", s.max_fences_per_hour, as::kLimit),
+      Key("fencing.priority_delay", s.priority_delay, as::kDelay), Key("migration", s.migration),
+      Inline("fencing", s.watchdog), Key("storage_heartbeats", s.storage_heartbeats, as::kPath),
+      Key("balance", s.balance),
+      Key("limits.parallel_backups_per_node", s.parallel_backups_per_node,
+          as::count(1, limits::kTries)),
+      Key("description", s.description, as::kDescription),
+      Key("time_zone", s.time_zone, as::text(limits::kName)), NoKey(s.utc_offsets),
+      Key("conditions", s.conditions),
+      Key("limits.backup_memory_per_node", s.backup_memory_per_node,
+          as::size(1ULL << 20, limits::kMemory)),
+      Key("access.groups", s.access_groups), Key("drain_on_shutdown", s.drain_on_shutdown),
+      Key("fencing.confirm_power_off", s.confirm_power_off));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

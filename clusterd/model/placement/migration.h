@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
@@ -42,8 +43,11 @@ struct MigrationState {
   std::optional<NodeId> home;     // for failback: the node it left, or its start in a lower tier
   ClusterTime cooldown_until;     // automatic balancing does not migrate the VM before this time
   RoomClaim room{};
+  // The distinct targets of the consecutive failures, the least recently tried first.
+  std::vector<NodeId> failed_targets{};
 
-  CLUSTERD_FIELDS(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room);
+  CLUSTERD_FIELDS(s.requested, s.failed, s.next, s.problem, s.home, s.cooldown_until, s.room,
+                  s.failed_targets);
   friend bool operator==(const MigrationState&, const MigrationState&) = default;
 };
 

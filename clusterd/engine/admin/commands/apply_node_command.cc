@@ -69,6 +69,9 @@ std::optional<Notice> request_fence(ApplyContext& entry, const NodeCommandEntry&
   if (node.loss) {
     node.loss->manual = ManualFence::requested;
     node.loss->next_attempt = state.time;
+    node.loss->stays_off = false;
+    // The fence must not wait for a query of an unresponsive device.
+    if (node.power && node.power->kind == PowerOpKind::power_status) node.power.reset();
   }
   record_node_command(state, id,
                       alive ? notice::command_fence_alive(name, body.reason)
@@ -109,14 +112,16 @@ std::optional<Notice> confirm_dead_blocker(const ClusterState& state, const Node
   const std::string name = node_name(state, host.node);
   const bool replaced = is_replaced(state, host.node);
   // A node whose power status was not queried may be on: a clean shutdown of the daemon leaves VMs
-  // running, and no query is made after one or while fencing is blocked. A replaced machine is
-  // exempt, because the fence devices now refer to its successor.
-  const bool queried =
-      node.power || (node.loss && node.loss->attempts + node.loss->status_queries > 0);
+  // running, and a disarmed cluster makes no query. A replaced machine is exempt, because the fence
+  // devices now refer to its successor.
+  const bool queried = node.power || node.power_watch ||
+                       (node.loss && node.loss->attempts + node.loss->status_queries > 0);
   if (declares_fencing(state, host.node) && !queried && holds_vms(state, host) && !replaced) {
     return notice::confirm_dead_not_queried(name);
   }
-  if (node.loss && node.loss->last_status == Power::on) {
+  const Power status =
+      node.loss ? node.loss->last_status : node.power_watch.value_or(PowerWatch{}).status;
+  if (status == Power::on) {
     return replaced ? notice::confirm_dead_replaced_power_on(name)
                     : notice::confirm_dead_power_on(name);
   }
@@ -145,32 +150,55 @@ std::optional<Notice> confirm_dead(ApplyContext& entry, const NodeCommandEntry& 
   return std::nullopt;
 }
 
+// The VMs have little time to leave, so neither their earlier failures nor the delay of a failback
+// may hold them back.
+void announce_shutdown(ClusterState& state, const NodeBoot& host) {
+  if (std::exchange(state.nodes.at(host.node).stopping_boot, host.boot) == host.boot) return;
+  std::vector<VmId> vms;
+  for (const auto& [id, vm] : state.vms.on(host.node)) vms.push_back(id);
+  for (const VmId& id : vms) {
+    MigrationState& migration = state.vms.at(id).migration;
+    migration.failed = 0;
+    migration.failed_targets.clear();
+    migration.next = state.time;
+  }
+  record_node_command(state, host.node,
+                      notice::command_drain_for_shutdown(node_name(state, host.node)));
+}
+
 std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& body) {
   ClusterState& state = entry.state;
   const NodeId id = body.host.node;
   NodeState& node = state.nodes.at(id);
   const std::string name = node_name(state, id);
+  const bool until_boot = body.until_boot || body.for_shutdown;
   if (node.maintenance) {
+    if (body.for_shutdown) announce_shutdown(state, body.host);
     // A repeated drain can extend the first one beyond the reboot, but never shortens it. The
     // shutdown of a host drains it `until_boot`, even if an operator has already drained it.
-    if (body.until_boot || !node.drained_boot) return std::nullopt;
+    if (until_boot || !node.drained_boot) return std::nullopt;
     node.drained_boot.reset();
     record_node_command(state, id, notice::command_drain_extended(name, body.reason));
     return std::nullopt;
   }
-  if (!body.force) {
-    if (auto rejection = drain_blocker(state, {id})) return rejection;
+  // A host that is shutting down must receive no VM, whatever that means for quorum and reserve.
+  if (!body.for_shutdown) {
+    if (auto rejection = body.force ? std::nullopt : drain_blocker(state, {id})) return rejection;
+    if (auto rejection = check_decision(state, body.decision)) return rejection;
+    entry.note = body.decision->warning;
   }
-  if (auto rejection = check_decision(state, body.decision)) return rejection;
   count_admission(state, body.command);
-  entry.note = body.decision->warning;
   node.maintenance = true;
   open_drain_task(state, id);
   cancel_power_on(node);
-  if (body.until_boot) node.drained_boot = node.boot;
-  record_node_command(state, id,
-                      body.until_boot ? notice::command_drain_until_boot(name, body.reason)
-                                      : notice::command_drain(name, body.reason));
+  if (until_boot) node.drained_boot = node.boot;
+  if (body.for_shutdown) {
+    announce_shutdown(state, body.host);
+  } else {
+    record_node_command(state, id,
+                        until_boot ? notice::command_drain_until_boot(name, body.reason)
+                                   : notice::command_drain(name, body.reason));
+  }
   return std::nullopt;
 }
 

@@ -160,7 +160,7 @@ std::optional<Decision> decide(const ClusterState& state, const RestoreCommandEn
 std::optional<Decision> decide(const ClusterState& state, const NodeCommandEntry& body,
                                ClusterTime now, ScratchState& scratch) {
   const NodeId id = body.host.node;
-  if (body.kind != NodeCommandKind::drain || !state.nodes.contains(id) ||
+  if (body.kind != NodeCommandKind::drain || body.for_shutdown || !state.nodes.contains(id) ||
       state.nodes.at(id).maintenance) {
     return std::nullopt;
   }

@@ -321,6 +321,7 @@ void RequestTracker::request_node(StepContext& context, const ClientRequest& eve
   NodeCommandEntry entry{target, request.kind,       request.force,
                          0,      request.until_boot, request.reason};
   entry.condition = request.condition;
+  entry.for_shutdown = request.for_shutdown;
   enqueue(context, event, std::move(entry), condition);
 }
 
@@ -550,8 +551,12 @@ void RequestTracker::reconcile(StepContext& context) {
   const std::uint64_t first_waiting = context.may_act() ? prepare_pending(context) : 0;
   for (auto next = commands_.begin(); next != commands_.end();) {
     auto& [id, command] = *next++;
+    const auto* node = std::get_if<NodeCommandEntry>(&command.body);
     if (const auto* rejected = std::get_if<Rejected>(&command.phase)) {
       finish(context, id, rejection_reply(context.state(), command.body, rejected->reason));
+    } else if (node != nullptr && node->for_shutdown && !context.quorate()) {
+      // The other hosts may be off for good, and this one must not stay on until its time limit.
+      finish(context, id, {ReplyCode::unknown, {notice::shutdown_loses_quorum()}});
     } else if (auto* accepted = std::get_if<Accepted>(&command.phase)) {
       if (const auto reply = poll(context, command, *accepted)) finish(context, id, *reply);
     } else if (context.may_act()) {

@@ -34,7 +34,7 @@ constexpr std::size_t kClusterAllowance = kMiB;  // the view, and failover recor
 // For host facts, undeclared domains, the power status and conditions.
 constexpr std::size_t kNodeAllowance = 88 * 1024;
 constexpr std::size_t kVmAllowance = 1376;       // two holders, an operation, a health reason
-constexpr std::size_t kVmAllowancePerNode = 72;  // a failed start, and a time to avoid the node
+constexpr std::size_t kVmAllowancePerNode = 76;  // a failed start or migration, an avoid_until
 constexpr std::size_t kDiskAllowance = 160;      // WatchedDisks, without credentials
 constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shortened result
 constexpr std::size_t kOutcomeAllowance = 384;   // of a backup job, without repository names

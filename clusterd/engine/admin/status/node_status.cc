@@ -79,6 +79,10 @@ StatusWithReason non_member_condition(const ClusterState& state, NodeId id, Clus
     return {in_progress ? fencing : lost, describe_fence_wait(state, id, now)};
   }
   if (node.clean_shutdown) {
+    if (death != node.dead.end()) return {offline, death->second.detail};
+    if (holds_vms(state, {id, node.boot})) {
+      return {offline, notice::node_shut_down_with_vms(describe_rejoin_wait(state, id, now))};
+    }
     return {offline, is_fully_drained(state, id) ? notice::node_shut_down()
                                                  : notice::node_shut_down_must_rejoin()};
   }

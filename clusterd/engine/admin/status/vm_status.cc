@@ -233,7 +233,11 @@ std::optional<Notice> absent_holder(const ClusterState& state, const VmId& id, c
     const NodeState& node = state.nodes.at(host.node);
     const std::string name = node_name(state, host.node);
     std::optional<Notice> fencing;
-    if (node.loss) fencing = describe_fence_wait(state, host.node, now);
+    if (node.loss) {
+      fencing = describe_fence_wait(state, host.node, now);
+    } else if (node.clean_shutdown) {
+      fencing = describe_rejoin_wait(state, host.node, now);
+    }
     const Notice reason = node.clean_shutdown ? notice::vm_node_not_returned(name, fencing)
                                               : notice::vm_node_unconfirmed(name, fencing);
     const Waits* waits = reservation_of(placement_of(plan, id));

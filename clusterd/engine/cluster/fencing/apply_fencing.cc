@@ -5,6 +5,7 @@
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
@@ -167,6 +168,7 @@ bool confirm_by_reboot(ClusterState& state, NodeState& node, const NodeBoot& tar
   loss.next_attempt = state.time + backoff(startup, startup * 16, loss.attempts);
   const bool power_on = state.config.cluster.after_fence == AfterFence::power_on;
   if (!power_on || node.maintenance || !may_control_node(node, body.level)) return false;
+  if (loss.stays_off) return false;
   // A suspended node would resume its VMs, which may run elsewhere by then after a `confirm-dead`.
   if (node.facts.may_sleep) return false;
   node.power_on_due = loss.boot;
@@ -304,9 +306,63 @@ void record_device_status(ClusterState& state, NodeState& node, const PowerOpera
       status == Power::unknown && was_trusted ? DeviceHistory::was_on : DeviceHistory::none;
 }
 
-void close_status_query(ClusterState& state, const PowerOperationResult& body, NodeState& node,
+void record_status_of_lost_node(const ClusterState& state, const PowerOperationResult& body,
+                                Power status, Loss& loss) {
+  ++loss.status_queries;
+  loss.last_status = status;
+  if (status == Power::unknown) {
+    loss.last_failure = body.reason;
+    if (!body.detail.empty()) loss.last_failure = notice::external_message(body.detail);
+  } else if (loss.shut_down_cleanly && loss.attempts == 0 &&
+             loss.manual != ManualFence::requested) {
+    loss.stays_off = status == Power::off;
+  }
+  // Fencing a node that is already off does no harm, so the fence is due immediately.
+  loss.next_attempt = status == Power::off ? state.time : state.time + kPowerQueryInterval;
+}
+
+bool is_fencing_level(const ClusterState& state, NodeId id, const std::vector<std::string>& level) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  return declaration != nullptr && std::ranges::count(declaration->fencing, level) != 0;
+}
+
+// Returns whether a second "off" from this level replaces the fence of an absent node (R18).
+bool is_off_conclusive(const ClusterState& state, const NodeBoot& target,
+                       const std::vector<std::string>& level) {
+  if (!state.config.cluster.confirm_power_off || !state.is_armed() || !state.is_accepted()) {
+    return false;
+  }
+  const auto& loss = state.nodes.at(target.node).loss;
+  if (loss && (loss->manual == ManualFence::cancelled || check_other_losses(state, *loss))) {
+    return false;
+  }
+  return is_fencing_level(state, target.node, level) && !sign_of_life(state, target.node) &&
+         !check_off_status(state, target, level);
+}
+
+// Records the power status of an absent node, and confirms its death after the second "off". A
+// fence would do the same, but it could interrupt a reboot that passes through "off".
+void watch_power(ApplyContext& entry, const PowerOperationResult& body, Power status,
+                 const PowerOperation& operation) {
+  static constexpr Duration kMaxOffInterval{60000};  // an older "off" may be an unrelated error
+  ClusterState& state = entry.state;
+  const NodeBoot& target = operation.target;
+  NodeState& node = state.nodes.at(target.node);
+  const PowerWatch before = node.power_watch.value_or(PowerWatch{});
+  node.power_watch = PowerWatch{status, body.level, state.time, before.queries + 1};
+  const Duration interval = operation.since - before.at;
+  const bool twice_off = status == Power::off && before.status == Power::off &&
+                         before.level == body.level && interval >= kOffInterval &&
+                         interval <= kMaxOffInterval;
+  if (!twice_off || !is_off_conclusive(state, target, body.level)) return;
+  if (!node.loss) end_rejoin_wait(state, {target.node});
+  record_death(state, entry.observer, target, DeathCause::found_off,
+               notice::death_by_status(body.level), device_outcomes(node, body, target.boot));
+}
+
+void close_status_query(ApplyContext& entry, const PowerOperationResult& body, NodeState& node,
                         const PowerOperation& operation) {
-  static constexpr Duration kQueryInterval{5000};
+  ClusterState& state = entry.state;
   const NodeBoot& target = operation.target;
   if (in_view(state, target)) {
     for (const auto& [device, status] : body.statuses) {
@@ -318,17 +374,13 @@ void close_status_query(ClusterState& state, const PowerOperationResult& body, N
     node.devices_polled_at[operation.executor.node] = state.time;
     return;
   }
-  if (!node.loss || node.loss->boot != target.boot) return;
-  Loss& loss = *node.loss;
-  ++loss.status_queries;
+  if (node.boot != target.boot) return;
   const bool responded = body.outcome == Outcome::done;
-  loss.last_status = !responded ? Power::unknown : all_off(body) ? Power::off : Power::on;
-  if (!responded) {
-    loss.last_failure = body.reason;
-    if (!body.detail.empty()) loss.last_failure = notice::external_message(body.detail);
+  const Power status = !responded ? Power::unknown : all_off(body) ? Power::off : Power::on;
+  if (node.loss) record_status_of_lost_node(state, body, status, *node.loss);
+  if (is_absent_and_unconfirmed(state, target.node) && !is_replaced(state, target.node)) {
+    watch_power(entry, body, status, operation);
   }
-  // Fencing a node that is already off does no harm, so the fence is due immediately.
-  loss.next_attempt = loss.last_status == Power::off ? state.time : state.time + kQueryInterval;
 }
 
 void close_power_on(ClusterState& state, const PowerOperationResult& body, NodeState& node,
@@ -422,7 +474,7 @@ std::optional<Notice> on(ApplyContext& entry, const PowerOperationResult& body) 
       close_fence(entry, body, node, operation);
       break;
     case PowerOpKind::power_status:
-      close_status_query(state, body, node, operation);
+      close_status_query(entry, body, node, operation);
       break;
     case PowerOpKind::power_on:
       close_power_on(state, body, node, operation.target);
@@ -445,9 +497,7 @@ std::optional<Notice> on(ApplyContext& entry, const FoundOff& body) {
   if (is_replaced(state, body.target.node)) return notice::fence_target_replaced(name);
   if (!node.loss || node.loss->boot != body.target.boot) return notice::fence_target_not_lost(name);
   if (body.level.empty()) return notice::precheck_without_devices(name);
-  const NodeDeclaration* declaration = node_declaration(state, body.target.node);
-  if (declaration == nullptr || std::find(declaration->fencing.begin(), declaration->fencing.end(),
-                                          body.level) == declaration->fencing.end()) {
+  if (!is_fencing_level(state, body.target.node, body.level)) {
     return notice::precheck_level_unknown(name);
   }
   if (auto rejection = check_off_status(state, body.target, body.level)) return rejection;
@@ -534,6 +584,8 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
       node.power && node.power->target == host && node.power->kind == PowerOpKind::fence;
   const bool tried = node.loss && node.loss->boot == host.boot && node.loss->attempts > 0;
   const bool maybe_off = cause == DeathCause::watchdog && (fencing || tried);
+  const bool stays_off = node.loss && node.loss->boot == host.boot && node.loss->stays_off;
+  if (node.boot == host.boot) node.power_watch.reset();
   node.dead.insert_or_assign(host.boot, Death{cause, state.time, detail, state.position.epoch});
   forget_old_boots(node);
   record(state, EventKind::node_dead, host.node, std::nullopt,
@@ -559,7 +611,8 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
   const bool is_off = cause == DeathCause::fenced || cause == DeathCause::found_off || maybe_off;
   const bool power_on = state.config.cluster.after_fence == AfterFence::power_on;
   if (cause == DeathCause::operator_confirmation) cancel_power_on(node);
-  if (is_off && power_on && !node.maintenance) {  // a technician may be working on a drained host
+  // A technician may be working on a host that is drained or was shut down.
+  if (is_off && power_on && !node.maintenance && !stays_off) {
     node.power_on_due = host.boot;
     node.power_on_attempts = 0;
   }

@@ -1,11 +1,13 @@
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
 
@@ -21,21 +23,24 @@ std::optional<NodeId> executor_for(const ClusterState& state, NodeId target,
   return able[attempt % able.size()];
 }
 
-// Returns why no power operation may start for this lost node.
+bool has_fence_devices(const ClusterState& state, NodeId id) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  return declaration != nullptr && !declaration->fencing.empty();
+}
+
+// Returns why this lost node may not be fenced, with the command that ends the wait.
 std::optional<Notice> power_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
   const Loss& loss = *state.nodes.at(id).loss;
   if (!state.is_accepted()) return start_blocker(state);
   const std::string name = node_name(state, id);
   if (is_replaced(state, id)) return notice::fence_target_replaced(name);
-  const NodeDeclaration* declaration = node_declaration(state, id);
-  if (declaration == nullptr || declaration->fencing.empty()) {
-    return notice::fence_needs_operator(name);
-  }
+  if (!has_fence_devices(state, id)) return notice::fence_needs_operator(name);
   if (loss.manual == ManualFence::requested) return {};
   if (loss.ambiguous) return notice::fence_result_ambiguous(name);
   if (loss.manual == ManualFence::cancelled) return notice::fence_cancelled_by_operator(name);
   if (!state.is_armed()) return disarm_notice(state);
-  return fence_blocker(state, now);
+  const auto limit = fence_blocker(state, now);
+  return limit ? std::optional(notice::fence_wait_override(*limit, name)) : std::nullopt;
 }
 
 // Returns whether `cluster shutdown` has finished: no VM runs or should run.
@@ -57,25 +62,72 @@ std::vector<std::string> fences_awaiting(const ClusterState& state, NodeId id) {
   return names;
 }
 
-// Returns whether anything waits for this lost node to be confirmed dead.
+// Returns whether a newly declared VM waits, because it may already run on the node (R5).
+bool is_report_awaited(const ClusterState& state, NodeId id) {
+  return std::ranges::any_of(state.vms.in(VmSet::awaiting), [&](const auto& vm) {
+    return should_run(vm.second) && vm.second.awaiting.contains(id);
+  });
+}
+
+bool holds_vms_or_copies(const ClusterState& state, const NodeBoot& host) {
+  return holds_vms(state, host) ||
+         std::ranges::any_of(state.vms.in(VmSet::busy), [&](const auto& vm) {
+           return vm.second.stale_target && vm.second.stale_target->executor == host;
+         });
+}
+
+// Returns whether anything that justifies a fence waits for this lost node to be confirmed dead.
 bool needs_confirmation(const ClusterState& state, NodeId id) {
   const Loss& loss = *state.nodes.at(id).loss;
   if (loss.manual == ManualFence::requested) return true;
   // After `cluster shutdown`, nodes are expected to be off.
   if (is_shutdown_complete(state)) return false;
-  const NodeBoot host{id, loss.boot};
-  // A newly declared VM may already run there. That does not justify fencing a node that stopped
-  // cleanly or is back in the ring.
+  // A missing report does not justify fencing a node that stopped cleanly or is back in the ring.
   const bool awaited = !loss.shut_down_cleanly && !state.view.daemon_down.contains(id) &&
-                       std::ranges::any_of(state.vms.in(VmSet::awaiting), [&](const auto& vm) {
-                         return should_run(vm.second) && vm.second.awaiting.contains(id);
-                       });
+                       is_report_awaited(state, id);
   const bool blocks_other_fence = !fences_awaiting(state, id).empty();
-  const bool has_stale_target = std::ranges::any_of(state.vms.in(VmSet::busy), [&](const auto& vm) {
-    return vm.second.stale_target && vm.second.stale_target->executor == host;
-  });
   return state.view.authority == Authority::restricted || awaited || blocks_other_fence ||
-         has_stale_target || holds_vms(state, host);
+         holds_vms_or_copies(state, {id, loss.boot});
+}
+
+// Returns whether something waits for this absent node, although it is not going to be fenced now.
+bool waits_without_fence(const ClusterState& state, NodeId id, ClusterTime now) {
+  const NodeState& node = state.nodes.at(id);
+  if (is_shutdown_complete(state)) return false;
+  if (node.loss) {
+    if (node.loss->manual != ManualFence::none || node.loss->ambiguous) return false;
+    return needs_confirmation(state, id) ? fence_blocker(state, now).has_value()
+                                         : is_report_awaited(state, id);
+  }
+  if (is_cluster_powering_off(state)) return false;
+  // Fewer than half of the nodes may act only if all others are confirmed dead (R8).
+  const bool restricts_view = state.view.authority == Authority::restricted &&
+                              state.view.wait_for_all && state.view.daemon_down.empty() &&
+                              !synced_half(state);
+  return restricts_view || is_report_awaited(state, id) ||
+         holds_vms_or_copies(state, {id, node.boot});
+}
+
+// Queries the power status of a node that has shut down cleanly, or whose fence a limit blocks. A
+// query changes nothing, and two "off" results end the wait (R18).
+void plan_power_watch(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan& plan) {
+  const NodeState& node = state.nodes.at(id);
+  if (!state.config.cluster.confirm_power_off || !state.is_armed() || node.power) return;
+  if (!is_absent_and_unconfirmed(state, id) || is_replaced(state, id)) return;
+  if (!has_fence_devices(state, id) || !waits_without_fence(state, id, now)) return;
+  const PowerWatch last = node.power_watch.value_or(PowerWatch{});
+  const auto is_trusted = [&](const std::string& device) {
+    return is_off_trusted(node, device, node.boot);
+  };
+  const bool hurries = last.status == Power::off && !node.facts.may_sleep &&
+                       std::ranges::all_of(last.level, is_trusted);
+  ClusterTime due =
+      node.power_watch ? last.at + (hurries ? kOffInterval : kPowerQueryInterval) : now;
+  if (node.loss) due = std::max(due, node.loss->next_attempt);
+  if (now < due) return keep_earliest(plan.next, due);
+  if (const auto by = executor_for(state, id, last.queries)) {
+    plan.intents.push_back(OperatePower{PowerOpKind::power_status, {id, node.boot}, *by});
+  }
 }
 
 void plan_lost(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan& plan) {
@@ -181,7 +233,7 @@ Notice describe_device_wait(const ClusterState& state, NodeId id, ClusterTime no
   }
   Notice next = describe_next_attempt(state, id, now);
   if (!loss.last_failure) return next;
-  return notice::fence_wait_after_failure(node_name(state, id), next, *loss.last_failure);
+  return notice::fence_wait_after_failure(next, *loss.last_failure);
 }
 
 }  // namespace
@@ -199,6 +251,7 @@ PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
     plan_requested_fence(state, id, plan);
     plan_daemon_down(state, id, now, plan);
     plan_power_on(state, id, now, plan);
+    plan_power_watch(state, id, now, plan);
   }
   plan_device_monitoring(state, now, busy, plan);
   return plan;
@@ -206,16 +259,31 @@ PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
 
 Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now) {
   Notice wait = describe_device_wait(state, id, now);
+  // A blocker has its own command, except that an untrusted state also needs this confirmation.
+  bool has_command = state.is_accepted() && power_blocker(state, id, now).has_value();
   if (const auto watchdog = describe_watchdog_wait(state, id, now)) {
-    const NodeDeclaration* declaration = node_declaration(state, id);
-    const bool has_devices = declaration != nullptr && !declaration->fencing.empty();
+    const bool has_devices = has_fence_devices(state, id);
     wait = has_devices ? notice::fence_wait_with_watchdog(wait, *watchdog) : *watchdog;
+    has_command = has_command && has_devices;
+  }
+  if (!has_command && needs_confirmation(state, id)) {
+    wait = notice::fence_wait_confirm_dead(wait, node_name(state, id));
   }
   if (const auto others = fences_awaiting(state, id); !others.empty()) {
     wait = notice::fence_wait_blocks_others(wait, node_name(state, id), others);
   }
   const auto heartbeat = sign_of_life(state, id);
   return heartbeat ? notice::fence_wait_node_isolated(*heartbeat, wait) : wait;
+}
+
+Notice describe_rejoin_wait(const ClusterState& state, NodeId id, ClusterTime now) {
+  if (auto disarmed = disarm_notice(state)) return std::move(*disarmed);
+  const NodeState& node = state.nodes.at(id);
+  const Notice wait = notice::rejoin_wait(std::chrono::ceil<std::chrono::seconds>(
+      std::max(node.clean_shutdown->deadline - now, Duration(0))));
+  const bool is_on = node.power_watch && node.power_watch->status == Power::on;
+  return (is_on ? notice::rejoin_wait_powered_on : notice::fence_wait_confirm_dead)(
+      wait, node_name(state, id));
 }
 
 }  // namespace clusterd

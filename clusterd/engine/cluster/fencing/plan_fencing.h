@@ -20,7 +20,12 @@ struct PowerPlan {
 // is fenced only at an operator's request or because its daemon is down (daemon_down.h).
 [[nodiscard]] PowerPlan plan_power(const ClusterState& state, ClusterTime now);
 
-// Returns why the node is not confirmed dead yet. The node must be lost.
+// Returns why the node is not confirmed dead yet. If anything waits for that, the result includes
+// the command that ends the wait. The node must be lost.
 [[nodiscard]] Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now);
+
+// Returns how long the VMs of an absent node wait for it, and the command that ends the wait. The
+// node must have a clean shutdown.
+[[nodiscard]] Notice describe_rejoin_wait(const ClusterState& state, NodeId id, ClusterTime now);
 
 }  // namespace clusterd

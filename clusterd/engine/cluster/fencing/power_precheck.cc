@@ -11,8 +11,6 @@ namespace {
 
 // No log entry has this epoch, so the ids of pre-check queries cannot clash with an intent.
 constexpr Epoch kPrecheckEpoch{0};
-// A BMC that is resetting, or that replies from a cache, may report "off" once.
-constexpr Duration kPrecheckInterval{1000};
 constexpr Duration kPrecheckRetryDelay{500};
 
 }  // namespace
@@ -45,8 +43,8 @@ bool PowerPrecheck::on(StepContext& context, const PowerOperationEnded& event) {
     check.first_off = now;
     // An agent reads the status at the end of its run, so the interval includes the next run.
     const Duration agent_time = now - query->since;
-    check.phase = Scheduled{now + std::max(kPrecheckInterval - agent_time, Duration(0))};
-  } else if (now - *check.first_off >= kPrecheckInterval && !event.level.empty()) {
+    check.phase = Scheduled{now + std::max(kOffInterval - agent_time, Duration(0))};
+  } else if (now - *check.first_off >= kOffInterval && !event.level.empty()) {
     check.phase = ConfirmedOff{event.level, now, {}};
   } else {
     check.phase = Scheduled{now};

@@ -63,6 +63,7 @@ void note_return(ClusterState& state, NodeState& node, const Member& member) {
   node.power_on_due.reset();
   node.power_on_attempts = 0;
   node.loss.reset();
+  node.power_watch.reset();
   if (node.clean_shutdown && node.clean_shutdown->boot != member.boot) node.clean_shutdown.reset();
 }
 
@@ -216,6 +217,7 @@ FlatSet<NodeId> classify_absent_nodes(ClusterState& state, const ActiveView& bef
       node.daemon_down_since.reset();
     } else if (!node.daemon_down_since) {
       node.daemon_down_since = state.time;
+      node.power_watch.reset();
       suspend_fence(state, node);
     }
     if (daemon_down && !before.daemon_down.contains(id) && !node.clean_shutdown) {

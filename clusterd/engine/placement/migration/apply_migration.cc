@@ -104,6 +104,11 @@ void stay_on_source(ClusterState& state, const VmOperationResult& body, VmState&
       state, body.op, outcome, source.node, body.vm,
       notice::migration_failed(vm.name, node_name(state, source.node), migration.problem));
   const NodeBoot target = vm.operation->migration->target;
+  // After a cancellation, no target counts as an alternative that may be tried without delay.
+  std::erase_if(migration.failed_targets, [&](NodeId node) {
+    return cancelled || node == target.node || !state.nodes.contains(node);
+  });
+  if (!cancelled) migration.failed_targets.push_back(target.node);
   ignore_departures_from(state, body.vm, vm, target.node);
   if (vm.holders.erase(target) != 0) {
     vm.stale_target = second_phase(state, vm, VmOpKind::migrate_cleanup);

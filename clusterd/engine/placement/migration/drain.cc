@@ -107,6 +107,11 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
   const std::string name = node_name(state, node);
   if (!state.nodes.at(node).maintenance)
     return drain_reply(false, notice::reply_drain_superseded(name));
+  if (const auto stay = shutdown_drain_blocker(state, node)) {
+    return drain_reply(true, is_fully_drained(state, node)
+                                 ? notice::reply_drain_done(name)
+                                 : notice::reply_drain_skipped(name, *stay));
+  }
   std::vector<std::string> leaving;
   std::vector<Notice> remaining;
   bool blocked = false;

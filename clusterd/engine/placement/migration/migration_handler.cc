@@ -23,6 +23,9 @@ std::optional<Notice> copy_blocker(const StepContext& context, const VmState& vm
   if (state.view.authority == Authority::restricted) return view_blocker(state);
   const NodeState& node = state.nodes.at(target);
   if (node.clean_shutdown) return notice::migration_abort_target_stopping(node_name(state, target));
+  if (is_shutting_down(node)) {
+    return notice::migration_abort_target_shutdown(node_name(state, target));
+  }
   const Member* member = synced_member(state, target);
   if (member == nullptr || member->boot != migration.target.boot) {
     return notice::migration_abort_target_not_synced(node_name(state, target));

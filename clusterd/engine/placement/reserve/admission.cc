@@ -28,6 +28,8 @@ ClusterSettings relevant(ClusterSettings settings) {
   settings.min_healthy_percent = defaults.min_healthy_percent;
   settings.startup_wait = defaults.startup_wait;
   settings.after_fence = defaults.after_fence;
+  settings.drain_on_shutdown = defaults.drain_on_shutdown;
+  settings.confirm_power_off = defaults.confirm_power_off;
   settings.timers = defaults.timers;
   settings.max_fences_per_hour = defaults.max_fences_per_hour;
   settings.priority_delay = defaults.priority_delay;

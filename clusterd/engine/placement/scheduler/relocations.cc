@@ -27,7 +27,21 @@ struct RelocationRequest {
   FlatSet<NodeId> among = {};  // the acceptable targets; empty: all
   bool may_stop = true;        // false: an evacuation that allows only live migration
   bool must_leave = false;     // the node is drained or evacuated, so the VM does not wait for `to`
+  FlatSet<NodeId> skipped = {};  // targets to which a migration has failed
 };
+
+// A host that is shutting down does not wait for more failed migrations of one VM than these.
+constexpr std::size_t kTargetsAtShutdown = 3;
+
+// Returns whether the VM migrates to empty its node, so that any target serves the purpose.
+bool may_change_target(const Relocation& relocation) {
+  return relocation.live &&
+         (relocation.cause == Cause::maintenance || relocation.cause == Cause::evacuation);
+}
+
+bool has_failed_on(const VmState& vm, NodeId target) {
+  return std::ranges::count(vm.migration.failed_targets, target) != 0;
+}
 
 // Members of the affinity group that leave the same node must not tie the VM to that node.
 void release_group(PlacementInput& input, const VmId& vm, NodeId from,
@@ -50,7 +64,8 @@ StartDemand restrict_targets(PlacementInput& input, const RelocationRequest& req
     failing = disks.failing(relocation.vm, relocation.from.node);
   }
   for (PlacementNode& node : input.nodes) {
-    const bool unwanted = !request.among.empty() && !request.among.contains(node.id);
+    const bool unwanted = (!request.among.empty() && !request.among.contains(node.id)) ||
+                          request.skipped.contains(node.id);
     if (node.id == relocation.from.node || (request.to && node.id != *request.to) || unwanted) {
       // These need no notice, because find_place() removes them from its result.
       node.excluded = Exclusion{node.id, ExclusionKind::migration, std::nullopt};
@@ -213,6 +228,9 @@ std::optional<Notice> relocation_blocker(const ClusterState& cluster, const VmId
                                          const RelocationRequest& request) {
   const VmState& vm = cluster.vms.at(id);
   if (auto pinned = overlay_blocker(cluster, id)) return pinned;
+  if (request.relocation.cause == Cause::maintenance) {
+    if (auto stays = shutdown_drain_blocker(cluster, request.relocation.from.node)) return stays;
+  }
   if (!request.relocation.live && !request.may_stop) return notice::evacuation_needs_restart();
   // A VM is not stopped for a move if it could not start again (R31).
   if (request.relocation.cause == Cause::io_error ||
@@ -317,6 +335,34 @@ class RelocationPlanner {
     return notice::relocation_waits_for_slot(node_name(state_, node), busy->second);
   }
 
+  // Prefers a target to which no migration has failed, and then the least recently tried one.
+  std::variant<Chosen, NoCandidate> find_next_target(PlacementInput& input,
+                                                     RelocationRequest& one) {
+    const std::vector<NodeId>& failed = state_.vms.at(one.relocation.vm).migration.failed_targets;
+    if (may_change_target(one.relocation)) {
+      one.skipped.insert(failed.begin(), failed.end());
+      for (const NodeId oldest : failed) {
+        auto place = find_place(input, one, leaving_, disks_);
+        if (std::holds_alternative<Chosen>(place)) return place;
+        one.skipped.erase(oldest);
+      }
+    }
+    return find_place(input, one, leaving_, disks_);
+  }
+
+  // Returns why a migration to `to` is not attempted any more. Only a shutdown ends the retries,
+  // because it would otherwise wait for its whole time limit.
+  [[nodiscard]] std::optional<Notice> retry_blocker(const Relocation& relocation, NodeId to) const {
+    if (!may_change_target(relocation)) return std::nullopt;
+    if (!is_shutting_down(state_.nodes.at(relocation.from.node))) return std::nullopt;
+    const VmState& vm = state_.vms.at(relocation.vm);
+    const std::vector<NodeId>& failed = vm.migration.failed_targets;
+    if (failed.size() < kTargetsAtShutdown && !has_failed_on(vm, to)) return std::nullopt;
+    std::vector<std::string> names;
+    for (const NodeId node : failed) names.push_back(node_name(state_, node));
+    return notice::relocation_given_up(names, vm.migration.problem);
+  }
+
   void decide(PlacementInput& input, RelocationRequest& one) {
     if (auto reason = relocation_blocker(state_, one.relocation.vm, one)) {
       one.relocation.result = NoCandidate{std::move(reason), {}};
@@ -324,7 +370,7 @@ class RelocationPlanner {
     }
     const std::vector<const Placement*> rivals =
         one.relocation.live ? std::vector<const Placement*>{} : reserve_rivals(input);
-    auto place = find_place(input, one, leaving_, disks_);
+    auto place = find_next_target(input, one);
     if (one.must_leave && one.to && std::holds_alternative<NoCandidate>(place)) {
       one.to.reset();
       place = find_place(input, one, leaving_, disks_);
@@ -337,6 +383,10 @@ class RelocationPlanner {
       return;
     }
     const NodeId to = std::get<Chosen>(place).node;
+    if (auto reason = retry_blocker(one.relocation, to)) {
+      one.relocation.result = NoCandidate{std::move(reason), {}};
+      return;
+    }
     input.take(one.relocation.vm, one.rules.size, to);
     if (auto tied = group_blocker(input, one.relocation)) {
       one.relocation.result = Waits{to, WaitKind::delayed, std::move(*tied), {}};
@@ -461,7 +511,9 @@ class RelocationPlanner {
     // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
     const bool urgent =
         relocation.cause == Cause::io_error || (repairs && vm.migration.failed == 0);
-    if (vm.migration.next > now_ && !urgent) {
+    const bool is_alternative = may_change_target(relocation) &&
+                                !vm.migration.failed_targets.empty() && !has_failed_on(vm, to);
+    if (vm.migration.next > now_ && !urgent && !is_alternative) {
       keep_earliest(plan_.next, vm.migration.next);
       wait = vm.migration.problem ? notice::relocation_backoff(vm.migration.problem)
                                   : notice::relocation_waits_for_stability();

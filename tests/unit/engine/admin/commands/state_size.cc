@@ -123,6 +123,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its ru
   for (const NodeId id : {n1, n2, n3}) {
     vm.awaiting.insert(id);
     vm.failures.avoid_until[id] = now();
+    vm.migration.failed_targets.push_back(id);
     vm.failures.starts.nodes[id].message = text;
   }
   vm.holders[host("n1")].health_reason = notice::external_message(std::string(330, 'x'));

@@ -1,5 +1,6 @@
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
 #include "tests/support/catch.h"
@@ -63,20 +64,75 @@ TEST_CASE("fencing plan: the reason for waiting is reported for a lost node") {
   const auto why = [&] { return describe_fence_wait(lab.state(), n1, lab.now()); };
   SECTION("it has rejoined Corosync without its daemon") {
     lab.in_ring_without_daemon(n1);
-    CHECK(why() == notice::fence_waits_for_daemon);
+    CHECK(why().contains(notice::fence_waits_for_daemon));
   }
   SECTION("it may be booting, until its device reports it as off") {
     lab.node_state("n1").loss->cold_start = true;
-    CHECK(why() == notice::fence_waits_for_boot);
+    CHECK(why().contains(notice::fence_waits_for_boot));
     lab.must(lab.power(PowerOpKind::power_status, "n1"));
     lab.must(lab.bmc_reports("n1", Power::off));
-    CHECK(why() == notice::fence_attempt_pending(1));
+    CHECK(why() == notice::fence_wait_confirm_dead(notice::fence_attempt_pending(1), "n1"));
   }
   SECTION("it is undeclared, so only its watchdog can fence it") {
     lab.state().config.nodes.erase("n1");
     lab.node_state("n1").watchdog = {lab.host("n1").boot, true, Duration(5000), Duration(5000), 3};
-    CHECK(why() == notice::watchdog_wait_remaining);
+    CHECK(why().contains(notice::watchdog_wait_remaining));
   }
+  CHECK(why() == notice::fence_wait_confirm_dead);
+}
+
+TEST_CASE("fencing plan: only two spaced \"off\" results end the wait for a cleanly stopped node") {
+  LoggedCluster lab;
+  lab.must(Leave{lab.host("n1").boot}, n1);
+  lab.leaves_ring(n1);
+  const auto query = [&](Power status) {
+    lab.must(lab.power(PowerOpKind::power_status, "n1"));
+    lab.must(lab.bmc_reports("n1", status));
+  };
+  CHECK(planned(lab, PowerOpKind::power_status) == 1);
+  query(Power::off);
+  CHECK(planned(lab, PowerOpKind::power_status) == 0);
+  bool is_confirmed = false;
+  SECTION("the second result follows in time") {
+    lab.wait(kOffInterval);
+    CHECK(planned(lab, PowerOpKind::power_status) == 1);
+    is_confirmed = true;
+  }
+  SECTION("it follows too soon") {
+    lab.wait(kOffInterval - Duration(1));
+  }
+  SECTION("it follows minutes later") {
+    lab.wait(std::chrono::minutes(2));
+  }
+  SECTION("the device has reported \"on\" in between") {
+    query(Power::on);
+    lab.wait(kOffInterval);
+  }
+  SECTION("the host may be suspended") {
+    lab.node_state("n1").facts.may_sleep = true;
+    lab.wait(kOffInterval);
+  }
+  SECTION("the cluster has been disarmed") {
+    lab.must(ClusterCommandEntry{ClusterCommandKind::disarm});
+    lab.wait(kOffInterval);
+  }
+  query(Power::off);
+  CHECK(is_dead(lab.state(), lab.host("n1")) == is_confirmed);
+  CHECK(planned(lab, PowerOpKind::fence) + planned(lab, PowerOpKind::power_on) == 0);
+}
+
+TEST_CASE("fencing plan: a cleanly stopped node is powered on only if its fence powered it off") {
+  LoggedCluster lab;
+  lab.must(Leave{lab.host("n1").boot}, n1);
+  lab.leaves_ring(n1);
+  const Power found = GENERATE(Power::on, Power::off);
+  lab.must(lab.power(PowerOpKind::power_status, "n1"));
+  lab.must(lab.bmc_reports("n1", found));
+  lab.wait(lab.state().config.cluster.timers.rejoin_timeout);
+  lab.must(lab.power(PowerOpKind::fence, "n1"));
+  lab.must(lab.bmc_reports("n1", Power::off));
+  REQUIRE(is_dead(lab.state(), lab.host("n1")));
+  CHECK(planned(lab, PowerOpKind::power_on) == (found == Power::on ? 1 : 0));
 }
 
 TEST_CASE("fencing plan: the lower-priority node of a pair delays fencing only while it is alone") {
