@@ -32,6 +32,10 @@ void Player::add_faults() {
   on_node("free-disk", [](sim::SimNode& n) { n.store().set_full(false); });
   on_node("break-disk", [](sim::SimNode& n) { n.store().set_broken(true); });
   on_node("repair-disk", [](sim::SimNode& n) { n.store().set_broken(false); });
+  commands_["shut-down"] = [this](const Words& w) {
+    word(w, 1);
+    for (std::size_t i = 1; i < w.size(); ++i) cluster().shut_down(node(w[i]).id().value, true);
+  };
   commands_["slow-disk"] = [this](const Words& w) {
     node(word(w, 1)).store().set_delay(span(word(w, 2)));
   };
@@ -75,6 +79,11 @@ void Player::add_faults() {
 
 void Player::add_network() {
   commands_["partition"] = [this](const Words& words) { partition(words); };
+  commands_["migration-ports"] = [this](const Words& w) {
+    std::set<NodeId>& closed = cluster().env().closed_ports;
+    closed.erase(node(word(w, 1)).id());
+    if (either(word(w, 2), "closed", "open")) closed.insert(node(w[1]).id());
+  };
   commands_["corosync-remove"] = [this](const Words& w) {
     cluster().network().set_listed(node(word(w, 1)).id(), false);
   };

@@ -254,6 +254,10 @@ const ClusterSetters& cluster_setters() {
       {"reserve", [](auto& options, auto& v) { options.reserve = count(v); }},
       {"link_status",
        [](auto& options, auto& v) { options.network.reports_links = count(v) != 0; }},
+      {"drain_on_shutdown",
+       [](auto& options, auto& v) { options.drains_on_shutdown = either(v, "yes", "no"); }},
+      {"confirm_power_off",
+       [](auto& options, auto& v) { options.confirms_power_off = either(v, "yes", "no"); }},
       {"fences_per_hour", [](auto& options, auto& v) { options.max_fences_per_hour = count(v); }},
       {"on_stuck_start",
        [](auto& options, auto& v) {

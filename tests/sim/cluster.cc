@@ -124,6 +124,7 @@ SimCluster::SimCluster(SimOptions options)
     if (options_.old.contains(number)) nodes_[host.id]->install(1);
     if (options_.facts) options_.facts(number, nodes_[host.id]->hypervisor().facts());
   }
+  waits_.start();
 }
 
 SimCluster::~SimCluster() = default;
@@ -185,6 +186,8 @@ Declarations SimCluster::declarations() const {
   settings.timers.failed_retry = Duration(60000);
   settings.timers.rejoin_timeout = options_.daemon_grace.value_or(Duration(60000));
   if (options_.daemon_grace) settings.on_daemon_death = OnDaemonDeath::fence;
+  settings.drain_on_shutdown = options_.drains_on_shutdown;
+  settings.confirm_power_off = options_.confirms_power_off;
   settings.conditions.on_stuck_start = options_.on_stuck_start;
   settings.timers.restart_backoff_max = Duration(30000);
   settings.timers.start_after_timeout = Duration(30000);
@@ -391,6 +394,49 @@ void SimCluster::plug_cord(std::uint32_t number) {
   devices_.plug_in(NodeId(number));
 }
 
+void SimCluster::await(std::function<bool()> is_done, SimTime deadline,
+                       std::function<void()> next) {
+  if (is_done() || now() >= deadline) return next();
+  env_.queue.after(milliseconds(200),
+                   [this, is_done, deadline, next] { await(is_done, deadline, next); });
+}
+
+void SimCluster::shut_down(std::uint32_t number, bool drains, std::function<void()> then) {
+  // Shorter than in clusterd-drain.service, so that a run converges in time.
+  constexpr SimTime kDrainLimit = seconds(120);
+  constexpr SimTime kStopLimit = seconds(15);  // TimeoutStopSec in clusterd.service
+  SimNode& target = node(number);
+  if (!target.host().powered || !shutting_down_.insert(target.id()).second) return;
+  env_.trace.log([&] { return name_of(target.id()) + "      shuts down"; });
+  const auto is_up = [&target, session = target.host().session] {
+    return target.host().powered && target.host().session == session;
+  };
+  const auto power_off = [this, &target, is_up, then] {
+    if (is_up()) target.power_off();
+    shutting_down_.erase(target.id());
+    then();
+  };
+  const auto stop_corosync = [this, &target, is_up, power_off] {
+    if (is_up() && !target.host().frozen) target.stop_corosync();
+    env_.queue.after(seconds(3), power_off);
+  };
+  const auto stop_daemon = [this, &target, is_up, stop_corosync, kStopLimit] {
+    if (is_up()) target.stop_daemon();
+    await([&target, is_up] { return !is_up() || !target.running(); }, now() + kStopLimit,
+          stop_corosync);
+  };
+  if (!drains) return stop_daemon();
+  const ClientId client = send(
+      target.id(),
+      NodeCommand{
+          .kind = NodeCommandKind::drain, .wait = true, .this_node = true, .for_shutdown = true});
+  await(
+      [this, &target, client, process = target.process()] {
+        return reply_to(client) != nullptr || target.process() != process;
+      },
+      now() + kDrainLimit, stop_daemon);
+}
+
 void SimCluster::power_back(std::uint32_t number) {
   plug_cord(number);
   node(number).power_on();
@@ -454,6 +500,7 @@ std::string SimCluster::unsettled() const {
   for (const auto& [id, node] : nodes_) {
     if (!network_.is_listed(id)) continue;
     if (!node->host().powered) return name_of(id) + " is off";
+    if (shutting_down_.contains(id)) return name_of(id) + " is shutting down";
     if (!node->responsive()) return name_of(id) + " does not respond";
     const LocalView local = node->local();
     if (!local.active || !local.quorate) {

@@ -13,6 +13,7 @@
 #include "tests/sim/checkers.h"
 #include "tests/sim/choice_checker.h"
 #include "tests/sim/node.h"
+#include "tests/sim/wait_checker.h"
 
 namespace clusterd::sim {
 
@@ -47,6 +48,8 @@ struct SimOptions {
   std::function<void(Declarations&)> adjust;
   // May change the capabilities that a node's libvirt reports.
   std::function<void(std::uint32_t number, HostFacts&)> facts;
+  bool drains_on_shutdown = true;
+  bool confirms_power_off = true;
 };
 
 class SimCluster {
@@ -88,6 +91,11 @@ class SimCluster {
   void power_cut(std::uint32_t number) { node(number).power_off(); }
   void pull_cord(std::uint32_t number);  // the BMC loses power with its host
   void plug_cord(std::uint32_t number);  // the BMC responds again; the host stays off
+  // Shuts the host down as systemd does: waits for its drain if `drains`, stops the daemon and
+  // Corosync, and powers the host off. Returns at once, and calls `then` when the host is off or
+  // has rebooted for another reason. Has no effect on a host that is off or already shutting down.
+  void shut_down(
+      std::uint32_t number, bool drains, std::function<void()> then = [] {});
   // Restores power and boots the host.
   void power_back(std::uint32_t number);
   // Takes the partitions, such as {{1, 2}, {3, 4}}. Unlisted nodes form one further partition.
@@ -129,12 +137,16 @@ class SimCluster {
   void trace_history(const ClusterState& state);
   [[nodiscard]] std::vector<std::string> outlets_of(const std::string& node) const;
   void power(NodeId node, bool on);
+  // Runs `next` when `is_done` holds or `deadline` has passed.
+  void await(std::function<bool()> is_done, SimTime deadline, std::function<void()> next);
 
   SimOptions options_;
   SimEnv env_;
   SimNetwork network_;
   std::unique_ptr<Checkers> checkers_;
   ChoiceChecker choices_{env_};
+  WaitChecker waits_{*this};
+  std::set<NodeId> shutting_down_;
   SimDevices devices_;
   std::unique_ptr<SimMirrors> mirrors_;
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;

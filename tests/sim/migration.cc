@@ -57,6 +57,9 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
     });
     return;
   }
+  if (env_.closed_ports.contains(request.target)) {
+    return end_copy(request, session, "the target refused the connection");
+  }
   const auto grant = target.host_.grants.find(request.vm);
   const bool granted = grant != target.host_.grants.end() && grant->second == request.op;
   const bool taken =

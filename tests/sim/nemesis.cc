@@ -74,6 +74,8 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"guest_panics", &Nemesis::guest_panics},
       {"qemu_hangs", &Nemesis::qemu_hangs},
       {"guest_blocks_libvirt", &Nemesis::guest_blocks_libvirt},
+      {"orderly_power_off", &Nemesis::orderly_power_off},
+      {"blackout", &Nemesis::blackout},
   };
   return kinds;
 }
@@ -162,6 +164,46 @@ void Nemesis::reboot(Prng& prng) {
   if (!node.host().powered) return;
   node.power_off();
   later(between(prng, milliseconds(0), seconds(5)), [&node] { node.power_on(); });
+}
+
+// A shutdown that has begun cannot be stopped, so its host is powered on even after quiet().
+void Nemesis::shut_down(NodeId id, bool drains, SimTime off_for) {
+  cluster_.shut_down(id.value, drains, [this, id, off_for] {
+    if (quiet_) return cluster_.power_back(id.value);
+    later(off_for, [this, id] { cluster_.power_back(id.value); });
+  });
+}
+
+// A short time without power stands for a reboot that passes through "off".
+void Nemesis::orderly_power_off(Prng& prng) {
+  const NodeId id = any_node(prng).id();
+  const bool drains = prng.chance(500);
+  const SimTime longest = seconds(prng.chance(400) ? 8 : 180);
+  shut_down(id, drains, between(prng, SimTime(0), longest));
+}
+
+// A blackout interrupts every workload, so few runs have one, and none has two. A UPS shuts the
+// hosts down in half of the cases. Some hosts return much later than the others.
+void Nemesis::blackout(Prng& prng) {
+  if (std::exchange(had_blackout_, true) || !prng.chance(400)) return;
+  const bool has_ups = prng.chance(500);
+  const SimTime storage_back = between(prng, seconds(30), seconds(200));
+  for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
+    SimNode& node = cluster_.node(number);
+    const SimTime off_for = between(prng, seconds(5), seconds(prng.chance(200) ? 300 : 15));
+    if (has_ups) {
+      later(between(prng, SimTime(0), seconds(3)),
+            [this, &node, off_for] { shut_down(node.id(), true, off_for); });
+    } else {
+      node.power_off();
+      later(off_for, [this, number] { cluster_.power_back(number); });
+    }
+    // A host that has a copy of the storage keeps it.
+    if (cluster_.env().need_faults.contains({node.id(), NeedKind::writable_file})) continue;
+    node.checker().set_fault(NeedKind::writable_file, SimNeedFault::missing);
+    later(storage_back + between(prng, SimTime(0), seconds(5)),
+          [&node] { node.checker().set_fault(NeedKind::writable_file, std::nullopt); });
+  }
 }
 
 void Nemesis::freeze_host(Prng& prng) {

@@ -51,6 +51,9 @@ class Nemesis final : public Actor {
   void power_cut(Prng& prng);
   void cord_pulled(Prng& prng);
   void reboot(Prng& prng);
+  void orderly_power_off(Prng& prng);  // with or without a drain
+  void blackout(Prng& prng);           // all hosts go off, and their storage returns after them
+  void shut_down(NodeId id, bool drains, SimTime off_for);
   void freeze_host(Prng& prng);
   void late_watchdog_feed(Prng& prng);  // takes effect when the lease next expires
   void watchdog_server_dies(Prng& prng);
@@ -142,6 +145,7 @@ class Nemesis final : public Actor {
   std::vector<Drawn> drawn_;
   bool quiet_ = false;
   bool cut_armed_ = false;
+  bool had_blackout_ = false;
   Prng cut_prng_{0};
   std::uint64_t messages_before_cut_ = 0;  // messages to pass before cut_at_message takes effect
   std::uint32_t lost_states_ = 0;

@@ -227,7 +227,8 @@ struct SimEnv {
   std::map<VmId, SimTime> broken_apps;    // the application fails until then, even after a restart
   std::map<VmId, SimTime> locked_images;  // every start of the VM fails until then
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
-  std::map<VmId, std::set<NeedKind>> needs;                    // of the initial declarations
+  std::set<NodeId> closed_ports;             // every migration to these hosts fails
+  std::map<VmId, std::set<NeedKind>> needs;  // of the initial declarations
   std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations

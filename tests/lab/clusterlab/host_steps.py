@@ -31,10 +31,9 @@ def check_access(scenario):
 
 def drain_and_reboot(scenario, records):
     """Returns the node to which the VM has migrated."""
-    scenario.step("with clusterd-drain, a reboot of n1 migrates the VM")
+    scenario.step("a reboot of n1 migrates the VM")
     cluster = scenario.cluster
     since = last_event(cluster, "n2")
-    cluster.node("n1").shell("systemctl enable --now clusterd-drain")
     cluster.node("n1").reboot()
     wait_online(cluster)
     records.wait_write(VM)
@@ -48,6 +47,8 @@ def reboot(scenario, node, records):
     scenario.step(f"{node.name} is rebooted: the guest shuts down, and starts there again")
     cluster = scenario.cluster
     since, written = last_event(cluster, "n1"), records.wait_write(VM)
+    expect(invocation(node, "clusterd-drain"), "clusterd has started the unit that drains the node")
+    node.shell("systemctl stop clusterd-drain")
     node.reboot()
     log = node.shell(f"cat /var/log/libvirt/qemu/{VM}.log")
     expect("shutting down, reason=shutdown" in log, f"the guest powered itself off: {log[-500:]}")

@@ -123,7 +123,7 @@ def operate(scenario, command, unit):
 
 
 def power_off(scenario, node):
-    scenario.step(f"{node.name} is shut down: the cluster waits for it to return")
+    scenario.step(f"{node.name} is shut down: its VM migrates, and the host stays off")
     cluster = scenario.cluster
     since = last_event(cluster, "n1")
     node.run(["systemctl", "poweroff"], check=False)
@@ -131,7 +131,8 @@ def power_off(scenario, node):
     cluster.wait_formed(set(cluster.nodes) - {node.name})
     wait_until(lambda: node_state(cluster, "n1", node.name) == "offline", DEADLINE,
                f"{node.name} is offline")
-    expect(vms(cluster, "n1")[VM]["state"] == "unknown", "the state of its VM is unknown")
+    vm = vms(cluster, "n1")[VM]
+    expect(vm["state"] == "running" and vm["node"] != node.name, f"the VM has left: {vm}")
     found = disruptions(cluster, "n1", since)
     expect(not found, f"nothing was lost, fenced, started or stopped: {found}")
 
