@@ -322,6 +322,7 @@ class Validator {
   void rules(const ConditionKey& k) { text(k.subject, limits::kName); }
   void rules(const NodeCondition& c) { text(c.detail, kConditionDetail); }
   void rules(const StorageStatus& w) { text(w.problem, limits::kDetail); }
+  void rules(const StorageIdentity& i) { text(i.directory, kMaxDiskDirectory); }
   void rules(const DiskStatus& d) { text(d.problem, limits::kDetail); }
   void rules(const RbdClient& c) { name(c.address); }
   void rules(const ReportDisks& r) { at_most(r.disks.size(), kMaxWatchedDisks, "disks"); }

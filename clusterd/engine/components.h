@@ -36,8 +36,8 @@
 #include "clusterd/engine/vm/inventory/domain_cache.h"
 #include "clusterd/engine/vm/inventory/hook_guards.h"
 #include "clusterd/engine/vm/lifecycle/blocked_libvirt.h"
+#include "clusterd/engine/vm/lifecycle/fence_exit.h"
 #include "clusterd/engine/vm/lifecycle/local_cleanup.h"
-#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/engine/vm/lifecycle/vm_reporter.h"
 #include "clusterd/engine/vm/mirrors/mirror_manager.h"
@@ -82,7 +82,7 @@ struct Components {
   LoadMonitor load;
   CalendarMonitor calendar;
   ConditionMonitor conditions;
-  StuckStartExit stuck_start;
+  FenceExit fence_exit;
   BlockedLibvirt blocked_libvirt;
   RepositoryMonitor repositories;
   ReconfigureExecutor reconfigurations{domains};
@@ -97,7 +97,7 @@ struct Components {
                   s.snapshots, s.acks, s.digests, s.shutdown, s.coordinator, s.quiet, s.resources,
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
-                  s.conditions, s.stuck_start, s.repositories, s.reconfigurations, s.mirrors,
+                  s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
                   s.blocked_libvirt);
 };
 

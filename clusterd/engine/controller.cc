@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/replica.h"
@@ -145,7 +146,7 @@ class Controller::Impl final : public StepContext, public Components {
         *this, {vms, !fences.is_idle(), watchdog.is_open(), acks.last_awaited(),
                 resources.is_releasing() || backups.is_releasing() || replication.is_releasing()});
     digests.exit_if_diverged(*this);
-    stuck_start.reconcile(*this);
+    fence_exit.reconcile(*this);
   }
 
   // ---- Events from the ports ----
@@ -200,9 +201,15 @@ class Controller::Impl final : public StepContext, public Components {
   }
   void on(const FaultsObserved& event) { conditions.on(event); }
   void on(const GuestChecked& event) {
-    // A guest whose I/O DRBD holds fails its checks through no fault of its own.
+    // A guest that waits for DRBD or for a lost storage fails through no fault of its own.
     if (event.outcome == CheckOutcome::failed && mirrors.holds_io_of(state(), event.vm)) return;
+    if (event.outcome == CheckOutcome::failed && has_lost_storage_of(event.vm)) return;
     health.on(*this, event);
+  }
+  bool has_lost_storage_of(const VmId& id) const {
+    const auto vm = state().vms.find(id);
+    return vm != state().vms.end() && state().nodes.contains(self().node) &&
+           lost_storage(state(), vm->second, self().node) != nullptr;
   }
   void on(const GuestAddressesChanged& event) { health.on(*this, event); }
   void on(const GuestRepaired& event) { health.on(*this, event); }

@@ -50,6 +50,7 @@ auto group(const DedupKey& by_type) {
       [by_type](const InstallView&) { return row(awaited, by_type, kAny); },
       [by_type](const CommitView&) { return row(awaited, by_type, kAny); },
       [by_type](const Leave&) { return row(awaited, by_type, kAny); },
+      [by_type](const AnnounceFenceExit&) { return row(awaited, by_type, kAny); },
       [by_type](const SnapshotBarrier&) { return row(awaited, by_type, kAny); },
       [by_type](const Synced&) { return row(awaited, by_type, kAny); },
       [](const Demote& b) { return row(awaited, of_node(demotion, b.node), kAny); },

@@ -53,7 +53,7 @@ struct BodyTypes {
       SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
       GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
-      ReconfigurationEnded, ReportMirror, MirrorCommandEntry>;
+      ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -79,13 +79,18 @@ struct NodeState {
   bool daemon_died = false;
   std::optional<PowerWatch> power_watch;
   std::optional<BootId> stopping_boot;  // this boot has announced the shutdown of its host
+  std::map<std::string, StorageChange> storage_changes;  // has the keys of `storages`
+  // When a heartbeat, a resource check or the I/O of a guest last ceased to hang on this node.
+  ClusterTime storage_recovered_at;
+  std::optional<AnnouncedExit> announced_exit;
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
                   s.maintenance, s.unclean_exits, s.fence_requested, s.correlated_failure,
                   s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
-                  s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot);
+                  s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot,
+                  s.storage_changes, s.storage_recovered_at, s.announced_exit);
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
@@ -122,6 +127,7 @@ struct ClusterState {
   TaskTable tasks;
   CredentialTable credentials;
   std::map<std::string, Mirror> mirrors;  // a copy stays stale whichever VM uses it
+  std::map<std::string, SharedFileSystem> shared_file_systems;  // by mount point (R38)
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -135,7 +141,7 @@ struct ClusterState {
                   s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event,
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
-                  s.credentials, s.mirrors);
+                  s.credentials, s.mirrors, s.shared_file_systems);
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

@@ -130,9 +130,8 @@ CLUSTERD_NOTICE(doctor_rto_missed, (vm, rto, downtime),
 CLUSTERD_NOTICE(doctor_heartbeats_ok, (node, storage),
                 "{node} writes its heartbeat to {storage} and reads those of the other nodes");
 CLUSTERD_NOTICE(doctor_heartbeats_missing, (node, storage, missing),
-                "{node} finds no heartbeat of {missing} on {storage}. Check that the path in "
-                "cluster.storage_heartbeats is the same storage on these nodes, and that "
-                "clusterd-heartbeat is running");
+                "{node} finds no heartbeat of {missing} on {storage}. Check that these nodes "
+                "have the same storage there, and that clusterd-heartbeat is running");
 CLUSTERD_NOTICE(doctor_locks_unchecked, (vm, cause),
                 "The disk locks of {vm} were not checked: {cause}");
 CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "Live migration to {nodes} is possible");

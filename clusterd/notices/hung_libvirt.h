@@ -38,11 +38,14 @@ CLUSTERD_NOTICE(stuck_start_other_domain, (domain), "it also has the domain {dom
 CLUSTERD_NOTICE(stuck_start_backup_job, (), "it runs a backup job");
 CLUSTERD_NOTICE(stuck_start_receives_plan, (plan), "it receives the replicas of the plan {plan}");
 CLUSTERD_NOTICE(stuck_start_maintenance, (), "it is drained or shutting down");
-CLUSTERD_NOTICE(stuck_start_no_trusted_device, (), "no fence device could confirm its death");
-CLUSTERD_NOTICE(stuck_start_needed_for_quorum, (), "the other nodes would lack a majority");
+CLUSTERD_NOTICE(member_fence_no_trusted_device, (), "no fence device could confirm its death");
+CLUSTERD_NOTICE(member_fence_needed_for_quorum, (), "the other nodes would lack a majority");
 CLUSTERD_NOTICE(stuck_start_on_other_node, (other), "a start is also stuck on {other}");
 CLUSTERD_NOTICE(stuck_start_recent_deaths, (),
                 "two node failures were already confirmed within the last hour");
 CLUSTERD_NOTICE(stuck_start_no_other_node, (), "the VM would not start on another node");
+CLUSTERD_NOTICE(stuck_start_storage_hangs, (other), "storage also hangs on {other}");
+CLUSTERD_NOTICE(member_fence_other_node_first, (other), "{other} is being fenced first");
+CLUSTERD_NOTICE(member_fence_only_copy, (mirror), "it has the only current copy of {mirror}");
 
 }  // namespace clusterd::notice

@@ -13,7 +13,7 @@ HeartbeatClient::HeartbeatClient(Loop& loop, Sink<HeartbeatEvent>& events,
       events_(events),
       options_(std::move(options)),
       connection_(loop, options_.socket,
-                  {[this] { send(); }, [this](std::string_view packet) { receive(packet); },
+                  {[this] { reached(); }, [this](std::string_view packet) { receive(packet); },
                    [this](const std::string& why) { unreachable(why); }}) {}
 
 HeartbeatClient::~HeartbeatClient() {
@@ -52,6 +52,11 @@ void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
 
 void HeartbeatClient::send() {
   if (request_) connection_.send(to_bytes(*request_));
+}
+
+void HeartbeatClient::reached() {
+  for (auto& [name, storage] : storages_) storage.tracker.restart(watchdog::boottime());
+  send();
 }
 
 void HeartbeatClient::unreachable(const std::string& why) {

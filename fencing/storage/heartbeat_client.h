@@ -37,6 +37,7 @@ class HeartbeatClient final : public Heartbeat {
 
   void send();
   void receive(std::string_view packet);
+  void reached();
   void unreachable(const std::string& why);
   void advance_clock();
   void post_if_changed(const std::string& name, Storage& storage);

@@ -10,6 +10,8 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "fencing/storage/automatic_file.h"
+
 namespace clusterd::storage {
 
 void SlotDevice::Free::operator()(char* memory) const {
@@ -21,10 +23,14 @@ PollError SlotDevice::fail(PollFailure how, std::string problem) {
   return {how, path_ + ": " + std::move(problem)};
 }
 
-// Never creates the file: if the shared file system is not mounted, it would be a local one.
+// Never creates a declared file: if the shared file system is not mounted, it would be a local one.
 std::optional<PollError> SlotDevice::open() {
   if (fd_) return std::nullopt;
-  fd_.reset(::open(path_.c_str(), O_RDWR | O_DIRECT | O_CLOEXEC));
+  if (!is_automatic_file(path_)) {
+    fd_.reset(::open(path_.c_str(), O_RDWR | O_DIRECT | O_CLOEXEC));
+  } else if (auto failed = open_automatic_file(path_, fd_)) {
+    return fail(failed->how, std::move(failed->problem));
+  }
   if (!fd_ && errno == EINVAL) {
     return fail(PollFailure::unusable,
                 "the file system does not support direct I/O, which heartbeats require");
@@ -56,6 +62,10 @@ std::optional<PollError> SlotDevice::write(std::uint32_t number, const Slot& slo
   std::memcpy(place, bytes.data(), bytes.size());
   const ssize_t put = pwrite(fd_.get(), place, kSlotSize, static_cast<off_t>(number * kSlotSize));
   if (put == static_cast<ssize_t>(kSlotSize)) return std::nullopt;
+  // A full file system still serves the guests whose disks need no more space.
+  if (put < 0 && (errno == ENOSPC || errno == EDQUOT)) {
+    return fail(PollFailure::unusable, std::strerror(errno));
+  }
   return fail(PollFailure::io_error, put < 0 ? std::strerror(errno) : "short write");
 }
 
@@ -97,6 +107,8 @@ std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> SlotDevice::poll(const S
     if (fits) heartbeats[slot->host.node] = HeartbeatSlot{slot->host.boot, slot->beat};
   }
   if (auto failed = write(self, ours)) return *failed;
+  // An open file would keep the administrator from unmounting the file system.
+  if (is_automatic_file(path_)) fd_.reset();
   return heartbeats;
 }
 

@@ -1,7 +1,6 @@
 #include "resource-agents/disks/disk_watcher.h"
 
 #include <algorithm>
-#include <filesystem>
 #include <fstream>
 #include <iterator>
 #include <map>
@@ -54,12 +53,7 @@ Clock::time_point next_multiple(Duration interval) {
 FileLock file_lock_of(const std::string& path) {
   std::ifstream file("/proc/self/mountstats");
   const std::string mounts(std::istreambuf_iterator<char>(file), {});
-  // Following the links can block, so it is avoided for a path that is visibly on NFS.
-  const FileLock direct = nfs_lock_of(mounts, path);
-  if (direct.lock != DiskLock::none) return direct;
-  std::error_code error;
-  const auto resolved = std::filesystem::canonical(path, error);
-  return error ? direct : nfs_lock_of(mounts, resolved.native());
+  return nfs_lock_of(mounts, resolve_local_links(mounts, path));
 }
 
 }  // namespace

@@ -1,8 +1,11 @@
 #include "resource-agents/disks/nfs_locks.h"
 
 #include <charconv>
+#include <deque>
+#include <filesystem>
 #include <sstream>
 #include <string>
+#include <system_error>
 
 namespace clusterd::disks {
 namespace {
@@ -41,9 +44,12 @@ FileLock lock_on(const std::string& type, const std::string& details) {
   return {DiskLock::leased, seconds == 0 ? kDefaultNfsLease : std::chrono::seconds(seconds)};
 }
 
-}  // namespace
+struct PathMount {
+  FileLock lock;
+  bool is_root = false;
+};
 
-FileLock nfs_lock_of(std::string_view mountstats, std::string_view path) {
+PathMount mount_of_path(std::string_view mountstats, std::string_view path) {
   std::string type;
   std::string details;
   std::size_t longest = 0;
@@ -70,7 +76,36 @@ FileLock nfs_lock_of(std::string_view mountstats, std::string_view path) {
     type = its_type;
     details.clear();
   }
-  return lock_on(type, details);
+  return {lock_on(type, details), longest <= 1};
+}
+
+}  // namespace
+
+FileLock nfs_lock_of(std::string_view mountstats, std::string_view path) {
+  return mount_of_path(mountstats, path).lock;
+}
+
+std::string resolve_local_links(std::string_view mountstats, const std::string& path) {
+  namespace fs = std::filesystem;
+  constexpr int kMaxLinks = 40;  // the limit of Linux, see path_resolution(7)
+  const fs::path given(path);
+  std::deque<fs::path> remaining(given.begin(), given.end());
+  fs::path resolved;
+  for (int links = 0; !remaining.empty();) {
+    const fs::path next = (resolved / remaining.front()).lexically_normal();
+    remaining.pop_front();
+    const PathMount mount = mount_of_path(mountstats, (next / "").native());
+    const bool may_read = (mount.lock.local || mount.is_root) && links < kMaxLinks;
+    std::error_code not_a_link;
+    const fs::path target = may_read ? fs::read_symlink(next, not_a_link) : fs::path();
+    if (target.empty()) {
+      resolved = next;
+      continue;
+    }
+    ++links;
+    remaining.insert(remaining.begin(), target.begin(), target.end());
+  }
+  return resolved.native();
 }
 
 }  // namespace clusterd::disks

@@ -1,6 +1,7 @@
 // Determines how long an NFS server would keep QEMU's lock on a file after this host has failed.
 #pragma once
 
+#include <string>
 #include <string_view>
 
 #include "clusterd/model/vm/disks.h"
@@ -18,5 +19,9 @@ struct FileLock {
 // `mountstats` is the text of /proc/self/mountstats, which the kernel provides without contacting a
 // server. `path` is absolute, and its symbolic links are not followed. Cannot fail.
 [[nodiscard]] FileLock nfs_lock_of(std::string_view mountstats, std::string_view path);
+
+// Returns the absolute `path` with its symbolic links resolved, as far as they are on the root file
+// system or a local one. It accesses no other file system, because that may hang. Cannot fail.
+[[nodiscard]] std::string resolve_local_links(std::string_view mountstats, const std::string& path);
 
 }  // namespace clusterd::disks

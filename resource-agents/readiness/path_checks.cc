@@ -113,6 +113,23 @@ Descriptor open_marker(int directory, const std::optional<QemuUser>& user) {
   return marker;
 }
 
+// Records where the marker is, so that its file system can get a heartbeat (R38).
+void locate_marker(const std::optional<QemuUser>& user, const fs::path& directory,
+                   StorageIdentity& identity) {
+  if (sanitize_line(directory.native(), kMaxDiskDirectory) != directory.native()) return;
+  fs::path mount = directory;
+  for (; mount.has_relative_path(); mount = mount.parent_path()) {
+    struct statx status {};
+    const auto read_status = [&] {
+      return ::statx(AT_FDCWD, mount.c_str(), AT_STATX_DONT_SYNC, 0, &status) == 0;
+    };
+    if (!call_as_either(user, read_status)) return;
+    if ((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) break;
+  }
+  identity.directory = directory.native();
+  identity.mount_length = static_cast<std::uint32_t>(mount.native().size());
+}
+
 void identify_device(const struct statx& status, ResourceResult& result) {
   const std::string device =
       fmt::format("/sys/dev/block/{}:{}/", status.stx_rdev_major, status.stx_rdev_minor);
@@ -371,6 +388,7 @@ void PathChecks::identify_file(const PathRequest& request, const std::string& re
                      .born = stable ? birth_of(status) : 0,
                      .changed = nanoseconds(status.stx_ctime),
                      .place = place};
+  locate_marker(request.user, fs::path(real).parent_path(), *result.identity);
 }
 
 }  // namespace clusterd::readiness

@@ -15,9 +15,6 @@
 
 namespace clusterd::readiness {
 
-// The file beside a writable disk that identifies its directory.
-inline constexpr const char* kStorageMarker = ".clusterd-storage";
-
 struct QemuUser {
   uid_t uid = 0;
   gid_t gid = 0;

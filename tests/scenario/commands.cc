@@ -247,8 +247,15 @@ void Player::add_world() {
   add_guests();
   add_device_changes();
   // storage n1 lost|back: guests pause with an I/O error, and can be resumed once it is back.
+  // storage n1 hangs|responds: their I/O waits instead.
   commands_["storage"] = [this](const Words& w) {
-    node(word(w, 1)).set_storage(either(word(w, 2), "back", "lost"));
+    if (word(w, 2) == "hangs" || w[2] == "responds") {
+      return node(w[1]).set_storage_hung(w[2] == "hangs");
+    }
+    node(w[1]).set_storage(either(w[2], "back", "lost"));
+  };
+  commands_["slow-heartbeats"] = [this](const Words& w) {
+    node(word(w, 1)).heartbeat().set_delay(span(word(w, 2)));
   };
   commands_["need"] = [this](const Words& w) {
     using enum sim::SimNeedFault;

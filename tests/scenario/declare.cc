@@ -264,6 +264,13 @@ const ClusterSetters& cluster_setters() {
          options.on_stuck_start =
              either(v, "alert", "fence") ? OnStuckStart::alert : OnStuckStart::fence;
        }},
+      {"on_storage_loss",
+       [](auto& options, auto& v) {
+         options.on_storage_loss =
+             either(v, "alert", "evacuate") ? OnStorageLoss::alert : OnStorageLoss::evacuate;
+       }},
+      {"automatic_heartbeats",
+       [](auto& options, auto& v) { options.automatic_heartbeats = either(v, "yes", "no"); }},
       {"fence_without_daemon",
        [](auto& options, auto& v) {
          options.daemon_grace = std::chrono::duration_cast<Duration>(span(v));

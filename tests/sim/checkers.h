@@ -131,6 +131,9 @@ class Checkers final : public WorldObserver, public DispatchObserver {
                         const std::string& point) override;
   void on_restore_begins(const SimHost& host, const SimJob& job) override;
   void on_restore_write(const SimHost& host, const SimJob& job) override;
+  // R38: a host asks to be fenced only if it could not write, and another host has written since.
+  // Defined in storage_workload.cc.
+  void on_exit_for_storage(const SimHost& host);
   // L2: the status of a VM that should run, but does not, gives a reason.
   void on_report(VmId vm, const VmReport& report);
   // S5 and S7. Called after each delivery to a daemon.

@@ -89,6 +89,10 @@ SimCluster::SimCluster(SimOptions options)
   hooks.sending = [this](SimNode& node, const ClusterState& state, const Body& body) {
     const auto violation = choices_.check(node.id(), node.process(), state, body);
     if (violation) checkers_->fail(violation->rule, violation->detail);
+    const auto* announcement = std::get_if<AnnounceFenceExit>(&body);
+    if (announcement != nullptr && announcement->cause == FenceExitCause::lost_storage) {
+      checkers_->on_exit_for_storage(node.host());
+    }
   };
   hooks.exited = [this] { checkers_->count_exit(); };
   hooks.sent_invalid = [this](SimNode& node) {
@@ -189,6 +193,8 @@ Declarations SimCluster::declarations() const {
   settings.drain_on_shutdown = options_.drains_on_shutdown;
   settings.confirm_power_off = options_.confirms_power_off;
   settings.conditions.on_stuck_start = options_.on_stuck_start;
+  settings.conditions.on_storage_loss = options_.on_storage_loss;
+  settings.automatic_heartbeats = options_.automatic_heartbeats;
   settings.timers.restart_backoff_max = Duration(30000);
   settings.timers.start_after_timeout = Duration(30000);
   settings.overcommit.degraded_memory = options_.degraded_memory;
@@ -229,6 +235,11 @@ Declarations SimCluster::declarations() const {
 void SimCluster::set_hard_rules() {
   for (const auto& [name, vm] : declarations().vms) {
     for (const Need& need : vm.domain.needs) env_.needs[vm.domain.uuid].insert(need.kind);
+    const bool requires_storage =
+        vm.policy.requires_ && vm.policy.requires_->contains(options_.storage);
+    if (requires_storage || std::ranges::any_of(vm.domain.needs, needs_same_storage)) {
+      env_.storage_users.insert(vm.domain.uuid);
+    }
   }
   HardRules rules;
   const Declarations all = declarations();

@@ -33,6 +33,8 @@ struct SimOptions {
   std::optional<std::uint32_t> max_fences_per_hour;
   std::optional<Duration> daemon_grace;  // a node without its daemon is fenced after this time
   OnStuckStart on_stuck_start = ConditionSettings().on_stuck_start;
+  OnStorageLoss on_storage_loss = ConditionSettings().on_storage_loss;
+  bool automatic_heartbeats = ClusterSettings().automatic_heartbeats;
   Admission admission = Admission::enforce;
   // If admission rejects the initial declarations, applies them again with `admission: warn`.
   bool warns_if_rejected = false;

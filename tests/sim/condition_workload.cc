@@ -97,7 +97,12 @@ void Checkers::check_evacuation_stop(const SimHost& host, VmId vm) {
   const auto rules =
       known == view.state->vms.end() ? std::nullopt : resolved(*view.state, known->second);
   const bool may_restart = !rules || rules->migration == MigrationPolicy::restart;
-  if (strongest == ConditionPolicy::evacuate_with_restart && may_restart) return;
+  // A node that has lost a storage is emptied too, and may have regained it since (R38).
+  const bool had_no_storage = host.heartbeat_at != SimTime(0) &&
+                              (env_.queue.now() - host.heartbeat_at >= seconds(5) ||
+                               env_.queue.now() - host.heartbeat_resumed_at < minutes(5));
+  if ((strongest == ConditionPolicy::evacuate_with_restart || had_no_storage) && may_restart)
+    return;
   fail("R36", name_of(host.id) + " stops " + name_of(vm) + " for an evacuation");
 }
 

@@ -222,6 +222,10 @@ class Describer {
     }
     return text;
   }
+  std::string operator()(const AnnounceFenceExit& b) const {
+    const bool for_storage = b.cause == FenceExitCause::lost_storage;
+    return std::string("AnnounceFenceExit for ") + (for_storage ? "lost storage" : "a stuck start");
+  }
   std::string operator()(const ReportStorage& b) const {
     std::string text = "ReportStorage:";
     for (const auto& [name, status] : b.storages) {

@@ -1,5 +1,6 @@
 #include "tests/sim/disks.h"
 
+#include <algorithm>
 #include <string>
 #include <utility>
 
@@ -46,6 +47,7 @@ void SimDisks::disconnect() {
 void SimDisks::watch(const WatchDisks& request) {
   watches_[request.vm] = {request.generation, env_.queue.now(), std::nullopt, std::nullopt};
   if (!request.qemu_hung) watches_[request.vm].posted_hang = SimQemuHang::none;
+  watches_[request.vm].was_logged = !request.known.empty();
   if (std::exchange(ticking_, true)) return;
   env_.on_host(host_, SimTime(0), [this, session = session_] {
     if (session == session_) tick();
@@ -80,6 +82,12 @@ void SimDisks::sample(VmId vm, Watch& watch) {
       status.lock = DiskLock::denied;
       status.lease = kRbdLockTimeout;
     }
+  }
+  if (!env_.waits_for_storage(host_, vm)) watch.responded_at = env_.queue.now();
+  if (env_.queue.now() - std::max(watch.since, watch.responded_at) >= kSeenAsHung) {
+    disks["vda"].io = DiskIo::hung;
+  }
+  if (!disks.empty() || watch.posted || watch.was_logged) {
     changed = std::exchange(watch.posted, disks) != disks || changed;
   }
   if (!changed) return;

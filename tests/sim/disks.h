@@ -35,6 +35,8 @@ class SimDisks final : public Disks {
     SimTime since{0};
     std::optional<DiskStatuses> posted;
     std::optional<SimQemuHang> posted_hang;  // nullopt: the log has a hang from an earlier daemon
+    SimTime responded_at{0};  // the last sample at which the shared storage did not hang
+    bool was_logged = false;  // an earlier daemon has reported a status
   };
   void tick();
   void sample(VmId vm, Watch& watch);

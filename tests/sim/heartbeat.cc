@@ -37,7 +37,7 @@ void SimHeartbeat::configure(const ConfigureHeartbeat& request) {
 void SimHeartbeat::tick() {
   ticking_ = !request_.storages.empty();
   if (!ticking_) return;
-  if (!io_pending_ && !lost_) {
+  if (!io_pending_ && !lost_ && !host_.storage_hung) {
     io_pending_ = true;
     env_.on_host(host_, delay_, [this, begun = clock_()] { exchange(begun); });
   }
@@ -45,16 +45,28 @@ void SimHeartbeat::tick() {
   env_.on_host(host_, SimTime(kHeartbeatInterval), [this] { tick(); });
 }
 
+// A host that lacks the shared directory, or has a copy of it, does not reach the shared file.
+std::string SimHeartbeat::location(const std::string& name, const std::string& path) const {
+  const auto fault = env_.need_faults.find({host_.id, NeedKind::writable_file});
+  const bool is_shared = fault == env_.need_faults.end() || fault->second == SimNeedFault::hung;
+  return is_shared || !is_automatic_storage(name) ? path : name_of(host_.id) + ":" + path;
+}
+
 // I/O that was issued before the storage was lost blocks until the storage returns.
 void SimHeartbeat::exchange(Instant begun) {
-  if (lost_) {
+  if (lost_ || host_.storage_hung) {
     env_.on_host(host_, SimTime(kHeartbeatInterval), [this, begun] { exchange(begun); });
     return;
   }
   io_pending_ = false;
   const Instant now = clock_();
+  // The margin allows for a host whose clock runs fast.
+  if (env_.queue.now() - host_.heartbeat_at >= SimTime(kHeartbeatTimeout) / 2) {
+    host_.heartbeat_resumed_at = env_.queue.now();
+  }
+  host_.heartbeat_at = env_.queue.now();
   for (const auto& [name, storage] : request_.storages) {
-    FlatMap<NodeId, HeartbeatSlot>& heartbeats = env_.heartbeats[storage.path];
+    FlatMap<NodeId, HeartbeatSlot>& heartbeats = env_.heartbeats[location(name, storage.path)];
     heartbeats[host_.id] = HeartbeatSlot{
         request_.self.boot, static_cast<std::uint64_t>(now.time_since_epoch().count())};
     const auto known = storages_.find(name);

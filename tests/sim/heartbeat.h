@@ -39,6 +39,7 @@ class SimHeartbeat final : public Heartbeat {
     std::optional<StorageObserved> reported;
   };
   void tick();
+  [[nodiscard]] std::string location(const std::string& name, const std::string& path) const;
   void exchange(Instant begun);
   void report();
 

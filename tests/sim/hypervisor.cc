@@ -139,6 +139,10 @@ void SimHypervisor::start(const DispatchStart& request) {
 
 void SimHypervisor::pass_hook(const DispatchStart& request, const Plan& plan,
                               std::uint64_t session) {
+  if (env_.waits_for_storage(host_, request.vm)) {
+    return env_.on_host(host_, seconds(1),
+                        [this, request, plan, session] { pass_hook(request, plan, session); });
+  }
   const auto pending = host_.starting.find(request.vm);
   if (pending != host_.starting.end() && pending->second == request.op) {
     host_.starting.erase(pending);
@@ -335,8 +339,9 @@ void SimHypervisor::revoke(VmId vm, OpId op) {
 }
 
 void SimHypervisor::finish_stop(const DispatchStop& request, std::uint64_t session) {
-  // QEMU cannot end while DRBD holds its writes.
-  if (env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits) {
+  // QEMU cannot end while DRBD or a hung storage holds its writes.
+  if (env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits ||
+      (host_.active(request.vm) && env_.waits_for_storage(host_, request.vm))) {
     DispatchStop rest = request;
     rest.destroy_timeout -= seconds(1);
     if (rest.destroy_timeout > Duration(0)) {
@@ -405,7 +410,9 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
 
 // The result describes some moment between the query and the reply.
 void SimHypervisor::reply_to_query(VmId vm, std::uint64_t query, bool describe) {
-  if (!available_ || env_.prng.chance(env_.faults.query_times_out)) {
+  // A start that waits for its storage holds the lock of the domain.
+  const bool is_locked = host_.starting.contains(vm) && env_.waits_for_storage(host_, vm);
+  if (is_locked || !available_ || env_.prng.chance(env_.faults.query_times_out)) {
     host_.libvirt_failed_at = env_.queue.now();
     post_later(seconds(5), DomainQueried{vm, query, std::nullopt});
     return;

@@ -98,7 +98,8 @@ void SimHypervisor::watch_incoming(VmId vm, OpId op, NodeId from) {
 void SimHypervisor::hand_over(const DispatchMigration& request, std::uint64_t session) {
   // The source flushes its disks first.
   if (host_.outgoing.contains(request.vm) &&
-      env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits) {
+      (env_.mirrors->guest_io(host_.id, request.vm) == MirrorIo::waits ||
+       env_.waits_for_storage(host_, request.vm))) {
     return env_.on_host(host_, milliseconds(100),
                         [this, request, session] { hand_over(request, session); });
   }

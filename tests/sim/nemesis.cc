@@ -53,6 +53,7 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"watchdog_server_dies", &Nemesis::watchdog_server_dies},
       {"storage_lost", &Nemesis::storage_lost},
       {"storage_slow", &Nemesis::storage_slow},
+      {"storage_hangs", &Nemesis::storage_hangs},
       {"other_version", &Nemesis::other_version},
       {"wall_clock_steps", &Nemesis::wall_clock_steps},
       {"clock_drifts", &Nemesis::clock_drifts},

@@ -81,7 +81,8 @@ class Nemesis final : public Actor {
   void guest_blocks_libvirt(Prng& prng);
   void all_guests_hang(Prng& prng);  // temporarily hangs all guests of one host
   static void unhang_guests(SimNode& node);
-  void storage_lost(Prng& prng);  // on one host, or on all
+  void storage_lost(Prng& prng);   // on one host, or on all
+  void storage_hangs(Prng& prng);  // likewise; in storage_workload.cc
   // Picks a random VM and returns it with its node, or nullopt if it is not active.
   [[nodiscard]] std::optional<std::pair<SimNode*, VmId>> any_guest(Prng& prng);
   // ---- network ----

@@ -50,6 +50,7 @@ void Nemesis::quiet() {
     cluster_.network().set_flow(node.id(), true);
     node.hypervisor().set_available(true);
     node.set_storage(true);
+    node.set_storage_hung(false);
     node.thaw();
     node.thaw_daemon();
     unhang_guests(node);

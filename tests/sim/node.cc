@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "clusterd/engine/cluster/fencing/stuck_start.h"
-#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
+#include "clusterd/engine/vm/lifecycle/fence_exit.h"
 #include "tests/sim/site.h"
 
 namespace clusterd::sim {

@@ -135,6 +135,16 @@ class SimNode {
     hypervisor_.set_storage(reached);
     heartbeat_.set_lost(!reached);
   }
+  // Makes all I/O on the shared storage hang, as on a hard NFS mount, or lets it continue. The
+  // fault persists across reboots.
+  void set_storage_hung(bool hung) {
+    host_.storage_hung = hung;
+    for (const auto& [vm, domain] : host_.domains) {
+      if (env_.storage_users.contains(vm)) prober_.changed(vm);
+      env_.had_storage_hang = env_.had_storage_hang || env_.waits_for_storage(host_, vm);
+    }
+    if (!hung) checker_.repeat_soon();
+  }
   // Begins or ends a fault that a source outside the engine reports, such as a sensor. The fault
   // persists across restarts of the daemon and the host.
   void set_fault(const ConditionKey& key, bool present);

@@ -85,11 +85,12 @@ void SimProber::run_check(VmId vm, const std::string& check) {
   state.scheduled = false;
   SimDomain* domain = guest(vm);
   if (domain == nullptr || !post_) return;
+  if (env_.waits_for_storage(host_, vm)) domain->last_fault = env_.queue.now();
   const bool alive = domain->agent && !domain->hung && domain->state == DomainState::running;
   const bool agent = alive && !domain->agent_dead;
   const auto broken = env_.broken_apps.find(vm);
   const bool recovered = broken == env_.broken_apps.end() || broken->second <= env_.queue.now();
-  const bool app = alive && !domain->app_dead && recovered &&
+  const bool app = alive && !domain->app_dead && recovered && !env_.waits_for_storage(host_, vm) &&
                    env_.mirrors->guest_io(host_.id, vm) != MirrorIo::waits;
   const bool needs_agent = check == kAgentCheck || state.exec;
   const bool passes = (check == kAgentCheck || app) && (agent || !needs_agent);

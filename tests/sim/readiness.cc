@@ -91,6 +91,10 @@ void SimChecker::check(const CheckResources& request) {
 void SimChecker::set_fault(NeedKind kind, std::optional<SimNeedFault> fault) {
   env_.need_faults.erase({host_.id, kind});
   if (fault) env_.need_faults[{host_.id, kind}] = *fault;
+  repeat_soon();
+}
+
+void SimChecker::repeat_soon() {
   if (!watched_.empty()) run_after(Duration(500), false);
 }
 
@@ -113,13 +117,17 @@ ResourceResult SimChecker::result_of(const Need& need) {
   if (fault == SimNeedFault::missing) return {CheckCause::missing};
   if (fault == SimNeedFault::no_uplink) return {CheckCause::no_uplink, "no link on eth0"};
   if (!needs_same_storage(need)) return {};
+  if (host_.storage_hung) return {CheckCause::timeout};
   // A copy includes the marker, but the marker has another inode there.
   const NodeId owner = fault == SimNeedFault::copy ? host_.id : NodeId();
   if (renewed_.insert(owner).second) ++env_.marker_times[owner];
-  return {.identity = StorageIdentity{.name = Digest(1),
-                                      .inode = owner.value + 1,
-                                      .changed = env_.marker_times[owner],
-                                      .place = Digest(host_.id.value * 1000 + owner.value)}};
+  return {.identity = StorageIdentity{
+              .name = Digest(1),
+              .inode = owner.value + 1,
+              .changed = env_.marker_times[owner],
+              .place = Digest(host_.id.value * 1000 + owner.value),
+              .directory = kSimDirectory,
+              .mount_length = static_cast<std::uint32_t>(std::string_view(kSimDirectory).size())}};
 }
 
 void add_need(VmDeclaration& vm, NeedKind kind) {

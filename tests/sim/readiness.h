@@ -17,6 +17,7 @@ struct SimOptions;
 
 // The simulated needs. The disk's directory is shared by all hosts unless a fault replaces it.
 inline constexpr const char* kSimBridge = "br0";
+inline constexpr const char* kSimDirectory = "/shared";
 inline constexpr const char* kSimDisk = "/shared/disk";
 
 class SimChecker final : public ResourceChecker {
@@ -32,6 +33,8 @@ class SimChecker final : public ResourceChecker {
 
   // Sets or, with nullopt, ends a fault of this host. The checks notice it shortly afterwards.
   void set_fault(NeedKind kind, std::optional<SimNeedFault> fault);
+  // Repeats all checks, as if those that hung had returned.
+  void repeat_soon();
 
  private:
   struct Watched {

@@ -14,6 +14,7 @@
 #include "tests/sim/readiness.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
+#include "tests/sim/storage_workload.h"
 #include "tests/sim/workload.h"
 
 namespace clusterd::sim {
@@ -433,6 +434,8 @@ const WorkloadKind kWorkloadKinds[] = {
      },
      start_actor<MirrorWorkload>,
      [](SiteRun& site) { return !site.cluster.env().mirrors->all.empty(); }},
+    {"hung storage", nullptr, start_actor<StorageWorkload>,
+     [](SiteRun& site) { return site.cluster.env().had_storage_hang; }},
 };
 
 }  // namespace

@@ -78,7 +78,10 @@ struct SimHost {
   std::uint64_t session = 0;  // counts power-ons; a local cleanup changes only `boot`
   bool powered = false;
   bool frozen = false;
-  bool storage_lost = false;  // guests on this host pause with an I/O error
+  bool storage_lost = false;        // guests on this host pause with an I/O error
+  bool storage_hung = false;        // I/O on the shared storage neither fails nor returns
+  SimTime heartbeat_at{0};          // when its last heartbeat was written
+  SimTime heartbeat_resumed_at{0};  // when a gap of about kHeartbeatTimeout or more last ended
   std::map<VmId, SimDomain> domains;
   std::map<VmId, OpId> grants;    // start grants, on tmpfs
   std::map<VmId, OpId> starting;  // create calls that have not reached the hook yet
@@ -215,6 +218,10 @@ struct SimEnv {
   }
   void freeze(SimHost& host);
   void thaw(SimHost& host);
+  // Returns whether the VM's disks do not respond on the host.
+  [[nodiscard]] bool waits_for_storage(const SimHost& host, VmId vm) const {
+    return host.storage_hung && storage_users.contains(vm);
+  }
 
   SimQueue own_queue;
   SimQueue& queue;
@@ -229,6 +236,8 @@ struct SimEnv {
   std::map<std::pair<VmId, NodeId>, StartError> start_errors;  // every start there fails with it
   std::set<NodeId> closed_ports;             // every migration to these hosts fails
   std::map<VmId, std::set<NeedKind>> needs;  // of the initial declarations
+  std::set<VmId> storage_users;   // have a disk file, or require the storage with heartbeats
+  bool had_storage_hang = false;  // while a guest used that storage
   std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations

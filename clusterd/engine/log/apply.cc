@@ -13,6 +13,7 @@
 #include "clusterd/engine/admin/commands/node_observer.h"
 #include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/apply_storage.h"
 #include "clusterd/engine/cluster/membership/apply_view.h"
 #include "clusterd/engine/data/backup/apply_backups.h"

@@ -155,7 +155,7 @@ struct NodeReport {
   std::optional<WatchdogReport> watchdog;
   struct Storage {
     std::string name;
-    bool lost = false;  // VMs that require it do not start on this node
+    bool lost = false;  // VMs that use it do not start on this node
     std::optional<Notice> problem;
     std::vector<std::string> missing_heartbeats;  // members whose heartbeat this node does not find
     CLUSTERD_FIELDS(s.name, s.lost, s.problem, s.missing_heartbeats);

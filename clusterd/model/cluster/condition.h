@@ -23,7 +23,7 @@ inline constexpr Duration kFlapWindow{600000};
 enum class ConditionKind : std::uint8_t {
   guest_network,  // a bridge, interface or libvirt network; affects the VMs that use it
   cluster_link,   // no sound Corosync link to most other nodes; affects all VMs
-  storage,        // a storage with heartbeats; affects the VMs that require it
+  storage,        // a storage with heartbeats; affects the VMs that use it
   libvirt,        // affects all VMs
   sensor,         // a sensor of the BMC; affects all VMs
   external,       // set by an alert or an operator; affects all VMs

@@ -222,6 +222,33 @@ struct NamedDevice {
   CLUSTERD_FIELDS(s.name, s.device);
 };
 
+// Why a member has its own node fenced.
+enum class FenceExitCause : std::uint8_t {
+  stuck_start,   // R23
+  lost_storage,  // R38
+};
+constexpr FenceExitCause enum_last(FenceExitCause) {
+  return FenceExitCause::lost_storage;
+}
+
+// Log entry: the sender's daemon is about to leave the group, so that its node can be fenced (S6).
+struct AnnounceFenceExit {
+  FenceExitCause cause = FenceExitCause::stuck_start;
+
+  CLUSTERD_FIELDS(s.cause);
+};
+
+// The last AnnounceFenceExit of a node that was accepted.
+struct AnnouncedExit {
+  FenceExitCause cause = FenceExitCause::stuck_start;
+  BootId boot;
+  Incarnation incarnation;
+  ClusterTime at;
+
+  CLUSTERD_FIELDS(s.cause, s.boot, s.incarnation, s.at);
+  friend bool operator==(const AnnouncedExit&, const AnnouncedExit&) = default;
+};
+
 struct DispatchPower {
   OpId op;
   PowerOpKind kind = PowerOpKind::power_status;

@@ -42,6 +42,13 @@ void HeartbeatTracker::fail(PollFailure how, std::string problem) {
   problem_ = std::move(problem);
 }
 
+void HeartbeatTracker::restart(Instant now) {
+  last_success_ = now;
+  ever_succeeded_ = false;
+  problem_.clear();
+  for (auto& [id, watched] : others_) watched = Watched{watched.peer, now};
+}
+
 std::optional<StorageObserved> HeartbeatTracker::observation(Instant now) const {
   StorageObserved result;
   if (now - last_success_ >= kHeartbeatTimeout) {
@@ -54,7 +61,9 @@ std::optional<StorageObserved> HeartbeatTracker::observation(Instant now) const 
   }
   if (!ever_succeeded_) return std::nullopt;
   for (const auto& [id, watched] : others_) {
-    const bool stale = now - std::max(watched.since, watched.last_advance) >= kHeartbeatTimeout;
+    // A stale peer thus also proves that this node has written long after it (R38).
+    const bool stale =
+        last_success_ - std::max(watched.since, watched.last_advance) >= kHeartbeatTimeout;
     if (stale || watched.advances >= 2) result.peers[id] = ObservedPeer{watched.peer, !stale};
   }
   return result;

@@ -45,6 +45,9 @@ class HeartbeatTracker {
   void record_poll(const FlatMap<NodeId, HeartbeatSlot>& slots, Instant begun, Instant now);
   // Records a failed poll and its error text.
   void fail(PollFailure how, std::string problem);
+  // Discards all results, because polls were impossible until `now` for a reason other than the
+  // storage. Without this, their error would hide a storage that hangs.
+  void restart(Instant now);
 
   // Returns the current result, with an empty `storage` name, or nullopt if there is none yet.
   [[nodiscard]] std::optional<StorageObserved> observation(Instant now) const;

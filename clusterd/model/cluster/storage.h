@@ -1,15 +1,37 @@
-// Storage heartbeats (protocol rule R26): state, log entry, event and request.
+// Storage heartbeats (protocol rules R26 and R38): state, log entry, event and request.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <map>
 #include <string>
+#include <string_view>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/base/time.h"
 #include "clusterd/model/ids.h"
 
 namespace clusterd {
+
+// The name of an automatic heartbeat file is this prefix and the id of the cluster.
+inline constexpr std::string_view kAutomaticHeartbeat = ".clusterd-heartbeat-";
+inline constexpr std::size_t kMaxSharedFileSystems = 64;  // each needs a thread on every node
+
+// Returns whether this name of a storage is the mount point of a SharedFileSystem. Any other name
+// is declared in `storage_heartbeats`.
+[[nodiscard]] inline bool is_automatic_storage(std::string_view name) {
+  return name.starts_with('/');
+}
+
+// A file system with disks of VMs, which at least two nodes have proven to share (R33).
+struct SharedFileSystem {
+  std::string directory;  // of one of those disks; it contains the heartbeat file
+  FlatSet<NodeId> nodes;  // that have proven this during their last known boot
+
+  CLUSTERD_FIELDS(s.directory, s.nodes);
+  friend bool operator==(const SharedFileSystem&, const SharedFileSystem&) = default;
+};
 
 // The cluster's view of a node, which determines what a heartbeat from that node means (R26).
 enum class Presence : std::uint8_t {
@@ -38,6 +60,15 @@ struct StorageStatus {
 
   CLUSTERD_FIELDS(s.lost, s.problem, s.alive, s.unseen);
   friend bool operator==(const StorageStatus&, const StorageStatus&) = default;
+};
+
+// When a node's heartbeats on one storage last began to work or to fail.
+struct StorageChange {
+  ClusterTime at;
+  bool restored = false;  // the storage was lost until then
+
+  CLUSTERD_FIELDS(s.at, s.restored);
+  friend bool operator==(const StorageChange&, const StorageChange&) = default;
 };
 
 // Log entry with the status of all storages of the sender. Sent after every change.

@@ -14,6 +14,7 @@
 #include "clusterd/model/config/check_sites.h"
 #include "clusterd/model/config/fence_option.h"
 #include "clusterd/model/config/fence_target.h"
+#include "clusterd/model/config/heartbeat_gap.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/resources.h"
@@ -175,6 +176,8 @@ class Checker {
       if (nodes >= 2 || purpose_ == Purpose::plan) continue;
       warn(path, notice::config_heartbeat_unobserved(name, nodes));
     }
+    if (purpose_ != Purpose::apply) return;
+    if (auto gap = heartbeat_gap(config_)) warn("cluster.storage_heartbeats", std::move(*gap));
   }
 
   void check_nodes() {

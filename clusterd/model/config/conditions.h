@@ -31,6 +31,13 @@ constexpr auto yaml_values(OnStuckStart) {
   return schema::values_up_to<OnStuckStart::fence>("alert", "fence_if_idle", "fence");
 }
 
+// The response when a node has lost a storage that another node can write to (R38). `evacuate`
+// moves the VMs that can leave, and `fence` also fences the node if a guest hangs.
+enum class OnStorageLoss : std::uint8_t { alert, evacuate, fence };
+constexpr auto yaml_values(OnStorageLoss) {
+  return schema::values_up_to<OnStorageLoss::fence>("alert", "evacuate", "fence");
+}
+
 struct ConditionSettings {
   ConditionPolicy guest_network = ConditionPolicy::evacuate;
   ConditionPolicy cluster_link = ConditionPolicy::avoid;
@@ -47,6 +54,10 @@ struct ConditionSettings {
   bool stop_blocking_guest = true;  // kills a QEMU whose guest blocks libvirt again
   OnStuckStart on_stuck_start = OnStuckStart::fence_if_idle;
   Duration stuck_start_timeout{45000};
+  OnStorageLoss on_storage_loss = OnStorageLoss::fence;
+  // From the node's last heartbeat. The default is twice the 30 s after which Linux times out a
+  // SCSI command, so that multipath has tried another path by then.
+  Duration storage_loss_timeout{60000};
 
   CLUSTERD_KEYS(Key("guest_network", s.guest_network), Key("cluster_link", s.cluster_link),
                 Key("sensor", s.sensor), Key("external", s.external),
@@ -58,7 +69,9 @@ struct ConditionSettings {
                 Key("leave_ring", s.leave_ring), Key("restart_libvirt", s.restart_libvirt),
                 Key("stop_blocking_guest", s.stop_blocking_guest),
                 Key("on_stuck_start", s.on_stuck_start),
-                Key("stuck_start_timeout", s.stuck_start_timeout, as::kTimeout));
+                Key("stuck_start_timeout", s.stuck_start_timeout, as::kTimeout),
+                Key("on_storage_loss", s.on_storage_loss),
+                Key("storage_loss_timeout", s.storage_loss_timeout, as::duration(Duration(30000))));
   friend bool operator==(const ConditionSettings&, const ConditionSettings&) = default;
 };
 

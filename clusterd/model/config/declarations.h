@@ -232,8 +232,9 @@ struct ClusterSettings {
   ConditionSettings conditions{};
   std::uint64_t backup_memory_per_node = 2ULL << 30;   // bytes, for concurrent jobs (J1)
   std::map<std::string, RoleBinding> access_groups{};  // by the name of a local group
-  bool drain_on_shutdown = true;  // the VMs leave a host that has announced its shutdown
-  bool confirm_power_off = true;  // queries the power of an absent node that is not fenced (R18)
+  bool drain_on_shutdown = true;     // the VMs leave a host that has announced its shutdown
+  bool confirm_power_off = true;     // queries the power of an absent node that is not fenced (R18)
+  bool automatic_heartbeats = true;  // on each shared file system that has disks of VMs
 
   CLUSTERD_KEYS(
       Key("name", s.name, as::kName),
@@ -258,7 +259,8 @@ struct ClusterSettings {
       Key("limits.backup_memory_per_node", s.backup_memory_per_node,
           as::size(1ULL << 20, limits::kMemory)),
       Key("access.groups", s.access_groups), Key("drain_on_shutdown", s.drain_on_shutdown),
-      Key("fencing.confirm_power_off", s.confirm_power_off));
+      Key("fencing.confirm_power_off", s.confirm_power_off),
+      Key("automatic_heartbeats", s.automatic_heartbeats));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

@@ -8,6 +8,8 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <string>
+#include <string_view>
 #include <vector>
 
 #include "clusterd/base/digest.h"
@@ -22,9 +24,13 @@ namespace clusterd {
 // A check that has taken this long has the result CheckCause::timeout until it returns.
 inline constexpr Duration kResourceCheckTimeout{3000};
 inline constexpr Duration kResourceCheckInterval{30000};
-inline constexpr std::size_t kMaxNeedProblems = 3;  // that a node reports for one VM
-inline constexpr std::size_t kMaxDiskAliases = 8;   // that a node reports for one VM
-inline constexpr std::size_t kNeedDetail = 200;     // bytes
+inline constexpr std::size_t kMaxNeedProblems = 3;     // that a node reports for one VM
+inline constexpr std::size_t kMaxDiskAliases = 8;      // that a node reports for one VM
+inline constexpr std::size_t kNeedDetail = 200;        // bytes
+inline constexpr std::size_t kMaxDiskDirectory = 200;  // bytes of StorageIdentity::directory
+
+// The file beside a writable disk that identifies its directory.
+inline constexpr const char* kStorageMarker = ".clusterd-storage";
 
 // Whether a node could start a VM, from the best to the worst.
 enum class Readiness : std::uint8_t {
@@ -87,8 +93,17 @@ struct StorageIdentity {
   // node has reached the other.
   std::uint64_t changed = 0;
   Digest place{};  // of the disk on one node; it stays equal if only the marker is replaced
+  // The directory of the marker file, without symbolic links. It is empty for another scheme, and
+  // if the path is too long or is not printable.
+  std::string directory{};
+  std::uint32_t mount_length = 0;  // this prefix of `directory` is its mount point
 
-  CLUSTERD_FIELDS(s.scheme, s.name, s.inode, s.born, s.changed, s.place);
+  [[nodiscard]] std::string_view mount_point() const {
+    return std::string_view(directory).substr(0, mount_length);
+  }
+
+  CLUSTERD_FIELDS(s.scheme, s.name, s.inode, s.born, s.changed, s.place, s.directory,
+                  s.mount_length);
   friend bool operator==(const StorageIdentity&, const StorageIdentity&) = default;
 };
 
@@ -142,7 +157,7 @@ struct FormerStorage {
 // By the digest of Need::name, because the disk may return in a VM with another UUID.
 using FormerStorages = std::map<Digest, FormerStorage>;
 
-inline constexpr std::size_t kFormerStorageLimit = 1024 * 1024;  // encoded; about 10,000 disks
+inline constexpr std::size_t kFormerStorageLimit = 1024 * 1024;  // encoded; about 8,000 disks
 
 // A node that is in neither `ready` nor `unready` has not reported on these needs since it booted.
 struct VmReadiness {

@@ -4,6 +4,7 @@ import contextlib
 import os
 
 from . import network
+from .guests import Guest, disk_element
 from .power_loss import make_mounts_private
 from .system import run
 
@@ -32,3 +33,42 @@ def shared_mount(cluster, name):
         yield path
     finally:
         run(["umount", "--lazy", path])
+
+
+class HangingMount:
+    """The shared directory, mounted at `path` on each running node through a server of its own.
+
+    While a node's server is stopped, calls on that node neither fail nor return, as with a hard NFS
+    mount. libvirt accepts the mount as shared. It ends with the node's boot; see mount().
+    """
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+        self.path = os.path.join(cluster.topology.directory, "pool")
+        os.mkdir(self.path)
+        for name in cluster.nodes:
+            self.mount(name)
+
+    def mount(self, node):
+        """Mounts the directory on a node. Raises CommandFailed."""
+        self._cluster.node(node).run([
+            "bindfs", "--xattr-none", "--multithreaded", "-o", "subtype=glusterfs",
+            self._cluster.topology.shared_directory, self.path])
+
+    def disks(self, names):
+        """Returns the argument `hardware` that puts the disks of these VMs below `path`."""
+        uuids = {name: Guest(name, int(name.removeprefix("vm")) - 1, "").uuid for name in names}
+        return {name: {"disk_xml": disk_element(f"{self.path}/{uuid}.raw", driver="cache='none'")}
+                for name, uuid in uuids.items()}
+
+    def hang(self, node):
+        """Makes all I/O of the node below `path` hang. Raises CommandFailed."""
+        self._signal(node, "STOP")
+
+    def repair(self, node):
+        """Lets that I/O continue. Raises CommandFailed."""
+        self._signal(node, "CONT")
+
+    def _signal(self, node, name):
+        # Each node has its own PID namespace.
+        self._cluster.node(node).run(["pkill", f"-{name}", "--exact", "bindfs"])

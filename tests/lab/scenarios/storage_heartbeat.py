@@ -30,7 +30,7 @@ def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness, SharedDevice(cluster, "san") as san:
         initialize_and_wait(cluster, HOMES, workers=["n1", "n2", "n3"], backup="n4", vms_per_node=1,
-                            storage={"san": san.path})
+                            storage={"san": san.path}, settings="automatic_heartbeats: false")
         heartbeats_are_visible(scenario, cluster)
         isolated_node(scenario, cluster)
         dead_node(scenario, cluster)

@@ -65,7 +65,9 @@ def operator_confirms_death(scenario, cluster):
     expect(reply.rejected("ctl_death_not_confirmed"), f"the name must be repeated: {reply}")
     reply = cluster.ctl_json("n2", "node", "confirm-dead", "n3", "--confirm", "n3")
     expect(reply.rejected("confirm_dead_in_ring"), f"a member cannot be confirmed dead: {reply}")
-    cluster.ctl("n2", "node", "confirm-dead", "n1", "--confirm", "n1")
+    command = ("node", "confirm-dead", "n1", "--confirm", "n1")
+    wait_until(lambda: cluster.ctl_result("n2", *command).returncode == 0, 15.0,
+               "the heartbeats of n1 are known to have stopped", 1.0)
     homes = {name: "n3" for name in HOMES}
     scenario.measured("its VM runs on n3 after", wait_vms(cluster, "n2", homes))
     wait_agents(cluster, homes)

@@ -124,6 +124,7 @@ inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op)
           sample_of(AdvancePlan{"shop"}),
           sample_of(ReportCalendar{-7000, {{"/etc/pki/CA/cacert.pem", ClusterTime{9000}}}}),
           sample_of(ReportRepositories{{{"vault", {BackupError::other, "no key", 5, 9, vm}}}, 2}),
+          sample_of(AnnounceFenceExit{FenceExitCause::lost_storage}),
           sample_of(ReportConditions{
               {{{ConditionKind::sensor, "PSU 2"}, {ConditionPhase::flapping, "no input"}}}}),
           sample_of(

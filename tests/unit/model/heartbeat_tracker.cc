@@ -123,6 +123,22 @@ TEST_CASE("heartbeat tracker: a storage that is unusable for heartbeats is not l
   CHECK(unfit->problem == "it belongs to another cluster");
 }
 
+TEST_CASE("heartbeat tracker: a peer is stale only if this node has written long after it") {
+  Bench bench(Presence::in_ring);
+  for (std::uint64_t beat = 1; beat <= 3; ++beat) bench.poll(beat);
+  bench.poll(3);
+  bench.now += 9500;
+  CHECK(bench.beats() == true);
+}
+
+TEST_CASE("heartbeat tracker: the absence of the writer does not hide a storage that hangs") {
+  HeartbeatTracker watch(at(0));
+  watch.fail(PollFailure::unusable, "clusterd-heartbeat cannot be reached");
+  watch.restart(at(20000));
+  CHECK_FALSE(watch.observation(at(29999)));
+  CHECK(watch.observation(at(30000)).value().lost);
+}
+
 TEST_CASE("heartbeat tracker: a peer that is no longer watched is not reported") {
   Bench bench;
   for (std::uint64_t beat = 1; beat <= 3; ++beat) bench.poll(beat);

@@ -71,6 +71,24 @@ TEST_CASE("checkers: R36 catches an evacuation to a node with a condition") {
   CHECK(bench.rule() == "R36");
 }
 
+TEST_CASE("checkers: R38 catches a host that asks to be fenced without another doing better") {
+  Bench bench;
+  bench.view.responsive_for = std::chrono::minutes(1);
+  bench.host(1).heartbeat_at = bench.host(1).heartbeat_resumed_at = -std::chrono::minutes(2);
+  bench.checkers.on_exit_for_storage(bench.host(1));
+  CHECK(bench.rule().empty());
+  SECTION("its storage works") {
+    bench.host(1).heartbeat_at = SimTime(0);
+  }
+  SECTION("no host has written since") {
+    for (const auto& [id, host] : bench.env.world.hosts()) {
+      bench.env.world.host(id).heartbeat_at = bench.host(1).heartbeat_at;
+    }
+  }
+  bench.checkers.on_exit_for_storage(bench.host(1));
+  CHECK(bench.rule() == "R38");
+}
+
 TEST_CASE("checkers: S1 catches a VM that is active twice") {
   Bench bench;
   bench.env.world.domain_active(bench.host(1), vm_id(1), {});

@@ -70,7 +70,10 @@ std::pair<std::size_t, std::size_t> size_of_vm(const Configuration& config, cons
                                                const VmDeclaration& vm) {
   std::size_t bytes = 2 * name.size() + repeated_size(config, vm);
   std::size_t needs = vm.domain.needs.size();
-  for (const auto& [key, device] : vm.domain.devices) needs += device.needs.size();
+  for (const auto& [key, device] : vm.domain.devices) {
+    needs += device.needs.size();
+    if (std::ranges::any_of(device.needs, needs_same_storage)) bytes += kMaxDiskDirectory;
+  }
   if (needs == 0) return {bytes, 0};
   // Its storage reference, and the conclusions of each node without their details.
   bytes += vm.domain.devices.size() * (sizeof(Digest) + encoded_size(StorageIdentity{}));

@@ -180,7 +180,7 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   if (declaration == nullptr) return report;
   report.declared = true;
   report.role = declaration->role;
-  report.storages = report_storages(state, node, *declaration);
+  report.storages = report_storages(state, id);
   for (const auto& level : declaration->fencing) {
     for (const std::string& device : level) {
       report.fence_devices.push_back(report_device(state, node, device));

@@ -7,6 +7,7 @@
 #include "clusterd/engine/admin/status/guest_status.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/data/restore/restore_status.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/hold.h"
@@ -18,8 +19,9 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/disks/storage_health.h"
 #include "clusterd/engine/vm/health/qemu_hangs.h"
-#include "clusterd/engine/vm/lifecycle/stuck_start_exit.h"
+#include "clusterd/engine/vm/lifecycle/fence_exit.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
@@ -28,6 +30,7 @@
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/storage.h"
 
 namespace clusterd {
 namespace {
@@ -355,6 +358,28 @@ std::optional<Notice> guest_problem(const ClusterState& state, const VmId& id, c
   return join_reasons(observed.health_reason, blockers.of(id, host).reason);
 }
 
+// A guest without its storage may still pass its checks, from its cache.
+void report_lost_storage(const ClusterState& state, const VmId& id, VmOutlook& outlook,
+                         ClusterTime now, VmReport& report) {
+  const VmState& vm = state.vms.at(id);
+  const auto host = active_on(vm);
+  if (!host || synced_member(state, host->node) == nullptr) return;
+  const std::string* storage = lost_storage(state, vm, host->node);
+  if (storage == nullptr) return;
+  if (report.health != Health::unhealthy) {
+    report.health = has_disk_problem(state, id, host->node) ? Health::unhealthy : Health::suspect;
+  }
+  if (!report.reason || !report.reason->contains(notice::vm_storage_lost)) {
+    report.reason = join_reasons(notice::vm_storage_lost(node_name(state, host->node), *storage),
+                                 report.reason);
+  }
+  if (report.state == VmStatus::paused) return;  // it needs no fence, and has its own outlook
+  const auto [fence, first] = outlook.storage_fences.try_emplace(host->node);
+  if (first) fence->second = describe_storage_fence(state, host->node, now);
+  report.reason = join_reasons(report.reason,
+                               fence->second.value_or(notice::storage_loss_unconfirmed(*storage)));
+}
+
 // After a cold start or `arm`, nodes that are still booting may add capacity.
 bool nodes_may_be_booting(const ClusterState& state, ClusterTime now) {
   return std::any_of(state.nodes.begin(), state.nodes.end(), [&](const auto& node) {
@@ -430,6 +455,7 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report_firmware(state, id, report);
   report_disks(state, id, now, report);
   report_guest(state, local, id, report);
+  report_lost_storage(state, id, outlook, now, report);
   return report;
 }
 

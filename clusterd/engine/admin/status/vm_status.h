@@ -1,6 +1,7 @@
 // Derives the state of one VM, and the reason for it, from the replicated state.
 #pragma once
 
+#include <map>
 #include <optional>
 
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
@@ -19,6 +20,7 @@ struct VmOutlook {
   VmPlan plan;
   HealthBlockers health;
   IoErrorBlockers disks;
+  std::map<NodeId, std::optional<Notice>> storage_fences;  // results of describe_storage_fence()
 };
 
 // Returns both reasons as one notice, the only one that is present, or nullopt.

@@ -4,13 +4,14 @@
 
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
-#include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/standby_rules.h"
+#include "clusterd/notices/storage.h"
 
 namespace clusterd {
 namespace {
@@ -411,6 +412,23 @@ void close_power_on(ClusterState& state, const PowerOperationResult& body, NodeS
                        : notice::power_on_failed(name, body.detail));
 }
 
+Notice fence_started_notice(const ClusterState& state, NodeId id, const std::string& executor) {
+  const NodeState& node = state.nodes.at(id);
+  const std::string name = node_name(state, id);
+  if (node.loss || node.fence_requested) return notice::fence_started(name, executor);
+  if (announced_fence(state, id, state.time)) {
+    switch (node.announced_exit->cause) {
+      case FenceExitCause::stuck_start:
+        return notice::fence_started_stuck_start(name, executor);
+      case FenceExitCause::lost_storage:
+        return notice::fence_started_storage_loss(name, executor);
+    }
+  }
+  const auto due = daemon_down_fence(state, id, state.time);
+  return due && !due->plan.empty() ? notice::fence_started_receiving_node(name, executor, due->plan)
+                                   : notice::fence_started_daemon_down(name, executor);
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
@@ -443,16 +461,8 @@ std::optional<Notice> on(ApplyContext& entry, const OperatePower& body) {
   operation.since = state.time;
   node.power = operation;
   if (body.kind == PowerOpKind::fence) {
-    const bool for_daemon = !node.loss && !node.fence_requested;
-    const auto& started = !for_daemon ? notice::fence_started
-                          : stuck_start_fence(state, body.target.node, state.time)
-                              ? notice::fence_started_stuck_start
-                              : notice::fence_started_daemon_down;
-    const auto due = daemon_down_fence(state, body.target.node, state.time);
     record(state, EventKind::fence_started, body.target.node, std::nullopt,
-           for_daemon && due && !due->plan.empty()
-               ? notice::fence_started_receiving_node(name, executor_name, due->plan)
-               : started(name, executor_name));
+           fence_started_notice(state, body.target.node, executor_name));
   }
   return {};
 }

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -11,21 +11,6 @@
 
 namespace clusterd {
 namespace {
-
-// Returns a member that would lack quorum without the node `id`, or nullopt. Corosync's own
-// threshold covers two_node, and each member has its own connection to a quorum device.
-// Precondition: all other nodes are members.
-std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId id) {
-  std::uint64_t remaining = 0;
-  for (const auto& [other, votes] : state.view.votes) remaining += other == id ? 0 : votes;
-  for (const auto& [other, member] : state.view.members) {
-    const VoteStatus& status = state.nodes.at(other).facts.votes;
-    const bool keeps = status.quorum == 0 ? synced_vote_majority(state, id)  // not reported yet
-                                          : remaining + status.device_votes >= status.quorum;
-    if (!keeps) return other;
-  }
-  return std::nullopt;
-}
 
 // A fence helps only if the fault is local to this node. If the daemon fails on several nodes,
 // fencing them one after another would destroy the quorum.
@@ -90,12 +75,23 @@ std::optional<PendingFence> receiving_node_fence(const ClusterState& state, Node
 
 }  // namespace
 
+std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId id) {
+  std::uint64_t remaining = 0;
+  for (const auto& [other, votes] : state.view.votes) remaining += other == id ? 0 : votes;
+  for (const auto& [other, member] : state.view.members) {
+    const VoteStatus& status = state.nodes.at(other).facts.votes;
+    const bool keeps = status.quorum == 0 ? synced_vote_majority(state, id)  // not reported yet
+                                          : remaining + status.device_votes >= status.quorum;
+    if (!keeps) return other;
+  }
+  return std::nullopt;
+}
+
 std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId id,
                                               ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
-  if (node.daemon_down_since) {
-    auto stuck = stuck_start_fence(state, id, now);
-    if (stuck && !stuck->blocked_by) return stuck;
+  if (auto announced = announced_fence(state, id, now); announced && !announced->blocked_by) {
+    return announced;
   }
   // A clean shutdown or a drain means that an operator is working on the node.
   if (!node.daemon_down_since || node.clean_shutdown || node.maintenance) return {};

@@ -22,9 +22,14 @@ struct PendingFence {
   std::string plan{};  // the recovery plan for whose sake the node is fenced, if any
 };
 
-// Returns the fence that the missing daemon will cause. Apart from a stuck start, returns nullopt
-// if the daemon runs or was stopped cleanly, or if the node is drained. Apart from a receiving
-// node, also if the policy is `alert`, or if none of its VMs would be restarted.
+// Returns a member that would lack quorum without `node`, or nullopt. Corosync's own
+// threshold covers two_node, and each member has its own connection to a quorum device.
+// Precondition: all other nodes are members.
+[[nodiscard]] std::optional<NodeId> member_losing_quorum(const ClusterState& state, NodeId node);
+
+// Returns the fence that the missing daemon will cause. Apart from an announced exit, returns
+// nullopt if the daemon runs or was stopped cleanly, or if the node is drained. Apart from a
+// receiving node, also if the policy is `alert`, or if none of its VMs would be restarted.
 [[nodiscard]] std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId node,
                                                             ClusterTime now);
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/hung_libvirt.h"
 
@@ -57,26 +58,12 @@ std::optional<Notice> common_cause_blocker(const ClusterState& state, NodeId id,
   return std::nullopt;
 }
 
-// Returns whether the node has a fencing level whose "off" would confirm its death (R17).
-bool has_trusted_level(const ClusterState& state, NodeId id) {
-  const NodeState& node = state.nodes.at(id);
-  const NodeDeclaration* declaration = node_declaration(state, id);
-  if (declaration == nullptr || node.facts.may_sleep) return false;
-  return std::ranges::any_of(declaration->fencing, [&](const auto& level) {
-    return std::ranges::all_of(
-        level, [&](const std::string& device) { return is_off_trusted(node, device, node.boot); });
-  });
-}
-
 std::optional<Notice> stuck_start_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
-  if (!state.is_armed()) return disarm_notice(state);
   if (node.maintenance || node.clean_shutdown) return notice::stuck_start_maintenance();
   if (auto work = protected_work(state, id)) return work;
-  if (!has_trusted_level(state, id)) return notice::stuck_start_no_trusted_device();
-  if (!synced_vote_majority(state, id)) return notice::stuck_start_needed_for_quorum();
-  if (auto common = common_cause_blocker(state, id, now)) return common;
-  return fence_blocker(state, now);
+  if (auto blocker = member_fence_blocker(state, id, now)) return blocker;
+  return common_cause_blocker(state, id, now);
 }
 
 }  // namespace
@@ -92,8 +79,7 @@ std::optional<PendingFence> stuck_start_fence(const ClusterState& state, NodeId 
   if (settings.on_stuck_start == OnStuckStart::alert) return std::nullopt;
   const NodeState& node = state.nodes.at(id);
   const Member* member = synced_member(state, id);
-  const auto& left = node.daemon_down_since;
-  if (node.loss || (!left && (member == nullptr || member->boot != node.boot))) return std::nullopt;
+  if (node.loss || member == nullptr || member->boot != node.boot) return std::nullopt;
   std::optional<ClusterTime> due;
   for (const auto& [vm_id, vm] : state.vms.in(VmSet::busy)) {
     if (!is_stuck_on(state, vm, id)) continue;
@@ -105,8 +91,11 @@ std::optional<PendingFence> stuck_start_fence(const ClusterState& state, NodeId 
                            vm.operation->unknown ? ClusterTime{}
                                                  : vm.operation->since + start_timeout(state, vm)));
   }
-  // Without a daemon, the cluster soon ceases to know what else runs on the node.
-  if (!due || (left && (*left < *due || now >= *left + kPauseForFence))) return std::nullopt;
+  if (!due) return std::nullopt;
+  // When a storage returns that all nodes had lost, this node may be a little later than others.
+  for (const auto& [other, peer] : state.nodes) {
+    if (other != id) due = std::max(*due, peer.storage_recovered_at + settings.stuck_start_timeout);
+  }
   return PendingFence{*due, stuck_start_blocker(state, id, now)};
 }
 

@@ -1,6 +1,6 @@
 // Members on which a start is stuck (R23). The VM may start nowhere else while that start can still
 // take effect. `conditions.on_stuck_start` determines whether the node is fenced to end the wait.
-// No member is fenced (S6), so its daemon first leaves the group (vm/lifecycle/stuck_start_exit.h).
+// No member is fenced (S6), so its daemon first leaves the group (member_fence.h).
 #pragma once
 
 #include <optional>
@@ -10,16 +10,12 @@
 
 namespace clusterd {
 
-// How long a daemon that has exited for this fence stays out of the group.
-inline constexpr Duration kPauseForFence{60000};
-
 // Returns whether the operation is a start whose outcome is unknown, or whose node reports that
 // libvirt is unusable. The `deadline` of such an operation is the time at which it became stuck.
 [[nodiscard]] bool is_stuck_start(const ClusterState& state, const VmOperation& operation);
 
-// Returns the fence that the node's stuck starts will cause. Returns nullopt if it has none, or if
-// the policy is `alert`. A node that is no synced member has this fence only for kPauseForFence
-// after its daemon has left the group, and only if the fence was due by then.
+// Returns the fence that the node's stuck starts will cause. Returns nullopt if it has none, if the
+// policy is `alert`, or if the node is not a synced member.
 [[nodiscard]] std::optional<PendingFence> stuck_start_fence(const ClusterState& state, NodeId node,
                                                             ClusterTime now);
 

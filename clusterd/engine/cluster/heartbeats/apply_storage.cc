@@ -19,8 +19,27 @@ void record_storage_change(ClusterState& state, NodeId id, const std::string& st
     add_event(notice::storage_lost(name, storage, status.problem));
   } else if (before.lost && !status.lost) {
     add_event(notice::storage_restored(name, storage));
-  } else if (!status.problem.empty() && status.problem != before.problem && !status.lost) {
+  } else if (!status.problem.empty() && status.problem != before.problem && !status.lost &&
+             !is_automatic_storage(storage)) {
     add_event(notice::heartbeat_write_failed(name, storage, status.problem));
+  }
+}
+
+// `before` is the node's previous report.
+void update_storage_changes(NodeState& node, const std::map<std::string, StorageStatus>& before,
+                            ClusterTime now) {
+  std::erase_if(node.storage_changes,
+                [&](const auto& change) { return !node.storages.contains(change.first); });
+  for (const auto& [name, status] : node.storages) {
+    const auto last = before.find(name);
+    const bool known = last != before.end();
+    if (known && last->second.lost == status.lost &&
+        last->second.problem.empty() == status.problem.empty()) {
+      continue;
+    }
+    const bool restored = known && last->second.lost && !status.lost;
+    node.storage_changes[name] = {now, restored};
+    if (restored) node.storage_recovered_at = now;
   }
 }
 
@@ -53,6 +72,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportStorage& body) {
     if (sign_of_life(state, id)) known_alive.insert(id);
   }
   const auto before = std::exchange(state.nodes.at(entry.sender).storages, body.storages);
+  update_storage_changes(state.nodes.at(entry.sender), before, state.time);
   for (const auto& [storage, status] : body.storages) {
     const auto last = before.find(storage);
     record_storage_change(state, entry.sender, storage,

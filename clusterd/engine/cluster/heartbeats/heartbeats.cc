@@ -25,16 +25,32 @@ std::optional<WatchedPeer> watched_peer(const ClusterState& state, NodeId id) {
 }
 
 bool provides(const ClusterState& state, NodeId id, const std::string& storage) {
+  if (const auto shared = state.shared_file_systems.find(storage);
+      shared != state.shared_file_systems.end()) {
+    return shared->second.nodes.contains(id);
+  }
   const NodeDeclaration* declaration = node_declaration(state, id);
   return declaration != nullptr && declaration->provides.contains(storage);
 }
 
 }  // namespace
 
+std::map<std::string, std::string> heartbeat_storages(const ClusterState& state, NodeId node) {
+  std::map<std::string, std::string> paths;
+  for (const auto& [name, path] : state.config.cluster.storage_heartbeats) {
+    if (provides(state, node, name)) paths[name] = path;
+  }
+  if (!state.config.cluster.automatic_heartbeats) return paths;
+  for (const auto& [name, shared] : state.shared_file_systems) {
+    if (!provides(state, node, name)) continue;
+    paths[name] = shared.directory + "/" + std::string(kAutomaticHeartbeat) + state.cluster.str();
+  }
+  return paths;
+}
+
 ConfigureHeartbeat heartbeat_configuration(const ClusterState& state, const NodeBoot& self) {
   ConfigureHeartbeat request{state.cluster, self, {}};
-  for (const auto& [name, path] : state.config.cluster.storage_heartbeats) {
-    if (!provides(state, self.node, name)) continue;
+  for (const auto& [name, path] : heartbeat_storages(state, self.node)) {
     WatchedStorage& storage = request.storages[name];
     storage.path = path;
     for (const auto& [id, node] : state.nodes) {
@@ -64,9 +80,8 @@ std::optional<Notice> sign_of_life(const ClusterState& state, NodeId node) {
 bool is_heartbeat_check_pending(const ClusterState& state, NodeId node) {
   const auto& loss = state.nodes.at(node).loss;
   if (!loss || state.time - loss->since >= kHeartbeatTimeout) return false;
-  const auto& storages = state.config.cluster.storage_heartbeats;
+  const auto storages = heartbeat_storages(state, node);
   return std::any_of(storages.begin(), storages.end(), [&](const auto& storage) {
-    if (!provides(state, node, storage.first)) return false;
     return std::any_of(state.view.members.begin(), state.view.members.end(), [&](const auto& m) {
       const auto& reported = state.nodes.at(m.first).storages;
       const auto status = reported.find(storage.first);

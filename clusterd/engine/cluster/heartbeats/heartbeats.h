@@ -2,15 +2,22 @@
 //
 // Heartbeats are a second source of liveness information. A lost node that still writes them is
 // isolated but alive; a node that does not write them may be in either condition. Heartbeats
-// therefore never cause a fence or confirm a death.
+// therefore never confirm a death. storage_loss.h covers a member that has lost a storage.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 
 #include "clusterd/model/state.h"
 
 namespace clusterd {
+
+// Returns the path of the heartbeats on each storage that the node provides, by the name of the
+// storage. These are the declared `storage_heartbeats` and, with `automatic_heartbeats`, the shared
+// file systems. No other function combines the two.
+[[nodiscard]] std::map<std::string, std::string> heartbeat_storages(const ClusterState& state,
+                                                                    NodeId node);
 
 // Returns the storages that `self` provides and that have heartbeats, with the peers to watch.
 [[nodiscard]] ConfigureHeartbeat heartbeat_configuration(const ClusterState& state,

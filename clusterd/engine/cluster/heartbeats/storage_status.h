@@ -11,10 +11,10 @@ namespace clusterd {
 // Returns the status of each storage with heartbeats that the node provides. A storage counts as
 // healthy until the node reports otherwise.
 [[nodiscard]] std::vector<NodeReport::Storage> report_storages(const ClusterState& state,
-                                                               const NodeState& node,
-                                                               const NodeDeclaration& declaration);
+                                                               NodeId node);
 
-// Adds an alarm for each storage problem of a synced member. `report.nodes` must be complete.
+// Adds an alarm for each storage problem of a synced member. `report.nodes` must be complete. A
+// file system that merely does not permit automatic heartbeats raises none; `doctor` reports it.
 void report_storage_alarms(const ClusterState& state, StatusReport& report);
 
 }  // namespace clusterd

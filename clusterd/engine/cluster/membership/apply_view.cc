@@ -4,7 +4,7 @@
 
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
-#include "clusterd/engine/cluster/fencing/stuck_start.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
@@ -198,8 +198,7 @@ Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) 
   if (!was_member) return notice::node_daemon_not_started(name);
   const Notice outlook = daemon_loss_outlook(state, id);
   return state.config.cluster.on_daemon_death == OnDaemonDeath::fence ||
-                 stuck_start_fence(state, id, state.time) ||
-                 daemon_down_fence(state, id, state.time)
+                 announced_fence(state, id, state.time) || daemon_down_fence(state, id, state.time)
              ? notice::node_daemon_died(name, outlook)
              : notice::node_daemon_died_no_fence(name, outlook);
 }

@@ -5,6 +5,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/repairs.h"
@@ -12,6 +13,7 @@
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/vm/disks/storage_health.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/notices/conditions.h"
@@ -154,6 +156,16 @@ std::optional<ConditionPolicy> group_evacuation_policy(const ClusterState& state
   return strongest;
 }
 
+// Returns whether the VM leaves a node that has lost the storage of other VMs (R38). A guest that
+// has lost its own storage stays, because its migration would hang when QEMU flushes the disks.
+bool leaves_for_storage_loss(const ClusterState& state, const VmId& id, NodeId node,
+                             ClusterTime now, std::optional<ClusterTime>& next) {
+  const auto due = storage_evacuation_time(state, node);
+  if (!due || storage_health(state, id, node) == StorageHealth::hung) return false;
+  if (now < *due) keep_earliest(next, *due);
+  return now >= *due;
+}
+
 // Returns whether the VM is paused on an I/O error and should be restarted on another node.
 bool relocates_for_io_error(IoErrorBlockers& disks, const VmId& id, const VmState& vm,
                             const NodeBoot& host, ClusterTime now, std::optional<ClusterTime>& next,
@@ -186,7 +198,10 @@ std::optional<RelocationRequest> relocation_request(const ClusterState& state, c
       here && relocates_for_io_error(disks, id, vm, host, now, next, trial_chosen);
   FlatSet<NodeId> better = group_failback_nodes(state, id, host, now);
   const bool home = !better.empty();
-  const auto evacuation = group_evacuation_policy(state, id, host);
+  auto evacuation = group_evacuation_policy(state, id, host);
+  if (leaves_for_storage_loss(state, id, host.node, now, next)) {
+    evacuation = ConditionPolicy::evacuate_with_restart;
+  }
   const bool leaves = vm.migration.requested || drained || home || io_error || evacuation;
   if (!here || !leaves) return std::nullopt;
   auto rules = resolved(state, vm);
@@ -217,7 +232,9 @@ std::set<VmId> relocation_candidates(const ClusterState& state) {
   std::set<VmId> candidates;
   for (const auto& [id, vm] : state.vms.in(VmSet::misplaced)) candidates.insert(id);
   for (const auto& [node_id, node] : state.nodes) {
-    if (!node.maintenance && node.conditions.empty()) continue;
+    if (!node.maintenance && node.conditions.empty() && !storage_evacuation_time(state, node_id)) {
+      continue;
+    }
     for (const auto& [id, vm] : state.vms.on(node_id)) candidates.insert(id);
   }
   return candidates;
@@ -509,8 +526,11 @@ class RelocationPlanner {
     if (!wait) wait = slot_blocker(to);
     if (!wait && (repairs || relocation.cause == Cause::evacuation)) wait = recovery_blocker();
     // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
-    const bool urgent =
-        relocation.cause == Cause::io_error || (repairs && vm.migration.failed == 0);
+    // So does a VM whose node is about to be fenced.
+    const bool precedes_fence = relocation.cause == Cause::evacuation &&
+                                storage_evacuation_time(state_, relocation.from.node).has_value();
+    const bool urgent = relocation.cause == Cause::io_error ||
+                        ((repairs || precedes_fence) && vm.migration.failed == 0);
     const bool is_alternative = may_change_target(relocation) &&
                                 !vm.migration.failed_targets.empty() && !has_failed_on(vm, to);
     if (vm.migration.next > now_ && !urgent && !is_alternative) {

@@ -3,8 +3,9 @@
 //
 // A VM relocates because its node is drained, an operator requested it, its original node is back
 // (`failback: auto`), or its node has lost access to its disk (io_errors.h), or a condition of its
-// node affects it (conditions.h), or because it violates a placement rule (repairs.h). A relocation
-// never preempts a VM and never relaxes a constraint.
+// node affects it (conditions.h), or its node is emptied after the loss of a storage (R38), or
+// because it violates a placement rule (repairs.h). A relocation never preempts a VM and never
+// relaxes a constraint.
 #pragma once
 
 #include <optional>

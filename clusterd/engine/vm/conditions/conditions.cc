@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/conditions.h"
@@ -66,8 +67,7 @@ bool is_widespread(const ClusterState& state, const ConditionKey& key) {
 bool affects(const ClusterState& state, const ConditionKey& key, const VmState& vm) {
   if (key.kind == ConditionKind::guest_network) return uses_network(state, vm, key.subject);
   if (key.kind != ConditionKind::storage) return true;
-  const auto rules = resolved(state, vm);
-  return rules && rules->requires_.contains(key.subject);
+  return uses_storage(state, vm, key.subject);
 }
 
 std::optional<ConditionKey> network_condition(const ClusterState& state, const VmState& vm,
@@ -85,6 +85,11 @@ std::optional<ConditionKey> host_condition(const ClusterState& state, NodeId nod
     if (key.kind == ConditionKind::guest_network) continue;
     if (condition.phase == ConditionPhase::recovering && least > ConditionPolicy::avoid) continue;
     if (responds(state, key, least)) return key;
+    const bool is_lost =
+        key.kind == ConditionKind::storage && condition.phase != ConditionPhase::recovering;
+    if (is_lost && least <= ConditionPolicy::avoid && storage_evacuation_time(state, node)) {
+      return key;
+    }
   }
   return std::nullopt;
 }

@@ -23,8 +23,9 @@ namespace clusterd {
                                                             const VmState& vm, NodeId node);
 
 // Returns a condition that affects all work on the node and has at least the policy `least`, or
-// nullopt. A recovering condition counts only as `avoid`. The kinds `storage` and `libvirt` never
-// count: while those faults last, the node is excluded altogether.
+// nullopt. A recovering condition counts only as `avoid`. The kind `libvirt` never counts, because
+// it excludes the node altogether. `storage` counts as `avoid` if the node is to be evacuated
+// (R38).
 [[nodiscard]] std::optional<ConditionKey> host_condition(const ClusterState& state, NodeId node,
                                                          ConditionPolicy least);
 

@@ -1,5 +1,6 @@
 #include "clusterd/engine/vm/constraints/fitness.h"
 
+#include <algorithm>
 #include <bit>
 #include <concepts>
 #include <iterator>
@@ -46,6 +47,9 @@ bool has_stale_target(const PlacementVm& vm) {
 }
 bool has_heartbeats(const NodeState& node) {
   return !node.storages.empty();
+}
+bool has_lost_storage(const NodeState& node) {
+  return std::ranges::any_of(node.storages, [](const auto& one) { return one.second.lost; });
 }
 bool has_stray_definitions(const NodeState& node) {
   return !node.facts.stray_definitions.empty();
@@ -105,6 +109,9 @@ constexpr Row kRows[] = {
      o, X, X, o, o, o, o, o, o, o, o},
     {"The node has lost a required storage", node_checks::required_storage,
      {nullptr, has_heartbeats, true},
+     X, X, X, X, o, X, X, X, X, o, X},
+    {"The node has lost the file system of a disk", node_checks::shared_file_systems,
+     {has_needs, has_lost_storage},
      X, X, X, X, o, X, X, X, X, o, X},
     {"The node has no usable copy of a mirror", node_checks::usable_storage, {has_limited_storage},
      X, X, X, X, X, X, o, o, X, o, o},

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/cpu_pools.h"
@@ -205,6 +206,18 @@ std::optional<Exclusion> required_storage(const PlacementVm& vm, const Placement
     if (problem == nullptr) continue;
     return exclude(node.id, ExclusionKind::requires_, detail,
                    [&] { return notice::excluded_storage_lost(need, *problem); });
+  }
+  return std::nullopt;
+}
+
+std::optional<Exclusion> shared_file_systems(const PlacementVm& vm, const PlacementNode& node,
+                                             Detail detail) {
+  for (const auto& reported : node.state->storages) {
+    const std::string& name = reported.first;
+    const auto* const problem = storage_problem(vm.cluster(), node.id, name);
+    if (problem == nullptr || !uses_storage(vm.cluster(), vm.state(), name)) continue;
+    return exclude(node.id, ExclusionKind::requires_, detail,
+                   [&] { return notice::excluded_storage_lost(name, *problem); });
   }
   return std::nullopt;
 }

@@ -21,6 +21,7 @@ Check accepts_vms, works_on_disks;
 Check declared_rules, hardware, required_storage;
 
 Check usable_storage, shared_storage, open_storage, trusted_storage;  // see vm_storage.h
+Check shared_file_systems;
 Check cpu_pool;
 
 // The results of the node's readiness checks (R33).

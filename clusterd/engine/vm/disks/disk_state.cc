@@ -83,6 +83,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDisks& body) {
   for (const auto& [name, disk] : before) {
     if (disk.io == DiskIo::ok || io_of(body.disks, name) != DiskIo::ok) continue;
     record(state, EventKind::storage, host->node, body.vm, notice::disk_io_restored(vm.name, name));
+    if (disk.io == DiskIo::hung) state.nodes.at(host->node).storage_recovered_at = state.time;
   }
   if (body.qemu_hung != is_qemu_hung(state, body.vm)) {
     record(state, body.qemu_hung ? EventKind::vm_unhealthy : EventKind::vm_healthy, host->node,

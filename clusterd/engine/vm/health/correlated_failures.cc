@@ -3,17 +3,34 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/health/qemu_hangs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/health.h"
+#include "clusterd/notices/storage.h"
 
 namespace clusterd {
 namespace {
 
 using Guests = HealthBlockers::Guests;
+
+// A guest that waits for its storage fails its checks, and a restart would only hang as well.
+HealthBlocker storage_blocker(const ClusterState& state, const VmState& vm, NodeId node,
+                              ClusterTime now) {
+  constexpr Duration kRecovery{30000};  // for the guest to catch up and pass its checks again
+  if (const std::string* lost = lost_storage(state, vm, node)) {
+    return {notice::vm_storage_lost(node_name(state, node), *lost)};
+  }
+  for (const auto& [name, change] : state.nodes.at(node).storage_changes) {
+    if (!change.restored || now >= change.at + kRecovery || !uses_storage(state, vm, name))
+      continue;
+    return {notice::vm_storage_just_restored(name), change.at + kRecovery};
+  }
+  return {};
+}
 
 bool fail_together(const Guests& guests) {
   return guests.failing >= 2 && guests.failing * 2 > guests.evaluated;
@@ -213,6 +230,9 @@ HealthBlocker HealthBlockers::of(const VmId& vm, const NodeBoot& host) {
   if (auto unsafe = disk_blocker(state_, vm, state_.vms.at(vm))) return {std::move(unsafe)};
   if (auto held = vm_storage().held_io(state_, state_.vms.at(vm), host.node)) {
     return {std::move(held)};
+  }
+  if (auto wait = storage_blocker(state_, state_.vms.at(vm), host.node, now_); wait.reason) {
+    return wait;
   }
   if (state_.vms.at(vm).holders.at(host).state == DomainState::crashed) return {};
   if (is_qemu_hung(state_, vm)) {

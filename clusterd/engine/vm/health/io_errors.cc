@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/health.h"
 
@@ -61,6 +62,16 @@ bool has_exhausted_relocations(const VmState& vm, const RestartPolicy& restart, 
   return (expired ? 0 : failures.relocations) >= restart.relocations;
 }
 
+// Returns from when the heartbeats show that the VM would have its storage on another node (R38).
+std::optional<ClusterTime> storage_loss_time(const ClusterState& state, const VmState& vm,
+                                             NodeId node) {
+  if (state.config.cluster.conditions.on_storage_loss == OnStorageLoss::alert) return std::nullopt;
+  for (const StorageLoss& loss : storage_losses(state, node)) {
+    if (uses_storage(state, vm, loss.storage)) return loss.due;
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 OnIoError on_io_error(const ClusterState& state, const VmState& vm) {
@@ -90,6 +101,17 @@ const FlatSet<NodeId>& IoErrorBlockers::failing(const VmId& vm, NodeId besides) 
 
 IoErrorBlocker IoErrorBlockers::of(const VmId& vm, const NodeBoot& host) {
   const VmState& known = state_.vms.at(vm);
+  IoErrorBlocker blocker = by_policy(vm, host);
+  if (!blocker.reason || on_io_error(state_, known) == OnIoError::alert) return blocker;
+  const auto due = storage_loss_time(state_, known, host.node);
+  if (!due) return blocker;
+  if (now_ >= *due) return {};
+  keep_earliest(blocker.next, *due);
+  return blocker;
+}
+
+IoErrorBlocker IoErrorBlockers::by_policy(const VmId& vm, const NodeBoot& host) {
+  const VmState& known = state_.vms.at(vm);
   if (on_io_error(state_, known) != OnIoError::relocate) return {notice::io_error_no_relocation()};
   const Duration timeout = state_.config.cluster.timers.io_error_timeout;
   const ClusterTime due = known.holders.at(host).at + timeout;
@@ -112,6 +134,7 @@ IoErrorBlocker IoErrorBlockers::of(const VmId& vm, const NodeBoot& host) {
 std::optional<Notice> IoErrorBlockers::outlook(const VmId& vm, const NodeBoot& host) {
   switch (on_io_error(state_, state_.vms.at(vm))) {
     case OnIoError::wait:
+      if (!of(vm, host).reason) return std::nullopt;
       return notice::io_error_will_resume();
     case OnIoError::alert:
       return notice::io_error_alert_only();

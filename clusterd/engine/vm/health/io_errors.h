@@ -3,7 +3,8 @@
 //
 // QEMU repeats the failed request when the guest is resumed, so the guest sees no error. Its node
 // tries to resume it periodically. With `on_io_error: relocate`, the cluster restarts the VM on
-// another node, unless the other nodes have lost the storage too.
+// another node, unless the other nodes have lost the storage too. It also does so with `wait` if
+// heartbeats show that another node has the storage (R38).
 #pragma once
 
 #include <map>
@@ -54,6 +55,7 @@ class IoErrorBlockers {
   };
 
  private:
+  [[nodiscard]] IoErrorBlocker by_policy(const VmId& vm, const NodeBoot& host);
   const Others& survey(const VmId& vm, NodeId besides);
 
   const ClusterState& state_;

@@ -6,6 +6,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/readiness/shared_file_systems.h"
 #include "clusterd/notices/readiness.h"
 
 namespace clusterd {
@@ -51,6 +52,7 @@ void follow_boots(ClusterState& state) {
   for (auto& [id, node] : state.nodes) {
     if (node.checks.boot == node.boot) continue;
     node.checks.boot = node.boot;
+    for (auto& [mount, shared] : state.shared_file_systems) shared.nodes.erase(id);
     for (const auto& [vm_id, vm] : state.vms) {
       const VmReadiness& known = vm.readiness;
       if (!known.ready.contains(id) && !known.unready.contains(id) && !known.aliases.contains(id)) {
@@ -71,6 +73,10 @@ std::optional<VmId> vm_named_by(const Body& body) {
         }
       },
       body);
+}
+
+bool has_timeout(const NeedProblems& problems) {
+  return std::ranges::count(problems, CheckCause::timeout, &NeedProblem::cause) != 0;
 }
 
 // Only the node that runs the VM, or else the node on which it last ran, may describe its storage.
@@ -97,10 +103,15 @@ void replace_reference(ClusterState& state, const VmId& id, NodeId sender,
     record(state, EventKind::alarm, sender, id,
            notice::vm_runs_on_different_storage(vm.name, node_name(state, sender)));
   }
+  const bool leaves_directory = std::ranges::any_of(known.storage.disks, [&](const auto& old) {
+    const auto now = next.disks.find(old.first);
+    return now == next.disks.end() || now->second.directory != old.second.directory;
+  });
   known.storage = next;
   known.accepted = false;
   ++known.version;
   if (is_first) share_storage(state, id);
+  if (leaves_directory) prune_shared_file_systems(state);
 }
 
 // Returns whether a start is expected to fail or to hang. Storage that is merely unproven is not
@@ -167,6 +178,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     }
     follow_repair(state, vm->second, entry.sender, report.problems);
     VmReadiness& known = vm->second.readiness;
+    if (const auto before = known.unready.find(entry.sender); before != known.unready.end() &&
+                                                              has_timeout(before->second) &&
+                                                              !has_timeout(report.problems)) {
+      state.nodes.at(entry.sender).storage_recovered_at = state.time;
+    }
     if (report.problems.empty()) {
       known.unready.erase(entry.sender);
       known.ready.insert(entry.sender);
@@ -176,6 +192,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     }
     known.aliases.erase(entry.sender);
     if (!report.aliases.empty()) known.aliases[entry.sender] = report.aliases;
+    add_shared_file_systems(state, vm->second, entry.sender);
   }
   return std::nullopt;
 }
@@ -195,6 +212,7 @@ void adopt_storage(ClusterState& state, const VmId& id, NodeId node) {
   for (const auto& [other, unused] : state.nodes) {
     if (other != node && known.accepted) known.unready[other] = barred;
   }
+  prune_shared_file_systems(state);
 }
 
 std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
@@ -213,6 +231,7 @@ std::optional<Notice> accept_storage(ClusterState& state, const VmId& id,
 }
 
 void follow_configuration(ClusterState& state, const Configuration& before) {
+  prune_shared_file_systems(state);
   Configuration same_vms = state.config;
   same_vms.version = before.version;
   same_vms.vms = before.vms;

@@ -120,6 +120,13 @@ class MirrorStorage final : public VmStorage {
     }
     return remaining;
   }
+  std::optional<std::string> only_copy_on(const ClusterState& state, NodeId node) const override {
+    for (const auto& [name, mirror] : state.mirrors) {
+      if (vm_of(state, mirror) == nullptr || !is_current(mirror, node)) continue;
+      if (!is_usable(state, mirror, peer_of(mirror, node))) return name;
+    }
+    return std::nullopt;
+  }
   std::optional<Notice> loss(const ClusterState& state, const VmState& vm,
                              const FlatSet<NodeId>& gone) const override {
     for (const std::string& name : mirrors_of(state, vm)) {

@@ -98,6 +98,9 @@ class ResourceStorage final : public VmStorage {
     }
     return remaining;
   }
+  std::optional<std::string> only_copy_on(const ClusterState&, NodeId) const override {
+    return std::nullopt;
+  }
   std::optional<Notice> loss(const ClusterState&, const VmState&,
                              const FlatSet<NodeId>&) const override {
     return std::nullopt;

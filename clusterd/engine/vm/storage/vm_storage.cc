@@ -95,6 +95,9 @@ class CombinedStorage final : public VmStorage {
     }
     return all;
   }
+  std::optional<std::string> only_copy_on(const ClusterState& state, NodeId node) const override {
+    return first(&VmStorage::only_copy_on, state, node);
+  }
   std::optional<Notice> loss(const ClusterState& state, const VmState& vm,
                              const FlatSet<NodeId>& gone) const override {
     return first(&VmStorage::loss, state, vm, gone);

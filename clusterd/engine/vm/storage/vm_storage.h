@@ -118,6 +118,9 @@ class VmStorage {
   // Examines one node, or all of them if `only` is unset. `needed` is then empty.
   [[nodiscard]] virtual RemainingStorage remaining_on(const ClusterState& state,
                                                       std::optional<NodeId> only) const = 0;
+  // Returns the name of a storage whose current data is usable only on this node, or nullopt.
+  [[nodiscard]] virtual std::optional<std::string> only_copy_on(const ClusterState& state,
+                                                                NodeId node) const = 0;
   // Returns why a running guest has no data left if the nodes in `gone` are unreachable, in
   // addition to those that the state records as dead.
   [[nodiscard]] virtual std::optional<Notice> loss(const ClusterState& state, const VmState& vm,

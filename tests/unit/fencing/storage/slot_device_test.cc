@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "clusterd/model/vm/readiness.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
@@ -49,6 +50,19 @@ struct SharedFile {
     file.read(bytes.data(), static_cast<std::streamsize>(size));
     return bytes;
   }
+};
+
+// A directory with a marker file, in the current directory for the same reason.
+struct SharedDirectory {
+  std::string path = "clusterd-shared-XXXXXX";
+  std::string heartbeats;
+
+  SharedDirectory() {
+    REQUIRE(mkdtemp(path.data()) != nullptr);
+    heartbeats = path + "/" + std::string(kAutomaticHeartbeat) + kCluster.str();
+    std::ofstream(path + "/" + kStorageMarker) << "marker";
+  }
+  ~SharedDirectory() { std::filesystem::remove_all(path); }
 };
 
 using Heartbeats = FlatMap<NodeId, HeartbeatSlot>;
@@ -161,6 +175,38 @@ TEST_CASE("slots: the file must exist and have room for every node") {
   CHECK(failure(device, slot(1, 7)).problem.find("smaller than 1 MiB") != std::string::npos);
   std::filesystem::resize_file(file.path, kSlotsSize);
   CHECK(seen(device, slot(1, 8)).empty());  // the same SlotDevice recovers
+}
+
+TEST_CASE("slots: an automatic file is created, and again after it was deleted") {
+  const SharedDirectory directory;
+  SlotDevice one(directory.heartbeats);
+  SlotDevice two(directory.heartbeats);
+  CHECK(seen(one, slot(1, 100)).empty());
+  CHECK(seen(two, slot(2, 70)).contains(NodeId(1)));
+  std::filesystem::remove(directory.heartbeats);
+  CHECK(seen(one, slot(1, 101)).empty());
+  CHECK(seen(two, slot(2, 71)).at(NodeId(1)).beat == 101);
+}
+
+TEST_CASE("slots: no automatic file is created below an unmounted file system") {
+  const SharedDirectory directory;
+  std::filesystem::remove(directory.path + "/" + kStorageMarker);
+  SlotDevice device(directory.heartbeats);
+  CHECK(failure(device, slot(1, 100)).how == PollFailure::unusable);
+  CHECK_FALSE(std::filesystem::exists(directory.heartbeats));
+}
+
+TEST_CASE("slots: a link in place of an automatic file is not followed") {
+  const SharedDirectory directory;
+  const SharedFile victim;
+  if (GENERATE(false, true)) {
+    std::filesystem::create_hard_link(victim.path, directory.heartbeats);
+  } else {
+    std::filesystem::create_symlink(std::filesystem::absolute(victim.path), directory.heartbeats);
+  }
+  SlotDevice device(directory.heartbeats);
+  CHECK(failure(device, slot(1, 100)).how == PollFailure::unusable);
+  CHECK(is_blank(victim.read(0, kSlotsSize)));
 }
 
 }  // namespace slot_device_test

@@ -1,8 +1,11 @@
+#include <filesystem>
+
 #include "resource-agents/disks/io_tracker.h"
 #include "resource-agents/disks/live_disks.h"
 #include "resource-agents/disks/nfs_locks.h"
 #include "resource-agents/disks/rbd_tool.h"
 #include "tests/support/catch.h"
+#include "tests/support/temporary_folder.h"
 
 namespace disk_watcher_test {
 
@@ -65,6 +68,19 @@ TEST_CASE("disk watcher: the innermost mount determines the lock of a file") {
   for (const char* path : {"/srv/v 4/local/a", "/srv/v33/a", "/a"}) {
     CHECK(nfs_lock_of(kMounts, path) == FileLock{.local = true});
   }
+}
+
+TEST_CASE("disk watcher: links are followed only on file systems that cannot hang") {
+  namespace fs = std::filesystem;
+  const test::TemporaryFolder folder;
+  const std::string base = fs::canonical(folder.path);
+  fs::create_directories(base + "/remote/real");
+  fs::create_symlink("real", base + "/remote/link");
+  fs::create_symlink("remote/../remote/link", base + "/images");
+  const std::string local = "device /dev/vda mounted on / with fstype ext4\n";
+  const std::string remote = "device s:/a mounted on " + base + "/remote with fstype ceph\n";
+  CHECK(resolve_local_links(local, base + "/images/a") == base + "/remote/real/a");
+  CHECK(resolve_local_links(local + remote, base + "/images/a") == base + "/remote/link/a");
 }
 
 TEST_CASE("disk watcher: only a writable disk that is not shareable has a lock to remove") {

@@ -1,4 +1,5 @@
 // Checks real files, sockets and attributes of this host.
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -56,6 +57,16 @@ void write_overlay(const std::string& path, const std::string& backing) {
 }
 
 }  // namespace
+
+TEST_CASE("readiness checks: the identity of a file names its real directory and its mount") {
+  Storage storage;
+  fs::create_symlink(storage.shared, storage.folder.path + "/link");
+  const StorageIdentity identity = storage.check(storage.folder.path + "/link").identity.value();
+  CHECK(identity.directory == fs::canonical(storage.shared).native());
+  struct statx status {};
+  REQUIRE(::statx(AT_FDCWD, std::string(identity.mount_point()).c_str(), 0, 0, &status) == 0);
+  CHECK((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
+}
 
 TEST_CASE_METHOD(Storage, "path checks: a copy is different storage, with or without the marker") {
   if (GENERATE(false, true)) REQUIRE(check(shared).identity);

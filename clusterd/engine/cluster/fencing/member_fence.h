@@ -1,0 +1,33 @@
+// The automatic fence of a member, for a stuck start (R23) or a lost storage (R38).
+//
+// No member is fenced (S6). Its own daemon decides that a fence would help (vm/lifecycle/
+// fence_exit.h), logs AnnounceFenceExit and leaves the group. A daemon that merely crashes has
+// announced nothing, so its node is not fenced for these causes.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/engine/cluster/fencing/daemon_down.h"
+#include "clusterd/engine/kernel/apply_context.h"
+
+namespace clusterd {
+
+// How long a daemon that has exited for this fence stays out of the group.
+inline constexpr Duration kPauseForFence{60000};
+
+// Returns why the node must not be fenced for either cause, or nullopt: the cluster is disarmed, no
+// device could confirm the death, quorum needs the node, another node is being fenced, or a limit
+// of R19 applies.
+[[nodiscard]] std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId node,
+                                                         ClusterTime now);
+
+// Returns the fence of a node whose daemon has left as it announced. Returns nullopt from
+// kPauseForFence after the announcement, and once that fence has failed or was cancelled.
+[[nodiscard]] std::optional<PendingFence> announced_fence(const ClusterState& state, NodeId node,
+                                                          ClusterTime now);
+
+// Records the announcement. Rejects it unless it comes from the current daemon of a synced member,
+// if there is a member_fence_blocker(), and if the lost storage is no longer a reason.
+std::optional<Notice> on(ApplyContext& entry, const AnnounceFenceExit& body);
+
+}  // namespace clusterd

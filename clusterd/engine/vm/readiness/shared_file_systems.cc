@@ -1,0 +1,68 @@
+#include "clusterd/engine/vm/readiness/shared_file_systems.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/model/config/resources.h"
+
+namespace clusterd {
+namespace {
+
+// The reference of a stopped VM also keeps the disks with which it is no longer declared.
+bool is_current_disk(const ClusterState& state, const VmState& vm, Digest disk) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr || !resources_of(state.config, *declaration).empty()) return false;
+  return std::ranges::any_of(needs_of(state, vm), [&](const auto& need) {
+    return needs_same_storage(need.second) && digest_of(need.second.name) == disk;
+  });
+}
+
+// Returns the directory of a disk in this file system, which is `preferred` if possible.
+std::optional<std::string> used_directory(const ClusterState& state, const std::string& mount,
+                                          const std::string& preferred) {
+  std::optional<std::string> found;
+  for (const auto& [id, vm] : state.vms) {
+    for (const auto& [disk, identity] : vm.readiness.storage.disks) {
+      if (identity.mount_point() != mount || (found && identity.directory != preferred)) continue;
+      if (!is_current_disk(state, vm, disk)) continue;
+      if (identity.directory == preferred) return preferred;
+      found = identity.directory;
+    }
+  }
+  return found;
+}
+
+}  // namespace
+
+void add_shared_file_systems(ClusterState& state, const VmState& vm, NodeId node) {
+  auto& all = state.shared_file_systems;
+  for (const auto& [disk, identity] : vm.readiness.storage.disks) {
+    const std::string mount(identity.mount_point());
+    if (!is_automatic_storage(mount)) continue;
+    const auto known = all.find(mount);
+    const bool is_new = known == all.end();
+    if (is_new ? all.size() == kMaxSharedFileSystems : known->second.nodes.contains(node)) continue;
+    FlatSet<NodeId> proven;
+    for (const auto& [other, unused] : state.nodes) {
+      if (disk_readiness(state, vm, other) == Readiness::ready) proven.insert(other);
+    }
+    if (proven.size() < 2 || !is_current_disk(state, vm, disk)) continue;
+    if (is_new) all[mount].directory = identity.directory;
+    all[mount].nodes.insert(proven.begin(), proven.end());
+  }
+}
+
+void prune_shared_file_systems(ClusterState& state) {
+  auto& all = state.shared_file_systems;
+  for (auto one = all.begin(); one != all.end();) {
+    auto directory = used_directory(state, one->first, one->second.directory);
+    if (directory) one->second.directory = std::move(*directory);
+    one = directory ? std::next(one) : all.erase(one);
+  }
+}
+
+}  // namespace clusterd

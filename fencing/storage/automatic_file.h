@@ -1,0 +1,22 @@
+// The heartbeat file of a shared file system, which clusterd creates itself (R38).
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "clusterd/os/descriptor.h"
+#include "fencing/storage/slot_device.h"
+
+namespace clusterd::storage {
+
+// Returns whether the name of the file begins with kAutomaticHeartbeat.
+[[nodiscard]] bool is_automatic_file(const std::string& path);
+
+// Opens the file for direct I/O, and creates it with the size of all slots if it is missing. Can
+// block on the storage. Fails as `unusable` if the directory has no kStorageMarker, as below an
+// unmounted file system, if access is denied, or if the path is a link or not a regular file. Other
+// errors are an `io_error`. The problem does not name the path.
+[[nodiscard]] std::optional<PollError> open_automatic_file(const std::string& path,
+                                                           Descriptor& file);
+
+}  // namespace clusterd::storage

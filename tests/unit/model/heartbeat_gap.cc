@@ -1,0 +1,36 @@
+// Which VMs need a declared heartbeat device (R38).
+#include "clusterd/model/config/heartbeat_gap.h"
+
+#include "clusterd/notices/config.h"
+#include "tests/support/catch.h"
+
+namespace heartbeat_gap_test {
+
+using namespace clusterd;
+
+TEST_CASE("heartbeat gap: a VM on a LUN or on RBD needs a heartbeat device") {
+  Configuration config;
+  config.nodes["n1"];
+  config.nodes["n2"];
+  const Need disk =
+      GENERATE(Need{NeedKind::writable_device, "/dev/disk/by-id/wwn-1"},
+               Need{NeedKind::network_disk, "rbd:vms/db", {{need_detail::kWritable, "yes"}}});
+  config.vms["db"].domain.devices["disk/vda"].needs = {disk};
+  config.cluster.storage_heartbeats["san"] = "/dev/san";
+  REQUIRE(heartbeat_gap(config) == notice::config_heartbeat_missing);
+  SECTION("unless it requires a storage with heartbeats") {
+    config.vms["db"].policy.requires_ = {"san"};
+  }
+  SECTION("unless its disk is a file") {
+    config.vms["db"].domain.devices["disk/vda"].needs = {{NeedKind::writable_file, "/srv/db"}};
+  }
+  SECTION("unless it has only one node") {
+    config.vms["db"].policy.placement.emplace().allow = {"n1"};
+  }
+  SECTION("unless the loss of a storage is only to be reported") {
+    config.cluster.conditions.on_storage_loss = OnStorageLoss::alert;
+  }
+  CHECK_FALSE(heartbeat_gap(config));
+}
+
+}  // namespace heartbeat_gap_test
