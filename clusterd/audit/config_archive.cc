@@ -34,7 +34,7 @@ Authorship authorship_of(const ClusterState& state) {
     const auto& parts = event.notice.parts;
     if (event.notice != notice::config_changed || parts.size() < 3) continue;
     if (std::cmp_not_equal(parts[1].number, state.config.version.value)) break;
-    return {event.at, event.by, Notice{{parts.begin() + 2, parts.end()}}};
+    return {event.date(), event.by, Notice{{parts.begin() + 2, parts.end()}}};
   }
   return {state.time};
 }

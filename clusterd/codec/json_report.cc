@@ -531,7 +531,7 @@ std::string node_of(const HistoryEvent& event, const ClusterState& state) {
 }
 
 NamedEvent with_names(const HistoryEvent& event, const ClusterState& state) {
-  return {event, node_of(event, state), vm_of(event, state)};
+  return {event.dated(), node_of(event, state), vm_of(event, state)};
 }
 
 // Returns the value of `node`, or nullopt if it has none.
@@ -547,7 +547,7 @@ FailoverReport report_failover(const ClusterState& state, const FailoverRecord& 
   };
   FailoverReport report{.id = record.id,
                         .epoch = record.epoch,
-                        .ring = record.ring,
+                        .ring = record.date(),
                         .coordinator = node_name(state, record.coordinator),
                         .done = record.done,
                         .phases = phases_of(record)};
@@ -735,7 +735,7 @@ std::string alarm_json(const Notice& alarm) {
 
 HistoryLine history_line(const ClusterState& state, const HistoryEvent& event) {
   const NamedEvent line = with_names(event, state);
-  return {event.sequence, event.at, line.vm, line.node, JsonObject::encode(line)};
+  return {event.sequence, event.date(), line.vm, line.node, JsonObject::encode(line)};
 }
 
 std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHistory& wanted) {
@@ -743,8 +743,8 @@ std::vector<HistoryLine> history_lines(const ClusterState& state, const GetHisto
   // Returns true once there are enough lines.
   const auto take = [&](const auto& entry) {
     const HistoryEvent& event = entry.second;
-    const bool matches = (!wanted.since || event.at >= *wanted.since) &&
-                         (!wanted.until || event.at <= *wanted.until) &&
+    const bool matches = (!wanted.since || event.date() >= *wanted.since) &&
+                         (!wanted.until || event.date() <= *wanted.until) &&
                          (wanted.vm.empty() || vm_of(event, state) == wanted.vm) &&
                          (wanted.node.empty() || node_of(event, state) == wanted.node);
     if (matches) lines.push_back(history_line(state, event));

@@ -71,8 +71,20 @@ struct HistoryEvent {
   std::optional<Cause> cause;  // vm_starting: of the start; vm_failed: of the stop, if any
   FlatMap<std::string, Outcome> devices;  // node_dead, fence_failed: the outcome by fence device
   std::string by;                         // the user and node of a command, such as "alice on n1"
+  std::optional<ClusterTime>
+      wall{};  // what the nodes' clocks showed at `at`, if that differs (R15)
 
-  CLUSTERD_FIELDS(s.sequence, s.at, s.kind, s.node, s.vm, s.notice, s.cause, s.devices, s.by);
+  // Returns the time that users see, and by which they select events.
+  [[nodiscard]] ClusterTime date() const { return wall.value_or(at); }
+  // Returns a copy for a report, in which `at` is date().
+  [[nodiscard]] HistoryEvent dated() const {
+    HistoryEvent copy = *this;
+    copy.at = date();
+    return copy;
+  }
+
+  CLUSTERD_FIELDS(s.sequence, s.at, s.kind, s.node, s.vm, s.notice, s.cause, s.devices, s.by,
+                  s.wall);
   friend bool operator==(const HistoryEvent&, const HistoryEvent&) = default;
 };
 
@@ -105,9 +117,13 @@ struct FailoverRecord {
   FlatMap<NodeId, Notice> cut_off;  // lost nodes that were still alive, and the evidence for that
   // When the power pre-check (R18) found a lost node off. This is usually before `ring`.
   FlatMap<NodeId, ClusterTime> found_off;
+  std::optional<ClusterTime> wall{};  // what the nodes' clocks showed at `ring`, if that differs
+
+  // Returns the time of `ring` that users see.
+  [[nodiscard]] ClusterTime date() const { return wall.value_or(ring); }
 
   CLUSTERD_FIELDS(s.id, s.epoch, s.ring, s.view_installed, s.fenced, s.confirmation, s.vms, s.names,
-                  s.coordinator, s.done, s.cut_off, s.found_off);
+                  s.coordinator, s.done, s.cut_off, s.found_off, s.wall);
   friend bool operator==(const FailoverRecord&, const FailoverRecord&) = default;
 };
 

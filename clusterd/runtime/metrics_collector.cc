@@ -103,7 +103,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   if (report.reserve) snapshot.reserve = gauges_of(*report.reserve);
   for (const auto& [id, failover] : state.failovers) {
     if (!failover.done) ++snapshot.failovers_in_progress;
-    snapshot.last_failover = failover.ring;
+    snapshot.last_failover = failover.date();
   }
   for (const NodeReport& node : report.nodes) {
     snapshot.nodes.push_back(gauges_of(node));

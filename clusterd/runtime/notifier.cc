@@ -65,7 +65,7 @@ Notifier::Environment environment_of(const ClusterState& state, const HistoryEve
   const auto vm = event.vm ? state.vms.find(*event.vm) : state.vms.end();
   return {"CLUSTERD_CLUSTER=" + state.name,
           "CLUSTERD_SEQUENCE=" + std::to_string(event.sequence),
-          "CLUSTERD_TIME=" + format_time(event.at),
+          "CLUSTERD_TIME=" + format_time(event.date()),
           "CLUSTERD_EVENT=" + std::string(name_of(event.kind)),
           "CLUSTERD_CODE=" + std::string(event.notice.code()),
           "CLUSTERD_NODE=" + (event.node ? node_name(state, *event.node) : ""),

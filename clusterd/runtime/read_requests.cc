@@ -123,7 +123,7 @@ ControlReply history_reply(const GetHistory& wanted, const ClusterState& state, 
   const std::uint64_t first = history.empty() ? state.next_event : history.begin()->first;
   const bool enough =
       (wanted.newest != 0 && recent.size() > wanted.limit()) ||
-      (wanted.since && !recent.empty() && *wanted.since > history.begin()->second.at);
+      (wanted.since && !recent.empty() && *wanted.since > history.begin()->second.date());
   if (archive == nullptr || enough || first <= wanted.after_sequence + 1) {
     return payload_reply(history_json(wanted, {}, recent));
   }

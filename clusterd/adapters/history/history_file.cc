@@ -5,8 +5,8 @@
 namespace clusterd::history {
 namespace {
 
-// With WAL, a commit needs no sync and readers do not wait for a writer. `at` never decreases
-// within a history, so every index also returns the events in order.
+// With WAL, a commit needs no sync and readers do not wait for a writer. `at` decreases when the
+// clocks are set back, so only `sequence`, which ends every index, gives the order of the events.
 constexpr const char* kSchema = R"(
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
@@ -14,8 +14,8 @@ constexpr const char* kSchema = R"(
     sequence INTEGER PRIMARY KEY, at INTEGER NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL,
     json TEXT NOT NULL) STRICT;
   CREATE INDEX IF NOT EXISTS by_time ON events (at);
-  CREATE INDEX IF NOT EXISTS by_vm ON events (vm, at);
-  CREATE INDEX IF NOT EXISTS by_node ON events (node, at);
+  CREATE INDEX IF NOT EXISTS by_vm ON events (vm);
+  CREATE INDEX IF NOT EXISTS by_node ON events (node);
   SELECT max(sequence) FROM events;  -- detects damage in the newest page
 )";
 
@@ -63,7 +63,7 @@ Result<std::vector<HistoryLine>> HistoryFile::find(const GetHistory& wanted, std
   if (wanted.until) sql += " AND at <= ?";
   if (!wanted.vm.empty()) sql += " AND vm = ?";
   if (!wanted.node.empty()) sql += " AND node = ?";
-  sql += newest ? " ORDER BY at DESC, sequence DESC" : " ORDER BY at, sequence";
+  sql += newest ? " ORDER BY sequence DESC" : " ORDER BY sequence";
   const std::lock_guard<std::mutex> lock(mutex_);
   Query query(database_, sql + " LIMIT ?");
   query.bind(wanted.after_sequence).bind(end);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/notices/core.h"
 
@@ -29,6 +30,7 @@ HistoryEvent& record(ClusterState& state, EventKind kind, std::optional<NodeId> 
   HistoryEvent& event = state.history[sequence];
   event.sequence = sequence;
   event.at = state.time;
+  event.wall = differing_date(state, state.time);
   event.kind = kind;
   event.node = node;
   event.vm = vm;

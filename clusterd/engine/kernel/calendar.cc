@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/limits.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/core.h"
 
@@ -31,6 +32,11 @@ Duration calendar_offset(const ClusterState& state) {
 
 ClusterTime date_of(const ClusterState& state, ClusterTime time) {
   return std::max(time + calendar_offset(state), ClusterTime{});
+}
+
+std::optional<ClusterTime> differing_date(const ClusterState& state, ClusterTime time) {
+  const ClusterTime date = date_of(state, time);
+  return date == time ? std::nullopt : std::optional(std::min(date, limits::kLatest));
 }
 
 void report_calendar_alarms(const ClusterState& state, ClusterTime now,

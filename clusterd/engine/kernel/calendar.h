@@ -23,6 +23,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportCalendar& body);
 // Returns the real date of the cluster time `time`, and never a date before 1970.
 [[nodiscard]] ClusterTime date_of(const ClusterState& state, ClusterTime time);
 
+// Returns date_of() for a record in the state, or nullopt if that equals `time`.
+[[nodiscard]] std::optional<ClusterTime> differing_date(const ClusterState& state,
+                                                        ClusterTime time);
+
 // Appends the alarms about the clocks and the certificates of the synced members. `now` is the
 // cluster time.
 void report_calendar_alarms(const ClusterState& state, ClusterTime now,

@@ -5,6 +5,7 @@
 #include <numeric>
 
 #include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/calendar.h"
 
 namespace clusterd {
 
@@ -15,6 +16,7 @@ void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime
   while (state.failovers.contains(failover.id)) ++failover.id;
   failover.epoch = state.position.epoch;
   failover.ring = ring;
+  failover.wall = differing_date(state, ring);
   failover.view_installed = state.time;
   failover.coordinator = planner;
   for (const NodeId& id : lost) {

@@ -229,7 +229,7 @@ std::optional<ExplainReport> explain_vm(const ClusterState& state, const LocalVi
   }
   for (auto event = state.history.rbegin(); event != state.history.rend(); ++event) {
     if (event->second.vm != id) continue;
-    report.history.push_back(event->second);
+    report.history.push_back(event->second.dated());
     if (report.history.size() == kEvents) break;
   }
   std::reverse(report.history.begin(), report.history.end());

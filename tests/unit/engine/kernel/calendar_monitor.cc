@@ -37,6 +37,18 @@ TEST_CASE_METHOD(CalendarBench, "calendar: only a clock that has moved is logged
   CHECK(only<ReportCalendar>().clock_offset_ms == -60'000);
 }
 
+TEST_CASE_METHOD(CalendarBench, "calendar: events are dated by the clocks after their correction") {
+  const ClusterTime time = state().time;
+  ClusterState ahead = state();
+  ahead.time = time + std::chrono::days(400);
+  for (auto& [id, node] : ahead.nodes) {
+    node.checks.calendar.clock_offset_ms = (time - ahead.time).count();
+  }
+  const HistoryEvent& event = record(ahead, EventKind::alarm, std::nullopt, std::nullopt, {});
+  CHECK(event.at == ahead.time);
+  CHECK(event.dated().at == time);
+}
+
 TEST_CASE_METHOD(CalendarBench, "calendar: the majority of the clocks gives the date") {
   set_clock("n1", 3h);
   CHECK(calendar_offset(state()) == 0h);
