@@ -31,6 +31,7 @@ class File {
   [[nodiscard]] static Result<File> open(const std::string& path, int flags);
 
   [[nodiscard]] bool is_open() const { return static_cast<bool>(fd_); }
+  [[nodiscard]] int descriptor() const { return fd_.get(); }
   [[nodiscard]] Result<std::string> read_all() const;
   [[nodiscard]] Status write_at(std::uint64_t offset, std::string_view bytes) const;
   [[nodiscard]] Status truncate(std::uint64_t size) const;
