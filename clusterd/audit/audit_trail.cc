@@ -35,6 +35,13 @@ AuditTrail::AuditTrail(Loop& loop, TrailOptions options)
   end_interval();
 }
 
+AuditTrail::~AuditTrail() {
+  worker_.submit([writer = writer_] {
+    writer->flush();
+    return do_nothing;
+  });
+}
+
 // A job may outlive the trail, so only its completion may use `this`.
 void AuditTrail::submit(Job job) {
   worker_.submit([this, writer = writer_, job = std::move(job)] {

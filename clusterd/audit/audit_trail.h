@@ -10,6 +10,7 @@
 #include <mutex>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/audit/describe.h"
 #include "clusterd/os/worker.h"
@@ -27,6 +28,11 @@ struct TrailOptions {
   Duration interval{10'000};                    // of the rate limit, and of retries
   Duration min_age =
       std::chrono::days(7);  // of an operator's accepted request, before its deletion
+  // Frees disk space after a failed write, and returns whether it could. Called like `system_log`.
+  std::function<bool()> make_room = [] { return false; };
+  // Files that exist while records wait for the disk, so that the next daemon learns of their loss.
+  // They should be on different file systems.
+  std::vector<std::string> unsaved_marks{};
 };
 
 struct Record;
@@ -41,6 +47,8 @@ class AuditTrail final : public Audit {
 
   // Call it on the loop's thread. The loop must not run after the trail's destruction.
   AuditTrail(Loop& loop, TrailOptions options);
+  // Tries once more to write the records that have failed, for up to two seconds.
+  ~AuditTrail() override;
 
   // Opens the record of a request, which must be valid if it is a change. `proceed` is called once
   // the write has ended, for an administrator after two seconds at the latest, and never after
@@ -95,8 +103,8 @@ class AuditTrail final : public Audit {
   bool interval_pending_ = false;  // the worker has not reached the end of the last interval
   std::mutex mutex_;               // guards the next six
   std::map<ClientId, Open> open_;
-  std::map<std::string, std::size_t> waiting_;  // jobs by user; "": administrators
-  std::map<std::string, Source> sources_;       // of the denials in this interval
+  std::map<std::string, std::size_t> waiting_;     // jobs by user; "": administrators
+  std::map<std::string, Source> sources_;          // of the denials in this interval
   std::map<std::string, std::uint64_t> requests_;  // of each operator in this interval
   std::map<std::string, ClusterTime> full_;        // see RecordWriter::full()
   std::shared_ptr<const Configuration> config_ = std::make_shared<Configuration>();

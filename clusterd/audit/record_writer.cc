@@ -5,6 +5,8 @@
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/audit.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/safe_file.h"
 #include "clusterd/os/wall_clock.h"
 
 namespace clusterd::audit {
@@ -93,6 +95,7 @@ void RecordWriter::write(const std::shared_ptr<Record>& record) {
   }
   // A failing write can be slow, so the retry is left to the next flush().
   if (!alarm_) flush();
+  update_marks();
   log(*record);
 }
 
@@ -172,6 +175,10 @@ Status RecordWriter::store_unsaved() {
     }
   }
   if (const Status closed = close_orphans(); !closed) return closed;
+  if (*inherits_gap_) {
+    if (const Status noted = store_gap(notice::audit_records_unsaved()); !noted) return noted;
+    inherits_gap_ = false;
+  }
   if (lost_ > 0) {
     if (const Status noted = store_gap(notice::audit_records_lost(lost_)); !noted) return noted;
     lost_ = 0;
@@ -182,8 +189,33 @@ Status RecordWriter::store_unsaved() {
   return ok_status();
 }
 
+bool RecordWriter::has_mark() const {
+  return std::ranges::any_of(options_.unsaved_marks, [](const std::string& mark) {
+    const auto content = read_file(mark);
+    return content && content.value();
+  });
+}
+
+// A mark is empty, so it needs no block of a full disk. If none can be written, the alarm and the
+// system log remain, and the next call tries again.
+void RecordWriter::update_marks() {
+  const bool needed = !unsaved_.empty() || lost_ > 0 || *inherits_gap_;
+  if (needed == marked_) return;
+  marked_ = false;
+  for (const std::string& mark : options_.unsaved_marks) {
+    const Status done = needed ? replace_file(mark, "") : remove_file(mark);
+    if (done.ok() == needed) marked_ = true;
+  }
+}
+
 void RecordWriter::flush() {
-  const Status stored = store_unsaved();
+  if (!inherits_gap_) inherits_gap_ = marked_ = has_mark();
+  Status stored = store_unsaved();
+  if (!stored && options_.make_room()) {
+    file_.reset();
+    stored = store_unsaved();
+  }
+  update_marks();
   alarm_.reset();
   if (stored) return;
   alarm_ = notice::alarm_audit_unwritable(stored.error().in(options_.file).message);

@@ -22,7 +22,7 @@ struct Record {
   ClusterTime at;
   Pool pool;  // once it is closed
   Json json;
-  std::uint64_t id = 0;  // 0: not in the file yet
+  std::uint64_t id = 0;     // 0: not in the file yet
   bool keeps_pool = false;  // a failure does not move it to Pool::rejected
 };
 
@@ -63,12 +63,17 @@ class RecordWriter {
   [[nodiscard]] Status store_gap(const Notice& cause);
   [[nodiscard]] Status store_unsaved();
   [[nodiscard]] Status close_orphans();
+  [[nodiscard]] bool has_mark() const;
+  void update_marks();
 
   const TrailOptions options_;
   std::optional<history::AuditFile> file_;
   bool has_orphans_ = true;
   std::deque<std::shared_ptr<Record>> unsaved_;
   std::uint64_t lost_ = 0;  // did not fit into unsaved_
+  std::optional<bool>
+      inherits_gap_;     // an earlier daemon lost records; empty before the first flush
+  bool marked_ = false;  // one of TrailOptions::unsaved_marks exists
   std::optional<Notice> alarm_;
   std::map<std::string, ClusterTime> full_;
 };

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <set>
 #include <string>
 #include <variant>
@@ -32,9 +33,11 @@ struct NodeSettings {
   std::string scratch_dir = "/var/lib/clusterd-scratch";  // for backup jobs; on a local disk
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk
   std::string site_listen;  // for other sites; empty: the default port on all addresses
-  std::uint16_t link_probe_port = 5404;  // UDP, the same on all nodes; 0 disables the probes
-  std::uint16_t console_port = 5404;     // TCP, the same on all nodes; 0 disables the relay
-  bool web_actions = false;              // enables logins and actions at web_listen
+  std::uint16_t link_probe_port = 5404;         // UDP, the same on all nodes; 0 disables the probes
+  std::uint16_t console_port = 5404;            // TCP, the same on all nodes; 0 disables the relay
+  bool web_actions = false;                     // enables logins and actions at web_listen
+  std::uint64_t state_reserve = 64ULL << 20;    // bytes; 0 disables all reserves of disk space
+  std::optional<std::uint64_t> min_free_space;  // bytes; by default it depends on the file system
   // The keys of these members have custom readers in node_settings.cc.
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
@@ -54,6 +57,8 @@ struct NodeSettings {
                     as::size(64ULL << 20, 1ULL << 40).or_zero()),
                 Key("scratch_dir", s.scratch_dir, as::kPath),
                 Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
+                Key("state_reserve", s.state_reserve, as::size(8ULL << 20, 16ULL << 30).or_zero()),
+                Key("min_free_space", s.min_free_space, as::size(1ULL << 20, 1ULL << 50)),
                 Key("detect_hung_io", s.detect_hung_io),
                 Key("site_listen", s.site_listen, as::text(limits::kDetail)),
                 Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),

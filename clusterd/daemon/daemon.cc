@@ -39,6 +39,7 @@
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/sensor_watch.h"
+#include "clusterd/daemon/space_watch.h"
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
@@ -50,6 +51,7 @@
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/web.h"
 #include "clusterd/os/program_queue.h"
+#include "clusterd/os/space_reserve.h"
 #include "clusterd/os/worker.h"
 #include "clusterd/runtime/driver.h"
 #include "clusterd/runtime/log_limiter.h"
@@ -96,6 +98,7 @@ class Daemon {
   void run_driver();
   void watch_sleep();
   void watch_pacemaker();
+  void watch_space();
   void notify_alive();
   void stop(int code, const std::string& reason);
   [[nodiscard]] http::HttpServerOptions http_options(const std::string& listen, const char* source);
@@ -146,6 +149,7 @@ class Daemon {
   std::unique_ptr<Driver> driver_;
   Worker background_{loop_};  // encodes and decodes snapshots
   std::unique_ptr<SensorWatch> sensors_;
+  std::unique_ptr<SpaceWatch> space_;
   std::unique_ptr<CorosyncLink> corosync_;
   std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0
   web::AlertWebhook alerts_{
@@ -230,6 +234,7 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   if (audit_->alarm()) local.alarms.push_back(*audit_->alarm());
   if (versions_->alarm()) local.alarms.push_back(*versions_->alarm());
   if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
+  if (space_ && space_->alarm()) local.alarms.push_back(*space_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
     local.alarms.push_back(notice::alarm_libvirt_unresponsive());
   }
@@ -318,6 +323,26 @@ void Daemon::watch_pacemaker() {
   });
 }
 
+// The recording and the history archive give way to the files that a recovery needs.
+void Daemon::watch_space() {
+  SpaceWatch::Hooks hooks;
+  hooks.post = [this](Event event) { consume(std::move(event)); };
+  hooks.snapshot_bytes = [this] { return adapters_->store().snapshot_bytes(); };
+  hooks.warn = [this](const std::string& line) { log(qb::LogLevel::warning, line); };
+  hooks.on_measured = [this, was_full = false]() mutable {
+    const bool full = space_->alarm().has_value();
+    if (full) {
+      history_->pause();
+      if (recording_) recording_->pause("its file system is full");
+    } else {
+      history_->resume();
+      if (recording_) recording_->resume();
+    }
+    if (std::exchange(was_full, full) != full) wake();  // the driver publishes the change
+  };
+  space_ = std::make_unique<SpaceWatch>(loop_, settings_, std::move(hooks));
+}
+
 // systemd restarts the daemon if its main loop hangs (WatchdogSec). Otherwise it would remain a
 // group member that never responds.
 void Daemon::notify_alive() {
@@ -369,6 +394,13 @@ void Daemon::make_audit(const std::string& name) {
     ::syslog(LOG_AUTHPRIV | LOG_INFO, "audit: %s", record.c_str());
   };
   options.on_alarm = [this, publish] { publish(audit_->alarm()); };
+  // Any user can cause records, so half of the reserve is left for the replicated state.
+  options.make_room = [reserve = SpaceReserve(settings_.state_dir),
+                       keep = settings_.state_reserve / 2] {
+    return reserve.make_room(SpaceReserve::kSlice, keep) > 0;
+  };
+  options.unsaved_marks = {settings_.state_dir + "/audit.unsaved",
+                           settings_.run_dir + "/audit.unsaved"};
   audit_ = std::make_unique<audit::AuditTrail>(loop_, std::move(options));
   versions_ = std::make_unique<audit::ConfigArchive>(
       loop_, settings_.state_dir + "/configurations.sqlite", name,
@@ -463,6 +495,9 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   if (loaded.value().problem) {
     log(qb::LogLevel::error, "The stored state cannot be used: " + render(loaded.value().problem));
   }
+  if (const std::string& problem = loaded.value().start.write_problem; !problem.empty()) {
+    log(qb::LogLevel::error, "The cluster state cannot be written: " + problem);
+  }
   NodeAdapters& node = *adapters_;
   DriverPorts ports{
       group_,        node.store(),    node.hypervisor(), node.fencer(),     *control_,
@@ -548,6 +583,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   LibvirtWatch libvirt_watch(loop_, driver_->controller(), adapters_->hypervisor(),
                              [this](const std::string& line) { log(qb::LogLevel::warning, line); });
   watch_pacemaker();
+  watch_space();
   BridgeWatch bridges(loop_, driver_->controller(),
                       {[this] { return with_daemon_facts(driver_->controller().local_view()); },
                        [this](Event event) { consume(std::move(event)); }, warn_from_any_thread()});

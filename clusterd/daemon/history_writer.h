@@ -1,7 +1,9 @@
 // HistoryWriter: copies older history events to the archive on disk, without blocking the main
-// loop. If the archive cannot be opened, only the events in the replicated state are available.
+// loop. The replicated state keeps an event long after it is due, so a pause or a failed write
+// loses none unless thousands of further events occur meanwhile.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -13,20 +15,33 @@
 
 namespace clusterd::node_daemon {
 
+// All functions except archive() are for the main loop only.
 class HistoryWriter {
  public:
   // Opens or creates `file`. `warn` receives failures, on the main loop.
   HistoryWriter(Loop& loop, const std::string& file, std::function<void(const std::string&)> warn);
 
-  // Starts writing the events that are due. Main loop only.
+  // Starts writing the events that are due. A failure pauses the writer.
   void update(const ClusterState& state);
-  // Returns the archive, or null if it could not be opened. Any thread may call it.
-  [[nodiscard]] std::shared_ptr<Archive> archive() const { return archive_; }
+  void pause() { paused_ = true; }
+  // Continues with the first event that is not archived, and opens the file if that has failed.
+  void resume();
+  // Returns the archive. Its calls fail while the file is not open.
+  [[nodiscard]] std::shared_ptr<Archive> archive() const;
 
  private:
+  class LateArchive;
+
+  void on_opened(const Result<std::uint64_t>& last);
+  void fail(const Error& error);
+
   const std::function<void(const std::string&)> warn_;
-  std::shared_ptr<Archive> archive_;
-  std::optional<HistoryArchiver> archiver_;
+  const std::shared_ptr<LateArchive> archive_;
+  std::optional<HistoryArchiver> archiver_;  // empty until the file is open
+  bool paused_ = false;
+  bool opening_ = false;
+  std::uint64_t attempt_ = 0;  // counts the failed writes, each of which voids the later batches
+  std::string problem_;        // the last one that was logged
   Worker disk_;
 };
 

@@ -38,9 +38,10 @@ clusterd::Status check_directories(const clusterd::config::NodeSettings& node) {
 int main(int argc, char** argv) {
   if (clusterd::handle_version_option("clusterd", argc, argv)) return 0;
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
-  if (argc > 2 && std::strcmp(argv[1], clusterd::readiness::kServiceOption) == 0) {
+  if (argc > 3 && std::strcmp(argv[1], clusterd::readiness::kServiceOption) == 0) {
     clusterd::readiness::run_check_service(
-        argv[2], argc > 3 && std::strcmp(argv[3], clusterd::readiness::kHostMounts) == 0);
+        argv[2], std::strtoull(argv[3], nullptr, 10),
+        argc > 4 && std::strcmp(argv[4], clusterd::readiness::kHostMounts) == 0);
   }
   std::string file = clusterd::config::kNodeSettingsFile;
   bool check_only = false;

@@ -85,6 +85,7 @@ std::unique_ptr<store::FileStore> NodeAdapters::make_store() {
   };
   // No entry is durable, and therefore no VM can start, before its hook file is durable (R23).
   options.before_write = [this] { return hypervisor_.write_protection(); };
+  options.reserve = SpaceReserve(settings_.state_dir);
   return std::make_unique<store::FileStore>(settings_.state_dir + "/state", events_,
                                             std::move(options));
 }
@@ -172,9 +173,14 @@ Result<Loaded> NodeAdapters::load_state() {
   // The guard covers only the replay. A daemon that is killed while it waits for a slow disk must
   // not count as a crash.
   const store::ReplayGuard guard(settings_.run_dir + "/replaying");
+  SpaceReserve(settings_.run_dir).make_room(0);  // also for the control sockets
   const auto crashes = guard.begin();
-  if (!crashes) return crashes.error();
-  if (crashes.value() >= store::ReplayGuard::kMaxCrashes) {
+  // A daemon that did not start would leave its host to the watchdog.
+  if (!crashes) {
+    hooks_.log(qb::LogLevel::warning,
+               "A crash during the replay of the stored state would not be detected: " +
+                   crashes.error().message);
+  } else if (crashes.value() >= store::ReplayGuard::kMaxCrashes) {
     hooks_.log(qb::LogLevel::error,
                "clusterd crashed twice while replaying its stored state, and is starting without "
                "it. Please report this bug with the *.diverged files in the state directory");

@@ -47,12 +47,12 @@ class NodeAdapters {
   // Creates watchdog(). Fails if Corosync's settings cannot be read.
   [[nodiscard]] Status open_watchdog(const BootId& boot);
   // Reads and replays the stored state. A state that repeatedly crashes the daemon is moved aside
-  // (R29), which invalidates references to store(). Fails if the state or run directory is
-  // unusable.
+  // (R29), which invalidates references to store(). Fails if the state directory cannot be
+  // read.
   [[nodiscard]] Result<Loaded> load_state();
 
   [[nodiscard]] EventQueue& events() { return events_; }
-  [[nodiscard]] Store& store() { return *store_; }
+  [[nodiscard]] store::FileStore& store() { return *store_; }
   [[nodiscard]] libvirt::LibvirtHypervisor& hypervisor() { return hypervisor_; }
   [[nodiscard]] Fencer& fencer() { return fencer_; }
   [[nodiscard]] Prober& prober() { return prober_; }
@@ -91,7 +91,7 @@ class NodeAdapters {
   ocf::OcfAgents resources_{ocf::default_ocf_options(settings_.run_dir), events_};
   drbd::DrbdMirrors mirrors_{drbd_options(), events_};
   readiness::CheckerProcess checker_{
-      loop_, events_, settings_.libvirt_uri,
+      loop_, events_, settings_.libvirt_uri, settings_.min_free_space,
       [this](const std::string& line) { hooks_.log(qb::LogLevel::warning, line); }};
   const std::shared_ptr<block::JobRunner> jobs_ =
       std::make_shared<block::JobRunner>(job_options(), hypervisor_);

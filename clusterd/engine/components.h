@@ -26,6 +26,7 @@
 #include "clusterd/engine/log/graceful_exit.h"
 #include "clusterd/engine/log/replica.h"
 #include "clusterd/engine/log/snapshot_sender.h"
+#include "clusterd/engine/log/store_probe.h"
 #include "clusterd/engine/log/view_protocol.h"
 #include "clusterd/engine/placement/balance/load_monitor.h"
 #include "clusterd/engine/placement/migration/migration_handler.h"
@@ -87,6 +88,7 @@ struct Components {
   RepositoryMonitor repositories;
   ReconfigureExecutor reconfigurations{domains};
   MirrorManager mirrors;
+  StoreProbe store_probe;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -98,7 +100,7 @@ struct Components {
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
-                  s.blocked_libvirt);
+                  s.blocked_libvirt, s.store_probe);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

@@ -34,6 +34,7 @@ class Controller::Impl final : public StepContext, public Components {
     views = ViewProtocol(at, !start.guarded.empty());
     guards = HookGuards(std::move(start.guarded), start.state);
     replica = Replica(std::move(start.state), start.condition, start.wall, at);
+    store_probe = StoreProbe(std::move(start.write_problem), at);
     watchdog = WatchdogLease(at);
     acks = AckTracker(at);
   }
@@ -63,6 +64,9 @@ class Controller::Impl final : public StepContext, public Components {
   }
   bool lease_expired() const override { return watchdog.is_expired(now()); }
   bool stopping() const override { return shutdown.is_requested(); }
+  [[nodiscard]] bool is_unwritable() const {
+    return replica.condition() == StoreCondition::unwritable;
+  }
 
  private:
   // ---- One round of work ----
@@ -147,11 +151,15 @@ class Controller::Impl final : public StepContext, public Components {
                 resources.is_releasing() || backups.is_releasing() || replication.is_releasing()});
     digests.exit_if_diverged(*this);
     fence_exit.reconcile(*this);
+    if (is_unwritable()) store_probe.reconcile(*this);
   }
 
   // ---- Events from the ports ----
 
-  void on(const StoreSynced& event) { replica.on(*this, event); }
+  void on(const StoreSynced& event) {
+    if (is_unwritable()) return store_probe.on(*this, event);
+    replica.on(*this, event);
+  }
   void on(const DomainChanged& event) { domains.on(*this, event); }
   void on(const DomainsListed& event) { domains.on(*this, event); }
   void on(const HypervisorConnection& event) {
@@ -414,6 +422,7 @@ LocalView Controller::local_view() const {
   local.load = impl_->load.samples();
   local.guests = impl_->health.shared_guests();
   local.alarms = impl_->messenger.alarms();
+  if (impl_->is_unwritable()) local.alarms.push_back(impl_->store_probe.alarm(*impl_));
   if (const ViewChanged* view = impl_->view()) {
     local.in_view = true;
     for (const GroupMember& member : view->members) local.group.insert(member.node);

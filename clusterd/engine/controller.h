@@ -19,9 +19,10 @@ namespace clusterd {
 // The contents of the store when the daemon started.
 struct StartingPoint {
   StoreCondition condition = StoreCondition::blank;
-  ClusterState state;  // the snapshot with the log applied; empty unless the store is intact
+  ClusterState state;           // the snapshot with the log applied; empty if it is missing or lost
   std::set<VmId> guarded = {};  // the VMs that the libvirt hook protects (hook_guards.h)
   ClusterTime wall;  // the wall-clock time, used until the log supplies the cluster time (R15)
+  std::string write_problem = {};  // why the store is unwritable
 };
 
 class Controller {

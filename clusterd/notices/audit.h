@@ -29,6 +29,8 @@ CLUSTERD_NOTICE(audit_quota_used, (user, until),
                 "again after {until}");
 CLUSTERD_NOTICE(audit_records_lost, (count),
                 "{count:% record|% records} could not be written. See the system log");
+CLUSTERD_NOTICE(audit_records_unsaved, (),
+                "The daemon stopped before it could write some records. See the system log");
 CLUSTERD_NOTICE(audit_file_damaged, (file),
                 "The earlier records are in a damaged file, which was renamed to {file}.damaged");
 CLUSTERD_NOTICE(audit_scope, (node, others),

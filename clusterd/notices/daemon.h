@@ -51,4 +51,9 @@ CLUSTERD_NOTICE(
     "nodes. Put it in maintenance mode, so that it leaves the VMs running, and then run "
     "`systemctl mask --now pacemaker`");
 
+CLUSTERD_NOTICE(alarm_state_disk_full, (directory),
+                "The file system of {directory} on this node is full. clusterd has paused its "
+                "recording and its history archive, and cannot recover VMs once its reserved space "
+                "is used up. Free some space now");
+
 }  // namespace clusterd::notice

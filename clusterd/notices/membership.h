@@ -46,6 +46,9 @@ CLUSTERD_NOTICE(view_installed, (epoch, members, new_feature_level),
 CLUSTERD_NOTICE(node_joined, (node), "{node} joined");
 CLUSTERD_NOTICE(node_leaving, (node), "{node} is leaving; its VMs keep running");
 CLUSTERD_NOTICE(node_lost, (node), "{node} was lost");
+CLUSTERD_NOTICE(node_state_unwritable, (node),
+                "{node} cannot write the cluster state, and only keeps its VMs running until its "
+                "disk is repaired");
 CLUSTERD_NOTICE(node_absent_at_cold_start, (node), "{node} has not rejoined after a cold start");
 CLUSTERD_NOTICE(node_demoted, (node, reason), "{node} was demoted: {reason}");
 CLUSTERD_NOTICE(node_daemon_not_started, (node),

@@ -19,6 +19,12 @@ CLUSTERD_NOTICE(waiting_for_best_state, (node),
                 "there to check that it has quorum");
 CLUSTERD_NOTICE(waiting_for_snapshot, (),
                 "Waiting for a copy of the cluster state from a synced member");
+CLUSTERD_NOTICE(waiting_for_own_disk, (),
+                "This node cannot write the cluster state. Its VMs keep running, and it rejoins "
+                "when its disk is repaired");
+CLUSTERD_NOTICE(waiting_for_repaired_disks, (nodes),
+                "Waiting for {nodes}, which may have a newer cluster state but cannot write to "
+                "disk. Repair the disk, or stop clusterd there if its state is lost");
 CLUSTERD_NOTICE(node_of_other_cluster, (node, cluster),
                 "{node} is ignored because it belongs to another cluster ({cluster})");
 CLUSTERD_NOTICE(ring_of_other_cluster, (name, cluster),
@@ -28,6 +34,11 @@ CLUSTERD_NOTICE(ring_of_other_cluster, (name, cluster),
 CLUSTERD_NOTICE(snapshot_of_other_cluster, (cluster),
                 "This node belongs to cluster {cluster} and has rejected the state of another "
                 "cluster");
+
+// `detail` is empty on the other nodes.
+CLUSTERD_NOTICE(alarm_state_unwritable, (node, detail),
+                "{node} cannot write the cluster state{detail:? (%)}. Its VMs keep running, but "
+                "are not monitored. Free some space or repair the disk of /var/lib/clusterd there");
 
 // Log lines.
 CLUSTERD_NOTICE(group_message_rejected, (node, reason), "Rejected a message from {node}: {reason}");
@@ -59,6 +70,8 @@ CLUSTERD_NOTICE(exit_stopped_with_open_watchdog, (),
                 "Stopped with an open watchdog, which will reset this node and its VMs. Start "
                 "clusterd again now");
 CLUSTERD_NOTICE(exit_store_failed, (error), "Cannot write the cluster state to disk: {error}");
+CLUSTERD_NOTICE(exit_store_writable, (),
+                "Restarting because the cluster state can be written again");
 CLUSTERD_NOTICE(exit_demoted, (), "Restarting because the other members have demoted this daemon");
 CLUSTERD_NOTICE(exit_hello_outdated, (),
                 "Restarting because the new cluster membership is based on outdated information "

@@ -16,6 +16,7 @@ CLUSTERD_NOTICE(excluded_shutting_down, (), "clusterd is shutting down on the no
 CLUSTERD_NOTICE(excluded_fenced_but_alive, (),
                 "the node is running although it was confirmed dead");
 CLUSTERD_NOTICE(excluded_joining, (), "the node is not synced yet");
+CLUSTERD_NOTICE(excluded_unwritable, (), "it cannot write the cluster state");
 CLUSTERD_NOTICE(excluded_demoted, (), "clusterd on the node has stopped responding to the cluster");
 CLUSTERD_NOTICE(excluded_inventory_pending, (), "the node has not reported its VMs yet");
 CLUSTERD_NOTICE(excluded_undeclared, (), "the node is not in the configuration");

@@ -10,7 +10,7 @@ namespace clusterd {
 class Recording {
  public:
   enum class State {
-    stopped,       // permanently
+    stopped,       // it continues, if at all, with a new segment
     segment_full,  // the next call must be begin()
     open,
   };

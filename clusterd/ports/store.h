@@ -20,6 +20,7 @@ struct StoredState {
   std::string problem;               // why the state is lost, for the log
   std::string snapshot;              // empty unless intact
   std::vector<std::string> records;  // log entries after the snapshot, in order
+  std::string write_problem{};       // if not empty, why the store cannot be written
 };
 
 class Store {
@@ -27,11 +28,12 @@ class Store {
   virtual ~Store() = default;
 
   // Reads the snapshot and the log. A torn last record was never acknowledged and is removed. Any
-  // other damage to an initialized store gives StoreCondition::state_lost (R11). Fails if the
-  // directory cannot be used at all.
+  // other damage to an initialized store gives StoreCondition::state_lost (R11). A failed write
+  // gives StoredState::write_problem. Fails if the directory cannot be read at all.
   [[nodiscard]] virtual Result<StoredState> load() = 0;
   // Durably writes a temporary file of this size and deletes it. Fails if the disk has no room or
-  // cannot be written. Called only before the daemon joins the group.
+  // cannot be written. This and load() are called only while the store is not in use, by one
+  // thread at a time.
   [[nodiscard]] virtual Status try_write(std::size_t bytes) = 0;
   // The record is not durable until a sync. After an error, the store must not be used again.
   [[nodiscard]] virtual Status append(std::string_view record) = 0;

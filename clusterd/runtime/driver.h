@@ -175,6 +175,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const SyncLog& effect);
   void execute(const InstallState& effect);
   void execute(const MoveStateAside& effect);
+  void execute(const ProbeStore& effect);
   void execute(const SendSnapshot& effect);
   void execute(const Protect& effect);
   void execute(const KeepDevices& effect);

@@ -75,6 +75,15 @@ void Driver::execute(const MoveStateAside&) {
   }
 }
 
+void Driver::execute(const ProbeStore&) {
+  run_in_background([this, &store = ports_.store] {
+    const auto stored = read_store(store);
+    return [this, problem = stored ? stored.value().write_problem : stored.error().message] {
+      post(StoreSynced{LogIndex{}, problem.empty(), problem});
+    };
+  });
+}
+
 void Driver::cut_snapshot_when_due() {
   if (!store_in_use_ || compaction_ || !idle()) return;
   const std::size_t due =

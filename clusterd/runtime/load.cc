@@ -50,12 +50,12 @@ void replay(const StoredState& stored, std::uint32_t known, Loaded& loaded) {
 Result<StoredState> read_store(Store& store) {
   auto stored = store.load();
   if (!stored) return stored.error().in("cannot load the state");
-  // A daemon that cannot write would join, fail at its first entry and restart, indefinitely.
-  const std::size_t room = std::max(kMinFreeBytes, stored.value().snapshot.size() * 2);
-  if (const Status written = store.try_write(room); !written) {
-    return written.error().in("cannot write the state");
-  }
-  return stored;
+  StoredState found = std::move(stored).value();
+  if (!found.write_problem.empty()) return found;
+  // A daemon that cannot write would be synced, fail at its first entry and restart, indefinitely.
+  const Status written = store.try_write(std::max(kMinFreeBytes, found.snapshot.size() * 2));
+  if (!written) found.write_problem = written.error().message;
+  return found;
 }
 
 Loaded start_from(const StoredState& stored, const Hypervisor& hypervisor, ClusterTime wall,
@@ -65,14 +65,17 @@ Loaded start_from(const StoredState& stored, const Hypervisor& hypervisor, Clust
   loaded.start.guarded = hypervisor.protected_vms();
   loaded.start.wall = wall;
   if (!stored.problem.empty()) loaded.problem = notice::external_message(stored.problem);
-  if (stored.condition != StoreCondition::intact) return loaded;
-  replay(stored, known, loaded);
-  if (!loaded.problem) {
-    loaded.records = stored.records.size();
-  } else {
-    loaded.start.condition = StoreCondition::state_lost;
-    loaded.start.state = ClusterState{};
+  if (stored.condition == StoreCondition::intact) {
+    replay(stored, known, loaded);
+    if (!loaded.problem) {
+      loaded.records = stored.records.size();
+    } else {
+      loaded.start.condition = StoreCondition::state_lost;
+      loaded.start.state = ClusterState{};
+    }
   }
+  loaded.start.write_problem = stored.write_problem;
+  if (!stored.write_problem.empty()) loaded.start.condition = StoreCondition::unwritable;
   return loaded;
 }
 

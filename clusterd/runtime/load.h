@@ -20,7 +20,8 @@ struct Loaded {
   bool too_new = false;           // a newer clusterd wrote the store, so it must not be overwritten
 };
 
-// Returns the contents of the store. Fails if the store cannot be read or written at all.
+// Returns the contents of the store. Sets StoredState::write_problem if a trial write fails. Fails
+// if the store cannot be read at all.
 [[nodiscard]] Result<StoredState> read_store(Store& store);
 // Replays the log. `wall` is the current wall-clock time (R15), and `known` is the highest
 // supported feature level. Damage is reported in Loaded::problem.

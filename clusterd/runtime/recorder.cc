@@ -25,8 +25,8 @@ void Recorder::begin_segment(const RecordingHead& head) {
 
 void Recorder::before(const Controller& controller, Instant now, const Event& event) {
   if (is_segment_due()) begin_segment(head_of(controller));
+  ++steps_;  // a replay recognizes a pause by the missing steps
   if (out_.state() == Recording::State::stopped) return;
-  ++steps_;
   const std::string record = writer_.add(RecordedEvent{now, event});
   if (fits(record)) out_.append(record);
 }

@@ -218,6 +218,9 @@ void sanitize(Event& event) {
           [](ResourcesChecked& e) {
             for (auto& [need, result] : e.results) {
               result.detail = sanitize_line(result.detail, kNeedDetail);
+              if (!result.shortage) continue;
+              std::string& point = result.shortage->mount_point;
+              point = sanitize_line(point, limits::kName);
             }
           },
           [](CertificatesRead& e) { sanitize(e.expiring); },

@@ -17,12 +17,14 @@
 # detect_hung_io: true             # query QEMU for hung requests, which taints the domain
 # diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
 # recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording
+# state_reserve: 64MiB             # disk space that is held for a full file system; 0MiB disables it
 # scratch_dir: /var/lib/clusterd-scratch  # for backup jobs; local, and reachable by QEMU
 # scratch_reserve: 2GiB            # space that a backup keeps allocated ahead of the writes to each disk
 
 # These keys are not set by default.
 # web_names: [ha.example.org]      # host names of the web page, besides the node name and addresses
 # notify: /etc/clusterd/notify     # runs for each event; see /usr/share/doc/clusterd/examples/notify
+# min_free_space: 50GiB            # the limit for an alarm; by default it depends on the file system
 # watchdog_device: /dev/watchdog   # required for on_quorum_loss: self_fence
 
 # TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:

@@ -145,6 +145,13 @@ groups:
           summary: "{{ $labels.instance }} cannot read the sensors of its BMC"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSensorsUnreadable.html
 
+      - alert: ClusterdDiskFull
+        expr: clusterd:alarm{runbook="DiskFull"}
+        for: 30s
+        annotations:
+          summary: "The disk {{ or $labels.subject \"with the state\" }} of {{ or $labels.node $labels.instance }} is full or almost full, or has failed ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskFull.html
+
       - alert: ClusterdAuditFailing
         expr: clusterd:alarm{runbook="AuditFailing"}
         annotations:

@@ -6,6 +6,7 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
+#include "clusterd/os/space_reserve.h"
 #include "clusterd/os/tool.h"
 #include "resource-agents/drbd/volume.h"
 
@@ -83,6 +84,7 @@ Result<std::set<std::string>> list_mirrors(const std::string& directory) {
 }
 
 Status set_permit(const MirrorFiles& files, bool permit) {
+  SpaceReserve::beside(files.directory).make_room(0);
   if (Status made = make_directories(files.directory, 0700); !made) return made;
   if (!permit) return remove_file(files.permit());
   const auto created = File::open(files.permit(), O_WRONLY | O_CREAT);
@@ -114,6 +116,7 @@ Status install_resource_file(const MirrorFiles& files, const MirrorSetup& setup)
   const auto previous = read_file(files.resource());
   if (!previous) return previous.error();
   if (previous.value() == text) return ok_status();
+  SpaceReserve::beside(files.directory).make_room(text.size());
   // A changed file cannot be tested beforehand, because it conflicts with its previous version.
   if (!previous.value()) {
     if (Status tested = test_new_file(draft, text); !tested) return tested;

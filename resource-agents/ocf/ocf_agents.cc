@@ -10,6 +10,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/os/child_process.h"
+#include "clusterd/os/space_reserve.h"
 #include "clusterd/os/start_thread.h"
 #include "clusterd/os/transient_unit.h"
 #include "resource-agents/ocf/action_files.h"
@@ -92,6 +93,7 @@ void OcfAgents::run(const RunResourceAgent& action) {
   // A name may be too long for a file.
   const ActionFiles files(
       fmt::format("{}/{:016x}", options.directory, digest_of(action.resource).value));
+  SpaceReserve::beside(options.directory).make_room(0);
   ::mkdir(options.directory.c_str(), 0700);  // a failure shows in write_request()
   if (const Status written = files.write_request(request); !written) {
     return shared_->post({action.resource, AgentResult::failed, written.error().message});

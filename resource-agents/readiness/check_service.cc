@@ -92,9 +92,10 @@ RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri) {
 // The main thread only schedules. Each check has a thread of its own.
 class Service {
  public:
-  explicit Service(const std::string& libvirt_uri)
+  Service(const std::string& libvirt_uri, std::optional<std::uint64_t> min_free)
       : libvirt_(libvirt_uri, [this] { announce(libvirt_changed_); }),
-        rbd_(open_with_rbd_tool(libvirt_uri)) {}
+        rbd_(open_with_rbd_tool(libvirt_uri)),
+        min_free_(min_free) {}
 
   [[noreturn]] void run() {
     Instant periodic = monotonic_now();
@@ -204,7 +205,7 @@ class Service {
     std::unique_lock lock(mutex_);
     user_found_.wait_until(lock, user_deadline_, [this] { return !finding_user_; });
     const PathRequest request{path, needs_same_storage(need),
-                              need.detail(need_detail::kProbedFormat) == "qcow2", user_};
+                              need.detail(need_detail::kProbedFormat) == "qcow2", user_, min_free_};
     lock.unlock();
     return paths_.check(request);
   }
@@ -278,6 +279,7 @@ class Service {
   LibvirtChecks libvirt_;
   RbdChecks rbd_;
   PathChecks paths_;
+  const std::optional<std::uint64_t> min_free_;
 
   // Only for the main thread.
   std::set<std::string> mount_points_ = read_mount_points();
@@ -297,7 +299,8 @@ class Service {
 
 }  // namespace
 
-void run_check_service(const std::string& libvirt_uri, bool enter_host_mounts) {
+void run_check_service(const std::string& libvirt_uri, std::uint64_t min_free,
+                       bool enter_host_mounts) {
   ::prctl(PR_SET_NAME, "clusterd-check");
   ::setpriority(PRIO_PROCESS, 0, 0);  // the daemon's raised priority is not for these checks
   // The sandbox of the service hides /tmp and makes /home read-only, but not for QEMU.
@@ -307,7 +310,7 @@ void run_check_service(const std::string& libvirt_uri, bool enter_host_mounts) {
       std::perror("cannot enter the mount namespace of the host, so the sandbox is checked");
     }
   }
-  Service(libvirt_uri).run();
+  Service(libvirt_uri, min_free == 0 ? std::nullopt : std::optional(min_free)).run();
 }
 
 }  // namespace clusterd::readiness

@@ -29,8 +29,13 @@ bool is_system_service() {
 }  // namespace
 
 CheckerProcess::CheckerProcess(Loop& loop, Sink<ResourceCheckerEvent>& sink,
-                               std::string libvirt_uri, Log log)
-    : loop_(loop), sink_(sink), libvirt_uri_(std::move(libvirt_uri)), log_(std::move(log)) {}
+                               std::string libvirt_uri, std::optional<std::uint64_t> min_free,
+                               Log log)
+    : loop_(loop),
+      sink_(sink),
+      libvirt_uri_(std::move(libvirt_uri)),
+      min_free_(min_free),
+      log_(std::move(log)) {}
 
 CheckerProcess::~CheckerProcess() {
   stop();
@@ -57,7 +62,8 @@ void CheckerProcess::start() {
   Descriptor ours(ends[0]);
   const Descriptor theirs(ends[1]);
   SpawnRequest request;
-  request.command = {kOwnProgram, kServiceOption, libvirt_uri_};
+  request.command = {kOwnProgram, kServiceOption, libvirt_uri_,
+                     std::to_string(min_free_.value_or(0))};
   if (is_system_service()) request.command.emplace_back(kHostMounts);
   request.input_fd = theirs.get();
   auto spawned = ChildProcess::spawn(request);

@@ -22,8 +22,10 @@ class CheckerProcess final : public ResourceChecker {
  public:
   using Log = std::function<void(const std::string&)>;
 
-  // The child starts with the first request. `loop` and `sink` outlive this object.
-  CheckerProcess(Loop& loop, Sink<ResourceCheckerEvent>& sink, std::string libvirt_uri, Log log);
+  // The child starts with the first request. `loop` and `sink` outlive this object. `min_free`
+  // is as in describe_shortage().
+  CheckerProcess(Loop& loop, Sink<ResourceCheckerEvent>& sink, std::string libvirt_uri,
+                 std::optional<std::uint64_t> min_free, Log log);
   ~CheckerProcess() override;
   CheckerProcess(const CheckerProcess&) = delete;
   CheckerProcess& operator=(const CheckerProcess&) = delete;
@@ -43,6 +45,7 @@ class CheckerProcess final : public ResourceChecker {
   Loop& loop_;
   Sink<ResourceCheckerEvent>& sink_;
   const std::string libvirt_uri_;
+  const std::optional<std::uint64_t> min_free_;
   const Log log_;
   std::map<Digest, Need> needs_;
   std::set<Digest> unsent_;  // to be checked if they are in needs_, and otherwise forgotten

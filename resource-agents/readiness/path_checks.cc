@@ -22,6 +22,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/descriptor.h"
+#include "clusterd/os/free_space.h"
 
 namespace clusterd::readiness {
 namespace {
@@ -183,6 +184,18 @@ Digest local_identity(const std::optional<QemuUser>& user, const std::string& re
       std::string(buffer.data(), has_handle ? buffer.size() : 0));
 }
 
+// A thin image grows, and any image may get a snapshot or an overlay beside it.
+std::optional<SpaceShortage> find_shortage(const PathRequest& request, const std::string& real) {
+  std::optional<SpaceShortage> shortage;
+  call_as_either(request.user, [&] {
+    const auto space = measure_space(real);
+    const auto detail = space ? describe_shortage(space.value(), request.min_free) : std::nullopt;
+    if (detail) shortage = {mount_point_of(real), *detail};
+    return space.ok();
+  });
+  return shortage;
+}
+
 bool is_image(const std::string& real, const struct statx& status) {
   return !real.empty() && (S_ISREG(status.stx_mode) || S_ISBLK(status.stx_mode));
 }
@@ -329,8 +342,10 @@ ResourceResult PathChecks::check(const PathRequest& request) {
     return result;
   }
   result.writes = disk;
-  if (S_ISREG(status.stx_mode))
+  if (S_ISREG(status.stx_mode)) {
     result.file_system = makedev(status.stx_dev_major, status.stx_dev_minor);
+    result.shortage = find_shortage(request, real);
+  }
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
     identify_device(status, storage);

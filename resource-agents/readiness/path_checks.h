@@ -27,8 +27,9 @@ struct QemuUser {
 struct PathRequest {
   std::string path;
   bool writable = false;
-  bool qcow2 = false;              // its header names its backing file
-  std::optional<QemuUser> user{};  // nullopt: not known, so a regular file is undetermined
+  bool qcow2 = false;                       // its header names its backing file
+  std::optional<QemuUser> user{};           // nullopt: not known, so a regular file is undetermined
+  std::optional<std::uint64_t> min_free{};  // see describe_shortage()
 };
 
 // Any thread may call check(), also concurrently.

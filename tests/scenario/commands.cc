@@ -17,6 +17,8 @@ void Player::add_faults() {
   on_node("kill-no-restart", [](sim::SimNode& n) { n.kill_daemon(true); });
   on_node("stop-daemon", [](sim::SimNode& n) { n.stop_daemon(); });
   on_node("start-daemon", [](sim::SimNode& n) { n.start_daemon(); });
+  on_node("break-daemon", [](sim::SimNode& n) { n.set_startable(false); });
+  on_node("repair-daemon", [](sim::SimNode& n) { n.set_startable(true); });
   // Installs a package. The version takes effect at the daemon's next start.
   on_node("install-old", [](sim::SimNode& n) { n.install(1); });
   on_node("install-new", [](sim::SimNode& n) { n.install(kFeatureLevel); });

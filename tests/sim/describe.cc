@@ -20,7 +20,7 @@ const char* label_from(const std::array<const char*, N>& names, Enum value) {
 }
 
 const char* label(StoreCondition value) {
-  return label_from(std::array{"blank", "intact", "lost"}, value);
+  return label_from(std::array{"blank", "intact", "lost", "unwritable"}, value);
 }
 const char* label(Outcome value) {
   return label_from(std::array{"done", "failed without effect", "unknown"}, value);
@@ -413,6 +413,7 @@ class Describer {
     return fmt::format("installs the state at {}", e.upto.value);
   }
   std::string operator()(const MoveStateAside&) const { return "moves its state aside"; }
+  std::string operator()(const ProbeStore&) const { return "tests whether it can write"; }
   std::string operator()(const SendSnapshot& e) const {
     return fmt::format("sends the state for snapshot {}", e.mark);
   }

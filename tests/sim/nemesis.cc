@@ -601,9 +601,14 @@ void Nemesis::sync_failure(Prng& prng) {
 }
 
 void Nemesis::full_disk(Prng& prng) {
-  SimNode& node = any_node(prng);
-  node.store().set_full(true);
-  later(between(prng, seconds(5), seconds(90)), [&node] { node.store().set_full(false); });
+  const SimNode& one = any_node(prng);
+  const bool all = prng.chance(300);
+  for (std::uint32_t number = 1; number <= cluster_.options().nodes; ++number) {
+    SimNode& node = cluster_.node(number);
+    if (!all && &node != &one) continue;
+    node.store().set_full(true);
+    later(between(prng, seconds(5), seconds(90)), [&node] { node.store().set_full(false); });
+  }
 }
 
 // A majority always keeps its state. Otherwise only an operator could choose the valid state (R10),

@@ -121,7 +121,7 @@ class Nemesis final : public Actor {
   // ---- disks ----
   void slow_disk(Prng& prng);
   void sync_failure(Prng& prng);
-  void full_disk(Prng& prng);
+  void full_disk(Prng& prng);  // on one host, or on all
   void wipe_disk(Prng& prng);
   void corrupt_disk(Prng& prng);
   void lost_writes(Prng& prng);  // synced records are missing after a power failure

@@ -149,7 +149,8 @@ void SimNode::start_daemon() {
   store_.connect(sink);
   fencer_.connect(sink);
   prober_.connect(sink);
-  auto loaded = load(store_, hypervisor_, clock_.wall(), installed_);
+  auto loaded = startable_ ? load(store_, hypervisor_, clock_.wall(), installed_)
+                           : Error{"the settings are invalid"};
   if (!loaded.ok()) {
     process_.id = 0;
     env_.trace.log([&] { return name_of(id()) + "      exit 1: " + loaded.error().message; });
@@ -160,7 +161,7 @@ void SimNode::start_daemon() {
   const NodeIdentity identity{id(), host_.machine, host_.boot, Incarnation(env_.prng.next() | 1U),
                               installed_};
   env_.trace.log([&] {
-    static constexpr const char* kNames[] = {"blank", "intact", "lost"};
+    static constexpr const char* kNames[] = {"blank", "intact", "lost", "unwritable"};
     const auto& start = loaded.value().start;
     return fmt::format("{}      daemon starts, state {} at {}.{}", name_of(id()),
                        kNames[static_cast<int>(start.condition)], start.state.position.epoch.value,

@@ -77,6 +77,8 @@ class SimNode {
   // Sends SIGKILL. The daemon restarts after SimNodeOptions::restart unless `stay_down` is set.
   void kill_daemon(bool stay_down = false);
   void stop_daemon();  // sends SIGTERM; the daemon is not restarted
+  // Makes every later start of the daemon fail, or succeed again. systemd keeps trying.
+  void set_startable(bool startable) { startable_ = startable; }
   void freeze_daemon();
   void thaw_daemon();
   // Sets the feature level of the next daemon that starts (model/feature_level.h).
@@ -194,6 +196,7 @@ class SimNode {
   std::map<ConditionKind, FaultsObserved> faults_;
   SimTime thawed_{0};  // when the host or the daemon last thawed
   std::uint32_t installed_ = kFeatureLevel;
+  bool startable_ = true;
   SimClock clock_;
   SimTimer timer_;  // calls run()
 };

@@ -43,6 +43,7 @@ class SimStore final : public Store {
   void cut_acked_tail(std::size_t records);  // loses synced records; load() detects it
   // Adds a delay to each sync.
   void set_delay(SimTime extra) { extra_ = extra; }
+  // Fills the disk, including the space that the daemon has reserved.
   void set_full(bool full) { full_ = full; }
   void set_broken(bool broken) { broken_ = broken; }  // fsync fails
 

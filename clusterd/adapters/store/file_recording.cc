@@ -108,14 +108,31 @@ void FileRecording::add(Chunk chunk) {
       }
     }
   }
-  if (!fits) stop("the disk is too slow");
+  if (!fits) fail("the disk is too slow");
 }
 
 void FileRecording::stop(const std::string& why) {
-  if (stopped_.exchange(true)) return;
-  if (options_.log) {
+  stopped_ = true;
+  if (!std::exchange(ended_, true) && options_.log) {
     options_.log("Recording for replay has stopped until clusterd restarts: " + why);
   }
+}
+
+void FileRecording::pause(const std::string& why) {
+  if (!stopped_.exchange(true) && options_.log)
+    options_.log("Recording for replay is paused: " + why);
+}
+
+void FileRecording::fail(const std::string& why) {
+  retry_at_ = std::chrono::steady_clock::now() + std::chrono::minutes(1);
+  pause(why);
+}
+
+void FileRecording::resume() {
+  if (!stopped_ || ended_ || std::chrono::steady_clock::now() < retry_at_.load()) return;
+  in_segment_ = segment_events_;
+  stopped_ = false;
+  if (options_.log) options_.log("Recording for replay continues");
 }
 
 // ---- The worker thread ----
@@ -130,10 +147,10 @@ void FileRecording::run() {
     pending_bytes_ = 0;
     lock.unlock();
     for (const Chunk& chunk : batch) {
-      if (failed) break;
+      if (failed && !chunk.begins) continue;
       const Status status = write(chunk);
       failed = !status;
-      if (failed) stop(status.error().message);
+      if (failed) fail(status.error().message);
     }
     lock.lock();
     if (pending_.empty()) idle_ = true;
@@ -183,7 +200,13 @@ Status FileRecording::write(const Chunk& chunk) {
   }
   if (Status status = make_room(chunk.bytes.size()); !status) return status;
   std::uint64_t& size = sizes_.rbegin()->second;
-  if (Status status = file_.write_at(size, chunk.bytes); !status) return status;
+  if (Status status = file_.write_at(size, chunk.bytes); !status) {
+    // A segment without its whole checkpoint would end a replay.
+    if (chunk.begins && ::unlink(path(sizes_.rbegin()->first).c_str()) == 0) {
+      sizes_.erase(std::prev(sizes_.end()));
+    }
+    return status;
+  }
   size += chunk.bytes.size();
   total_ += chunk.bytes.size();
   return ok_status();

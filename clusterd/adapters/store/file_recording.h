@@ -4,10 +4,11 @@
 //
 // A worker thread writes them, so a hung disk never blocks the main loop. Up to half the limit is
 // buffered in memory. Nothing is synced: a power failure loses the latest events, most of which the
-// other nodes have also recorded. Any error stops the recording until the daemon restarts.
+// other nodes have also recorded. An error of the disk stops the recording until resume().
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
@@ -25,7 +26,7 @@ namespace clusterd::store {
 
 struct FileRecordingOptions {
   std::uint64_t limit = 64 * 1024 * 1024;            // bytes of all segments together
-  std::function<void(const std::string& line)> log;  // called at most once, on any thread
+  std::function<void(const std::string& line)> log;  // of each stop and resumption, on any thread
 };
 
 class FileRecording final : public Recording {
@@ -44,6 +45,12 @@ class FileRecording final : public Recording {
   void append(std::string_view bytes) override;
   void stop(const std::string& why) override;
 
+  // Stops the recording until resume().
+  void pause(const std::string& why);
+  // Continues with a new segment after pause(), or a minute after an error of the disk, but not
+  // after stop(). Main loop only, and not during a step of the controller.
+  void resume();
+
   // Makes a crash of this process wait up to 0.2 s for the pending data, which includes the event
   // that caused the crash. Applies to one object per process, until it is destroyed.
   void flush_on_crash();
@@ -55,6 +62,7 @@ class FileRecording final : public Recording {
   };
 
   void add(Chunk chunk);
+  void fail(const std::string& why);
   void run();
   [[nodiscard]] Status write(const Chunk& chunk);
   [[nodiscard]] Status scan_folder();
@@ -73,7 +81,9 @@ class FileRecording final : public Recording {
   std::uint64_t total_ = 0;
   File file_;
 
+  bool ended_ = false;  // by stop(); main loop only
   std::atomic<bool> stopped_{false};
+  std::atomic<std::chrono::steady_clock::time_point> retry_at_{};
   std::atomic<bool> idle_{true};  // no data is waiting to be written
   std::mutex mutex_;
   std::condition_variable changed_;

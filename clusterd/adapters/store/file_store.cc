@@ -55,11 +55,16 @@ FileStore::~FileStore() {
 // ---- Loading ----
 
 Result<StoredState> FileStore::load() {
-  if (auto status = make_folder(); !status) return status.error();
+  if (options_.reserve) {
+    const std::lock_guard<std::mutex> io(io_);
+    borrowed_ += options_.reserve->make_room(0);
+  }
+  const Status made = make_folder();
   auto folder = scan_folder();
-  if (!folder) return folder.error();
+  if (!folder) return made ? folder.error() : made.error();
   Folder found = std::move(folder).value();
-  auto state = found.marker ? load_initialised(found) : load_unmarked(found);
+  StoredState state = found.marker ? load_initialised(found) : load_unmarked(found);
+  if (!made) state.write_problem = made.error().message;
   const std::lock_guard<std::mutex> lock(mutex_);
   newest_ = found.newest;
   return state;
@@ -90,7 +95,7 @@ Result<FileStore::Folder> FileStore::scan_folder() const {
 
 // An unreadable file gives state_lost and not an error, so that the daemon starts and can receive
 // the state from the other members.
-Result<StoredState> FileStore::load_initialised(Folder& folder) {
+StoredState FileStore::load_initialised(Folder& folder) {
   auto bytes = read_file(path(kSnapshot));
   if (!bytes) return state_lost(bytes.error().message);
   if (!bytes.value()) return state_lost("the snapshot is missing");
@@ -108,12 +113,12 @@ Result<StoredState> FileStore::load_initialised(Folder& folder) {
   auto& log = std::get<LogFile>(parsed_log);
 
   // The previous daemon may have died between the rename of the snapshot and its sync.
-  if (auto status = sync_folder(folder_); !status) return status.error();
-  if (auto status = open_log(snapshot.generation, log, *log_bytes.value()); !status) {
-    return status.error();
-  }
-  remove_stale_files(folder, name);
+  Status durable = sync_folder(folder_);
+  if (durable) durable = open_log(snapshot.generation, log, *log_bytes.value());
+  if (durable) remove_stale_files(folder, name);
+  snapshot_bytes_ = snapshot.payload.size();
   StoredState state;
+  if (!durable) state.write_problem = durable.error().message;
   state.condition = StoreCondition::intact;
   state.snapshot = std::move(snapshot.payload);
   state.records = std::move(log.records);
@@ -122,7 +127,7 @@ Result<StoredState> FileStore::load_initialised(Folder& folder) {
 
 // Without the `initialised` file, the directory is either empty or a crash interrupted the first
 // install() before it was acknowledged. Anything more means that the file itself was lost.
-Result<StoredState> FileStore::load_unmarked(Folder& folder) {
+StoredState FileStore::load_unmarked(Folder& folder) {
   auto bytes = read_file(path(kSnapshot));
   if (!bytes) return state_lost(bytes.error().message);
   if (bytes.value()) {
@@ -138,9 +143,10 @@ Result<StoredState> FileStore::load_unmarked(Folder& folder) {
   }
   remove_stale_files(folder, "");
   ::unlink(path(kSnapshot).c_str());
-  if (auto status = sync_folder(folder_); !status) return status.error();
+  StoredState blank;
+  if (auto status = sync_folder(folder_); !status) blank.write_problem = status.error().message;
   folder.newest = StoreGeneration();
-  return StoredState{};
+  return blank;
 }
 
 // Durably truncates the torn tail, so that no part of it can reappear after new records.
@@ -162,7 +168,7 @@ Status FileStore::open_log(StoreGeneration generation, const LogFile& log, std::
   if (auto status = log_.sync(options_.sync_data); !status) return status;
   if (auto status = log_.write_at(position_offset(turn_), position); !status) return status;
   if (auto status = log_.sync(options_.sync_data); !status) return status;
-  written_ = durable_ = log.end.offset;
+  written_ = durable_ = allocated_ = log.end.offset;
   open_ = generation;
   const std::lock_guard<std::mutex> lock(mutex_);
   generation_ = generation;
@@ -179,11 +185,38 @@ void FileStore::remove_stale_files(const Folder& folder, const std::string& keep
 
 Status FileStore::try_write(std::size_t bytes) {
   const std::string trial = path(kTrial);
-  const Status written = write_file(trial, std::string(bytes, '\0'), options_.sync_data);
+  const std::lock_guard<std::mutex> io(io_);
+  const Status written = write_reserved(trial, std::string(bytes, '\0'));
   if (::unlink(trial.c_str()) != 0 && errno != ENOENT && written.ok()) {
     return system_error(trial + " cannot be removed", errno);
   }
+  restore_reserve();
   return written;
+}
+
+// ---- The reserve ----
+
+Status FileStore::write_reserved(const std::string& file, std::string_view bytes) {
+  if (!options_.reserve) return write_file(file, bytes, options_.sync_data);
+  borrowed_ += options_.reserve->make_room(0);
+  const auto opened = File::open(file, O_WRONLY | O_CREAT | O_TRUNC);
+  if (!opened) return opened.error();
+  borrowed_ += options_.reserve->allocate(opened.value(), 0, bytes.size());
+  if (auto status = opened.value().write_at(0, bytes); !status) return status;
+  return opened.value().sync(options_.sync_data);
+}
+
+// Allocates nearly a whole slice at once. Whatever a released slice leaves free goes to the program
+// that has filled the file system.
+void FileStore::allocate_log(std::uint64_t bytes) {
+  constexpr std::uint64_t kStep = SpaceReserve::kSlice - 4 * kLogBlock;
+  if (!options_.reserve || written_ + bytes <= allocated_) return;
+  allocated_ = written_ + std::max(bytes, kStep);
+  borrowed_ += options_.reserve->allocate(log_, written_, allocated_ - written_);
+}
+
+void FileStore::restore_reserve() {
+  if (options_.reserve) borrowed_ -= options_.reserve->restore(borrowed_);
 }
 
 // ---- Writing ----
@@ -271,7 +304,6 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
                                 std::string_view frames, const LogEnd& end) {
   if (auto s = options_.before_write(); !s) return s;
   const std::string log = path(log_name(generation));
-  const SyncFunction& sync_data = options_.sync_data;
   std::string content = encode_empty_log(generation);
   std::uint64_t turn = 1;
   if (!frames.empty()) {
@@ -279,9 +311,8 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
     const std::string position = encode_position(generation, ++turn, end);
     content.replace(position_offset(turn), position.size(), position).append(frames);
   }
-  if (auto s = write_file(log, content, sync_data); !s) return s;
-  if (auto s = write_file(path(kNewSnapshot), encode_snapshot(generation, snapshot), sync_data);
-      !s) {
+  if (auto s = write_reserved(log, content); !s) return s;
+  if (auto s = write_reserved(path(kNewSnapshot), encode_snapshot(generation, snapshot)); !s) {
     return s;
   }
   // The new log's name must be durable before the rename can be.
@@ -291,16 +322,18 @@ Status FileStore::install_files(std::string_view snapshot, StoreGeneration gener
   }
   if (auto s = sync_folder(folder_); !s) return s;
   if (::access(path(kMarker).c_str(), F_OK) != 0) {
-    if (auto s = write_file(path(kMarker), "clusterd\n", sync_data); !s) return s;
+    if (auto s = write_reserved(path(kMarker), "clusterd\n"); !s) return s;
     if (auto s = sync_folder(folder_); !s) return s;
   }
   auto opened = File::open(log, O_RDWR);
   if (!opened) return opened.error();
   log_ = std::move(opened).value();
-  written_ = durable_ = content.size();
+  written_ = durable_ = allocated_ = content.size();
+  snapshot_bytes_ = snapshot.size();
   turn_ = turn;
   if (open_ != StoreGeneration()) ::unlink(path(log_name(open_)).c_str());
   open_ = generation;
+  restore_reserve();
   return ok_status();
 }
 
@@ -361,6 +394,7 @@ Status FileStore::write_and_sync(const Batch& batch) {
   }
   if (auto status = options_.before_write(); !status) return status;
   if (!log_.is_open()) return ok_status();
+  allocate_log(batch.bytes.size());
   if (auto status = log_.write_at(written_, batch.bytes); !status) return status;
   written_ += batch.bytes.size();
   if (written_ == durable_) return ok_status();

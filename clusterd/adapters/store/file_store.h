@@ -18,6 +18,7 @@
 
 #include <unistd.h>
 
+#include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <mutex>
@@ -28,6 +29,7 @@
 
 #include "clusterd/adapters/store/format.h"
 #include "clusterd/os/file.h"
+#include "clusterd/os/space_reserve.h"
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/store.h"
 
@@ -39,6 +41,7 @@ struct FileStoreOptions {
   // Runs before each write of records or of a snapshot, on the thread that writes. It makes durable
   // what must precede them on the disk. Its failure is a failure of the store.
   std::function<Status()> before_write = ok_status;
+  std::optional<SpaceReserve> reserve;  // on the same file system, for the time when that is full
 };
 
 class FileStore final : public Store {
@@ -47,7 +50,7 @@ class FileStore final : public Store {
   // permanently, because the disk is too slow.
   static constexpr std::size_t kMaxPending = 128 * 1024 * 1024;
 
-  // `sink` outlives the store. load() must be called first, and only once.
+  // `sink` outlives the store. load() must be called first, and never after a write.
   FileStore(std::string folder, Sink<StoreEvent>& sink, FileStoreOptions options = {});
   // Completes the syncs that have been requested.
   ~FileStore() override;
@@ -68,6 +71,9 @@ class FileStore final : public Store {
   [[nodiscard]] Status install(std::string_view snapshot, std::optional<LogIndex> upto) override;
   [[nodiscard]] Status move_aside(std::string_view state) override;
 
+  // Returns the size of the last snapshot that was read or written. Any thread may call it.
+  [[nodiscard]] std::uint64_t snapshot_bytes() const { return snapshot_bytes_; }
+
  private:
   struct Folder {
     bool marker = false;
@@ -84,14 +90,18 @@ class FileStore final : public Store {
 
   [[nodiscard]] Status make_folder() const;
   [[nodiscard]] Result<Folder> scan_folder() const;
-  [[nodiscard]] Result<StoredState> load_initialised(Folder& folder);
-  [[nodiscard]] Result<StoredState> load_unmarked(Folder& folder);
+  [[nodiscard]] StoredState load_initialised(Folder& folder);
+  [[nodiscard]] StoredState load_unmarked(Folder& folder);
   // `bytes` is the whole file from which `log` was parsed.
   [[nodiscard]] Status open_log(StoreGeneration generation, const LogFile& log,
                                 std::string_view bytes);
   // The new log consists of `frames`, which end at `end`.
   [[nodiscard]] Status install_files(std::string_view snapshot, StoreGeneration generation,
                                      std::string_view frames, const LogEnd& end);
+  // Like write_file(), but draws on the reserve. These three require io_.
+  [[nodiscard]] Status write_reserved(const std::string& file, std::string_view bytes);
+  void allocate_log(std::uint64_t bytes);
+  void restore_reserve();
   void remove_stale_files(const Folder& folder, const std::string& keep) const;
   [[nodiscard]] std::string path(const std::string& name) const { return folder_ + "/" + name; }
 
@@ -104,15 +114,18 @@ class FileStore final : public Store {
   const std::string folder_;
   Sink<StoreEvent>& sink_;
   const FileStoreOptions options_;
+  std::atomic<std::uint64_t> snapshot_bytes_ = 0;
 
-  // Guards the next five fields, and is held while files are written or synced. It must be locked
+  // Guards the next seven fields, and is held while files are written or synced. It must be locked
   // before mutex_.
   std::mutex io_;
   File log_;
-  StoreGeneration open_;       // of log_; behind generation_ while a compaction is waiting
-  std::uint64_t written_ = 0;  // the size of the log
-  std::uint64_t durable_ = 0;  // how much of that is synced
-  std::uint64_t turn_ = 0;     // numbers the writes of the acknowledged position
+  StoreGeneration open_;         // of log_; behind generation_ while a compaction is waiting
+  std::uint64_t written_ = 0;    // the size of the log
+  std::uint64_t durable_ = 0;    // how much of that is synced
+  std::uint64_t turn_ = 0;       // numbers the writes of the acknowledged position
+  std::uint64_t allocated_ = 0;  // up to this offset, appending to the log needs no free space
+  std::size_t borrowed_ = 0;     // slices that were taken from the reserve
 
   std::mutex mutex_;  // guards the remaining fields
   std::condition_variable changed_;

@@ -12,6 +12,7 @@
 #include "clusterd/model/api/vm_filter.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/notices/replica.h"
 #include "clusterd/notices/scripting.h"
 #include "clusterd/notices/status.h"
 
@@ -69,6 +70,12 @@ HealthResult assess_cluster_health(const StatusReport& status) {
     return std::ranges::count(status.alarms, code, &Notice::code) != 0;
   };
   if (!status.quorate) return only(PluginStatus::critical, notice::monitor_no_quorum());
+  if (!status.synced) {
+    // The alarms of this daemon come last.
+    const auto own = std::ranges::find(status.alarms.rbegin(), status.alarms.rend(),
+                                       notice::alarm_state_unwritable.name, &Notice::code);
+    if (own != status.alarms.rend()) return only(PluginStatus::critical, *own);
+  }
   if (!status.initialized) return only(PluginStatus::critical, notice::monitor_not_initialized());
   if (!status.synced) {
     return has_alarm(notice::alarm_ring_stalled.name)

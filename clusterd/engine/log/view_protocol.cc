@@ -122,7 +122,9 @@ void ViewProtocol::enter_view(StepContext& context, NodeId sender, const Install
     return;
   }
   continuously_quorate_ = false;
-  if (install.feature_level > self.feature_level) {
+  if (unwritable_) {
+    phase_ = Excluded{};
+  } else if (install.feature_level > self.feature_level) {
     phase_ = Excluded{};  // it could not decode the snapshot; its VMs keep running
     context.set_waiting(notice::daemon_too_old(self.feature_level, install.feature_level));
   } else {
@@ -193,6 +195,8 @@ bool ViewProtocol::has_member(const GroupMember& process) const {
 void ViewProtocol::open_view(StepContext& context, StoreCondition store) {
   opened_at_ = context.now();
   phase_ = Forming{};
+  unwritable_ = store == StoreCondition::unwritable;
+  if (unwritable_) context.set_waiting(notice::waiting_for_own_disk());
   hellos_.clear();
   foreign_nodes_.clear();
   hello_delivered_ = false;
@@ -246,7 +250,7 @@ void ViewProtocol::reconcile(StepContext& context, StoreCondition store,
     context.wake_at(hello_sent_at_ + kHelloInterval);
   } else if (is_installed()) {
     admit_late_members(context);
-  } else {
+  } else if (!unwritable_) {
     form_view(context, bootstrap_name);
   }
 
@@ -296,6 +300,15 @@ void ViewProtocol::propose_bootstrap(StepContext& context, const std::string& na
   context.propose(std::move(install));
 }
 
+std::vector<std::string> ViewProtocol::unwritable_nodes() const {
+  std::vector<std::string> names;
+  for (const auto& [id, received] : hellos_) {
+    if (received.hello.condition == StoreCondition::unwritable)
+      names.push_back(received.hello.name);
+  }
+  return names;
+}
+
 // The best candidate proposes first, and each further one waits one hello_timeout longer (R13).
 void ViewProtocol::propose_in_turn(StepContext& context) const {
   const ClusterState& state = context.state();
@@ -321,6 +334,12 @@ void ViewProtocol::propose_in_turn(StepContext& context) const {
   const auto turn = static_cast<std::int64_t>(own - candidates.begin()) + (complete ? 0 : 1);
   Instant due = opened_at_ + context.timers().hello_timeout * turn;
   InstallView install = build(context);
+  // The states of these nodes count again after their repair, however long that takes. A view that
+  // opened now would leave the state untrusted, and would need an operator even then (R10).
+  if (const auto broken = unwritable_nodes();
+      !install.trusted && state.is_accepted() && !broken.empty()) {
+    return context.set_waiting(notice::waiting_for_repaired_disks(broken));
+  }
   // When nodes boot one by one, Corosync is quorate before a majority of the daemons has started. A
   // view that opened now would need an operator's confirmation, which the next Hello may make
   // unnecessary (R10).
@@ -365,6 +384,7 @@ void ViewProtocol::admit_late_members(StepContext& context) const {
     entry.second.machine = received.hello.machine;
     entry.second.incarnation = received.incarnation;
     entry.second.feature_level = received.hello.feature_level;
+    entry.second.phase = unsynced_phase(received.hello);
   }
   install.trusted = state.is_accepted();
   install.cold_start = false;

@@ -74,7 +74,7 @@ class ViewProtocol {
 
   CLUSTERD_FIELDS(s.view_, s.opened_at_, s.phase_, s.epoch_, s.opened_by_, s.hellos_,
                   s.foreign_nodes_, s.hello_sent_at_, s.hello_delivered_, s.has_protected_vms_,
-                  s.continuously_quorate_, s.last_awake_, s.was_suspended_);
+                  s.continuously_quorate_, s.last_awake_, s.was_suspended_, s.unwritable_);
 
  private:
   struct Stateless {
@@ -102,6 +102,7 @@ class ViewProtocol {
   [[nodiscard]] std::optional<Notice> check(NodeId sender, const InstallView& install) const;
   void enter_view(StepContext& context, NodeId sender, const InstallView& install);
   void form_view(StepContext& context, const std::string* bootstrap_name) const;
+  [[nodiscard]] std::vector<std::string> unwritable_nodes() const;
   void propose_bootstrap(StepContext& context, const std::string& name) const;
   void propose_in_turn(StepContext& context) const;
   void admit_late_members(StepContext& context) const;
@@ -120,6 +121,7 @@ class ViewProtocol {
   bool continuously_quorate_ = false;  // see Hello
   Instant last_awake_;
   bool was_suspended_ = false;  // since the last installed view; a ring may have formed meanwhile
+  bool unwritable_ = false;     // the local store is, so this daemon follows no log (R11)
 };
 
 }  // namespace clusterd

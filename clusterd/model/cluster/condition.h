@@ -27,10 +27,11 @@ enum class ConditionKind : std::uint8_t {
   libvirt,        // affects all VMs
   sensor,         // a sensor of the BMC; affects all VMs
   external,       // set by an alert or an operator; affects all VMs
+  disk_space,     // a file system that is almost full, by its mount point; affects all VMs
 };
 constexpr auto yaml_values(ConditionKind) {
-  return schema::values_up_to<ConditionKind::external>("guest_network", "cluster_link", "storage",
-                                                       "libvirt", "sensor", "external");
+  return schema::values_up_to<ConditionKind::disk_space>(
+      "guest_network", "cluster_link", "storage", "libvirt", "sensor", "external", "disk_space");
 }
 
 struct ConditionKey {

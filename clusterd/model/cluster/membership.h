@@ -29,10 +29,11 @@ struct Position {
 enum class MemberPhase : std::uint8_t {
   joining,  // lacks the view's state; it executes nothing, and no member waits for it
   synced,
-  demoted,  // stopped acknowledging; it keeps its VMs and gets none until its daemon restarts
+  demoted,     // stopped acknowledging; it keeps its VMs and gets none until its daemon restarts
+  unwritable,  // cannot write its state; it only keeps its VMs and renews watchdog leases (R11)
 };
 constexpr MemberPhase enum_last(MemberPhase) {
-  return MemberPhase::demoted;
+  return MemberPhase::unwritable;
 }
 
 // One daemon in the active view.
@@ -85,9 +86,10 @@ enum class StoreCondition : std::uint8_t {
   blank,  // never initialized
   intact,
   state_lost,  // lost acknowledged data; joins empty and cannot make a state trusted (R10, R11)
+  unwritable,  // whatever it contains, it cannot be used until the disk is repaired (R11)
 };
 constexpr StoreCondition enum_last(StoreCondition) {
-  return StoreCondition::state_lost;
+  return StoreCondition::unwritable;
 }
 
 // Sent by every member after every Corosync configuration change.

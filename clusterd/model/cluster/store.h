@@ -8,7 +8,8 @@
 
 namespace clusterd {
 
-// The reply to SyncLog and InstallState: the log is durable up to `upto`, or the store has failed.
+// The reply to SyncLog, InstallState and ProbeStore: the log is durable up to `upto`, or the store
+// has failed.
 struct StoreSynced {
   LogIndex upto;
   bool ok = false;
@@ -37,6 +38,12 @@ struct InstallState {
   LogIndex upto;
 
   CLUSTERD_FIELDS(s.upto);
+};
+
+// Tests whether a daemon that started now could write the store, and replies with StoreSynced. The
+// controller emits it only while the store is unwritable, and so not in use.
+struct ProbeStore {
+  CLUSTERD_FIELDS();
 };
 
 // Moves the state on disk aside, together with the controller's current state, so that a divergence

@@ -43,7 +43,7 @@ struct ConditionSettings {
   ConditionPolicy cluster_link = ConditionPolicy::avoid;
   ConditionPolicy sensor = ConditionPolicy::alert;
   ConditionPolicy external = ConditionPolicy::alert;
-  // Overrides those four policies for one subject, such as a bridge, a sensor or an alert.
+  // Overrides the policy of a kind for one subject, such as a bridge, a sensor or an alert.
   std::map<std::string, ConditionPolicy> subjects;
   Duration raise_after{5000};
   Duration clear_after{30000};
@@ -58,6 +58,7 @@ struct ConditionSettings {
   // From the node's last heartbeat. The default is twice the 30 s after which Linux times out a
   // SCSI command, so that multipath has tried another path by then.
   Duration storage_loss_timeout{60000};
+  ConditionPolicy disk_space = ConditionPolicy::alert;
 
   CLUSTERD_KEYS(Key("guest_network", s.guest_network), Key("cluster_link", s.cluster_link),
                 Key("sensor", s.sensor), Key("external", s.external),
@@ -71,7 +72,8 @@ struct ConditionSettings {
                 Key("on_stuck_start", s.on_stuck_start),
                 Key("stuck_start_timeout", s.stuck_start_timeout, as::kTimeout),
                 Key("on_storage_loss", s.on_storage_loss),
-                Key("storage_loss_timeout", s.storage_loss_timeout, as::duration(Duration(30000))));
+                Key("storage_loss_timeout", s.storage_loss_timeout, as::duration(Duration(30000))),
+                Key("disk_space", s.disk_space));
   friend bool operator==(const ConditionSettings&, const ConditionSettings&) = default;
 };
 

@@ -200,6 +200,15 @@ struct ReportReadiness {
   CLUSTERD_FIELDS(s.vms, s.completed);
 };
 
+// A file system that is almost full.
+struct SpaceShortage {
+  std::string mount_point;
+  std::string detail;
+
+  CLUSTERD_FIELDS(s.mount_point, s.detail);
+  friend bool operator==(const SpaceShortage&, const SpaceShortage&) = default;
+};
+
 struct ResourceResult {
   CheckCause cause = CheckCause::none;
   std::string detail{};
@@ -210,8 +219,10 @@ struct ResourceResult {
   std::optional<Digest> writes{};
   std::set<Digest> reads{};
   std::uint64_t file_system = 0;  // the device number (st_dev) of a written file; otherwise 0
+  std::optional<SpaceShortage> shortage{};  // of that file system
 
-  CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system);
+  CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
+                  s.shortage);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 

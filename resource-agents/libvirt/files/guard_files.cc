@@ -14,6 +14,7 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
+#include "clusterd/os/space_reserve.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -22,8 +23,10 @@ Error guard_error(const std::string& doing) {
   return system_error("cannot " + doing, errno);
 }
 
-// Creates the directory and its parent if they are missing, durably.
-Status make_directory(const std::string& path) {
+// Creates the directory and its parent if they are missing, durably. On a full file system, it also
+// makes room for a new file of this size.
+Status make_directory(const std::string& path, std::size_t bytes = 0) {
+  SpaceReserve::beside(path).make_room(bytes);
   const std::string parent = path.substr(0, path.rfind('/'));
   struct stat found {};
   if (::stat(path.c_str(), &found) == 0) return ok_status();
@@ -140,7 +143,9 @@ Status Protection::write() {
   if (unwritten_.empty()) return ok_status();
   Status written = make_directory(directory_);
   for (const VmId& vm : unwritten_) {
-    if (written) written = create_empty_file(directory_ + "/" + vm.str(), false);
+    if (!written) break;
+    SpaceReserve::beside(directory_).make_room(0);
+    written = create_empty_file(directory_ + "/" + vm.str(), false);
   }
   if (written) written = sync_folder(directory_);
   if (!written) return written.error().in("cannot register VMs with the libvirt hook");
@@ -191,7 +196,7 @@ Result<std::set<uid_t>> HookRecords::qemu_users() const {
 }
 
 Status SavedDomains::save(VmId vm, SavedBy author, const std::string& xml) const {
-  const Status made = make_directory(directory_);
+  const Status made = make_directory(directory_, xml.size());
   return made ? replace_file(path_of(vm, author), xml) : made;
 }
 

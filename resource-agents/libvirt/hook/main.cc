@@ -18,6 +18,7 @@
 #include <string>
 
 #include "clusterd/base/version.h"
+#include "clusterd/os/space_reserve.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
 #include "resource-agents/libvirt/hook/decision.h"
 #include "resource-agents/libvirt/hook/end_of_run.h"
@@ -84,6 +85,18 @@ std::string read_standard_input() {
   }
 }
 
+// libvirt is about to create the directories, keys, UEFI variables and status files of the domain.
+// They are normally on the same file systems as clusterd's own, which may be full.
+void make_room_for_start(const clusterd::hook::Call& call,
+                         const clusterd::hook::GuardFiles& files) {
+  constexpr std::uint64_t kBytes = 1U << 20;
+  if (call.operation != "prepare") return;
+  const auto domain = clusterd::hook::uuid_of_domain(call.xml);
+  if (!domain || files.protection(*domain) == FilePresence::absent) return;
+  clusterd::SpaceReserve(CLUSTERD_STATE_DIR).make_room(kBytes);
+  clusterd::SpaceReserve(CLUSTERD_RUN_DIR).make_room(kBytes / 4);
+}
+
 clusterd::Status preserve_tpm(const clusterd::hook::Call& call,
                               const clusterd::hook::GuardFiles& files) {
   const auto domain = clusterd::hook::uuid_of_domain(call.xml);
@@ -117,6 +130,7 @@ int main(int argc, char** argv) {
       clusterd::libvirt::HookFlag::early_activation(CLUSTERD_RUN_DIR).is_set()};
   const auto decision = clusterd::hook::decide(call, files);
   if (decision.allowed) {
+    make_room_for_start(call, files);
     const clusterd::libvirt::SavedDomains saved(CLUSTERD_STATE_DIR);
     const clusterd::libvirt::SnapshotFiles snapshots(CLUSTERD_RUN_DIR);
     if (const auto own = clusterd::hook::check_reverted_disks(call, files, saved, snapshots);

@@ -12,6 +12,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/os/space_reserve.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
 
 namespace clusterd::libvirt {
@@ -262,6 +263,7 @@ Status FirmwareStore::restore_file(VmId vm, FirmwareKind kind, const std::string
     return ok_status();
   }
   Status done = local.value() ? save(vm, kind, path, *local.value()) : ok_status();
+  SpaceReserve::beside(directory_).make_room(bytes.value().size());
   if (done && path.starts_with(tpm_directory(vm) + "/")) {
     // These are libvirt's modes. It gives the inner directory and its files to swtpm's user.
     done = make_directories(tpm_directory(vm), 0711);
@@ -293,6 +295,7 @@ Status FirmwareStore::save(VmId vm, FirmwareKind kind, const std::string& path,
       saved_directory(vm) + (kind == FirmwareKind::uefi ? "/uefi" : "/tpm");
   const std::string copy =
       fmt::format("{}/{:013}", directory, content.modified / kNanosecondsPerMillisecond);
+  SpaceReserve::beside(directory_).make_room(content.bytes.size());
   Status done = make_directories(directory, 0700);
   if (done) done = replace_file(copy, content.bytes);
   if (!done) return done;

@@ -118,6 +118,7 @@ keepalive_count = 3
 """
 
 
+# With the default `min_free_space`, the alarms would depend on how full this machine's disk is.
 CLUSTERD_YAML = f"""libvirt_uri: qemu:///system
 virt_type: qemu
 boot_id_file: {BOOT_ID_FILE}
@@ -125,6 +126,7 @@ metrics_listen: {METRICS_ADDRESS}
 web_listen: 0.0.0.0:{WEB_PORT}
 watchdog_device: {WATCHDOG_FILE}
 diagnostics_size: 1024MiB
+min_free_space: 16MiB
 """
 
 

@@ -331,7 +331,7 @@ def _make_disk(topology, unused_files):
         "/etc/modules-load.d/lab.conf": "virtio_net\nvirtio_rng\n",
         "/etc/corosync/corosync.conf": configs.corosync_conf(topology),
         "/etc/corosync/authkey": configs.corosync_key(topology),
-        "/etc/clusterd/clusterd.yaml": "virt_type: qemu\n",
+        "/etc/clusterd/clusterd.yaml": "virt_type: qemu\nmin_free_space: 4MiB\n",
     }.items():
         write_file(upper + path, text, mode=0o400 if path.endswith("authkey") else 0o644)
     run(_script(MAKE_DISK, lower=topology.root, lab=lab, unused=unused_files), timeout=600)

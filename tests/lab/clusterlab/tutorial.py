@@ -31,6 +31,7 @@ printf '[Service]\\nRestrictRealtime=yes\\nProtectControlGroups=yes\\n' \\
 systemctl daemon-reload
 apt-get install -y {0}/clusterd_*.deb {0}/clusterctl_*.deb
 echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml
+echo 'min_free_space: 4MiB' >>/etc/clusterd/clusterd.yaml
 """
 
 

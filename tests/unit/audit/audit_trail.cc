@@ -240,6 +240,21 @@ TEST_CASE_METHOD(Trail, "audit: a failing disk raises an alarm, and the records 
   CHECK_FALSE(trail->alarm().has_value());
 }
 
+TEST_CASE_METHOD(Trail, "audit: records that a stopping daemon cannot write leave one gap") {
+  options.file = folder.path + "/missing/audit.sqlite";
+  options.unsaved_marks = {folder.path + "/missing/unsaved", folder.path + "/unsaved"};
+  restart();
+  trail->record(kAlice, {"login"}, {});
+  page();
+  const bool repaired_in_time = GENERATE(false, true);
+  if (!repaired_in_time) trail.reset();
+  std::filesystem::create_directory(folder.path + "/missing");
+  trail.emplace(loop, options);
+  restart();
+  REQUIRE(records().size() == 1);
+  CHECK(records().at(0)["action"] == (repaired_in_time ? "login" : "gap"));
+}
+
 TEST_CASE_METHOD(Trail, "audit: the replacement of a damaged file is recorded") {
   options.file += "2";
   std::ofstream(options.file) << std::string(8192, 'x');

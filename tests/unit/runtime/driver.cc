@@ -316,14 +316,15 @@ TEST_CASE("load: a damaged snapshot or record loses the state and reports the ca
   CHECK(bench.problem->parts.at(1).number == 1);
 }
 
-TEST_CASE("load: loading fails with the cause if the store cannot be written") {
+TEST_CASE("load: a store that cannot be written is loaded as unwritable, with the cause") {
   BenchStore store;
   BenchHypervisor hypervisor;
   REQUIRE(load(store, hypervisor, ClusterTime{1}).ok());
   store.broken = true;
   const auto loaded = load(store, hypervisor, ClusterTime{1});
-  REQUIRE_FALSE(loaded.ok());
-  CHECK(loaded.error().message.ends_with("no space left on device"));
+  REQUIRE(loaded.ok());
+  CHECK(loaded.value().start.condition == StoreCondition::unwritable);
+  CHECK(loaded.value().start.write_problem == store.try_write(1).error().message);
 }
 
 TEST_CASE("load: the state of a newer clusterd is not used and is marked as too new") {

@@ -18,6 +18,7 @@
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
+#include "clusterd/notices/replica.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -49,7 +50,10 @@ bool lacks_fence_device(const NodeReport& node) {
 
 void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterTime now,
                      Alarms& alarms) {
-  if (node.state == NodeStatus::daemon_down) {
+  const Member* member = member_of(state, node.id);
+  if (member != nullptr && member->phase == MemberPhase::unwritable) {
+    alarms.push_back(notice::alarm_state_unwritable(node.name, ""));
+  } else if (node.state == NodeStatus::daemon_down) {
     alarms.push_back(notice::alarm_node_daemon_down(node.name, node.reason));
   } else if (node.state == NodeStatus::lost) {
     alarms.push_back(notice::alarm_node_lost(node.name, node.reason));

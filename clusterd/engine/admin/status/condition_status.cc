@@ -70,6 +70,10 @@ void report_condition_alarms(const ClusterState& state, StatusReport& report) {
   for (const NodeReport& node : report.nodes) {
     for (const ConditionReport& one : node.conditions) {
       if (one.phase == ConditionPhase::recovering) continue;
+      if (one.kind == ConditionKind::disk_space) {
+        report.alarms.push_back(notice::alarm_disk_space_low(node.name, one.subject, one.detail));
+        continue;
+      }
       if (one.widespread) widespread[{one.kind, one.subject}].push_back(node.name);
       const std::string kind(yaml_value(one.kind));
       if (one.phase == ConditionPhase::flapping) {

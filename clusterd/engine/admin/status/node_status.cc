@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/notices/membership.h"
 #include "clusterd/notices/status.h"
 
 namespace clusterd {
@@ -47,6 +48,9 @@ StatusWithReason member_condition(const ClusterState& state, NodeId id, const Me
     return {daemon_down, notice::several_reasons(std::vector{
                              notice::daemon_too_old(member.feature_level, state.feature_level),
                              daemon_loss_outlook(state, id)})};
+  }
+  if (member.phase == MemberPhase::unwritable) {
+    return {daemon_down, notice::node_state_unwritable(node_name(state, id))};
   }
   if (member.phase == MemberPhase::joining) return {joining, notice::node_receiving_state()};
   if (member.phase == MemberPhase::demoted) {

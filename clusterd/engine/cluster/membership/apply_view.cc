@@ -115,7 +115,11 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   node.boot = member.boot;
   if (node.drained_boot && node.drained_boot != member.boot) end_maintenance(state, id);
   if (node.clean_shutdown && !known) node.clean_shutdown.reset();
-  if (returned) {
+  if (member.phase == MemberPhase::unwritable) {
+    if (known) return;
+    record(state, EventKind::alarm, id, std::nullopt,
+           notice::node_state_unwritable(node_name(state, id)));
+  } else if (returned) {
     record(state, EventKind::node_joined, id, std::nullopt,
            notice::node_joined(node_name(state, id)));
   }

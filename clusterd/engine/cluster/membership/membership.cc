@@ -159,6 +159,11 @@ bool all_wait_for_all(const ViewChanged& view, const Hellos& hellos) {
   });
 }
 
+MemberPhase unsynced_phase(const Hello& hello) {
+  return hello.condition == StoreCondition::unwritable ? MemberPhase::unwritable
+                                                       : MemberPhase::joining;
+}
+
 InstallView build_install_view(NodeId self, const ViewChanged& view, const Hellos& hellos,
                                const ClusterState& state, ClusterTime ring) {
   const Hello& own = hellos.at(self).hello;
@@ -191,7 +196,7 @@ InstallView build_install_view(NodeId self, const ViewChanged& view, const Hello
       member.feature_level = hello.feature_level;
       const bool same =
           can_win(hello) && hello.cluster == own.cluster && hello.position == own.position;
-      member.phase = same ? MemberPhase::synced : MemberPhase::joining;
+      member.phase = same ? MemberPhase::synced : unsynced_phase(hello);
     }
     install.members.try_emplace(process.node, member);
   }
@@ -216,6 +221,8 @@ std::optional<Notice> check_bootstrap(const ViewChanged& view, const Hellos& hel
   if (!missing.empty()) return notice::bootstrap_daemons_missing(missing);
   for (const auto& [id, received] : hellos) {
     const Hello& hello = received.hello;
+    if (hello.condition == StoreCondition::unwritable)
+      return notice::node_state_unwritable(hello.name);
     if (hello.condition != StoreCondition::blank) return notice::bootstrap_state_exists(hello.name);
     if (hello.has_protected_domains) return notice::bootstrap_protected_vms_exist(hello.name);
   }
@@ -250,7 +257,10 @@ std::optional<Notice> check_install_view(NodeId sender, const InstallView& insta
     const bool matches = hello.boot == member.boot && hello.machine == member.machine &&
                          received->second.incarnation == member.incarnation &&
                          hello.feature_level == member.feature_level;
-    if (!matches) return notice::view_hello_mismatch();
+    const bool unwritable = hello.condition == StoreCondition::unwritable;
+    if (!matches || unwritable != (member.phase == MemberPhase::unwritable)) {
+      return notice::view_hello_mismatch();
+    }
     if (member.phase == MemberPhase::demoted) return notice::view_member_starts_demoted();
     if (member.phase == MemberPhase::synced && hello.position != winner.position) {
       return notice::view_synced_state_differs();

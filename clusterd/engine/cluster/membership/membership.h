@@ -76,9 +76,12 @@ using Hellos = FlatMap<NodeId, ReceivedHello>;
 // Returns whether every member that has sent a Hello has Corosync's option wait_for_all (R8).
 [[nodiscard]] bool all_wait_for_all(const ViewChanged& view, const Hellos& hellos);
 
+// Returns the phase in which a daemon enters a view whose state it lacks.
+[[nodiscard]] MemberPhase unsynced_phase(const Hello& hello);
+
 // Returns the InstallView that `self` would send at the cluster time `ring`. Members with the same
-// state as `self` are synced, and all others are joining. Members without a Hello have no boot and
-// no incarnation.
+// state as `self` are synced, and all others have their unsynced_phase(). Members without a Hello
+// are joining, and have no boot and no incarnation.
 [[nodiscard]] InstallView build_install_view(NodeId self, const ViewChanged& view,
                                              const Hellos& hellos, const ClusterState& state,
                                              ClusterTime ring);

@@ -24,6 +24,11 @@ void ConditionMonitor::on(const ResourcesChecked& event) {
       bridges_.erase(need);
       if (!result.detail.empty()) bridges_[need] = result.detail;
     }
+    if (result.shortage) {
+      shortages_[need] = *result.shortage;
+    } else if (result.cause != CheckCause::timeout) {
+      shortages_.erase(need);
+    }
     if (result.cause == CheckCause::no_uplink) {
       lost_uplinks_[need] = result.detail;
     } else if (result.cause != CheckCause::timeout) {
@@ -40,6 +45,10 @@ ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& con
   const auto is_unused = [&](const auto& entry) { return !readiness.watches(entry.first); };
   std::erase_if(lost_uplinks_, is_unused);
   std::erase_if(bridges_, is_unused);
+  std::erase_if(shortages_, is_unused);
+  for (const auto& [need, shortage] : shortages_) {
+    faults.try_emplace({ConditionKind::disk_space, shortage.mount_point}, shortage.detail);
+  }
   auto failed_needs = lost_uplinks_;
   for (const auto& [key, bridge] : bridges_) {
     const auto probed = observed_.find({ConditionKind::guest_network, bridge});

@@ -19,7 +19,7 @@ class ConditionMonitor {
   // Proposes ReportConditions while the conditions differ from the state.
   void reconcile(StepContext& context, const ReadinessMonitor& readiness);
 
-  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_);
+  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_);
 
  private:
   using Faults = std::map<ConditionKey, std::string>;
@@ -47,6 +47,7 @@ class ConditionMonitor {
   // By need, the detail of a check that has passed. For a libvirt network, that is its bridge.
   std::map<Digest, std::string> bridges_;
   std::map<ConditionKey, Track> tracks_;
+  std::map<Digest, SpaceShortage> shortages_;  // by need
 };
 
 }  // namespace clusterd

@@ -45,6 +45,8 @@ ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey&
       return or_overridden(settings.sensor);
     case ConditionKind::external:
       return or_overridden(settings.external);
+    case ConditionKind::disk_space:
+      return or_overridden(settings.disk_space);
     case ConditionKind::storage:
     case ConditionKind::libvirt:
       break;

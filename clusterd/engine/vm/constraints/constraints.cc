@@ -58,6 +58,8 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
       return Exclusion{id, ExclusionKind::not_synced, notice::excluded_joining()};
     case MemberPhase::demoted:
       return Exclusion{id, ExclusionKind::not_synced, notice::excluded_demoted()};
+    case MemberPhase::unwritable:
+      return Exclusion{id, ExclusionKind::daemon_down, notice::excluded_unwritable()};
   }
   if (!member->second.inventory_done) {
     return Exclusion{id, ExclusionKind::inventory, notice::excluded_inventory_pending()};

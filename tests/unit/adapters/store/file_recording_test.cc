@@ -134,6 +134,22 @@ TEST_CASE("file recording: a write error stops it and is logged once") {
   CHECK(bench.logged()[0].find(bench.folder()) != std::string::npos);
 }
 
+TEST_CASE("file recording: it continues with a new segment after a pause, but not after a stop") {
+  RecordingBench bench;
+  bench.recording->begin("first");
+  bench.recording->pause("full");
+  CHECK(bench.recording->state() == Recording::State::stopped);
+  bench.recording->resume();
+  CHECK(bench.recording->state() == Recording::State::segment_full);
+  bench.recording->begin("second");
+  CHECK(bench.recording->state() == Recording::State::open);
+  bench.recording->stop("too large");
+  bench.recording->resume();
+  CHECK(bench.recording->state() == Recording::State::stopped);
+  bench.close();
+  CHECK(bench.files().at("00000002.rec") == "second");
+}
+
 TEST_CASE("file recording: a state larger than the limit is recorded with its events") {
   RecordingBench bench;
   const std::string head(kLimit + 1, 'x');

@@ -369,6 +369,26 @@ TEST_CASE("store: a trial write detects a full or broken disk, and leaves no fil
   CHECK(store.append("r").ok());  // a failed trial does not make the store fail
 }
 
+TEST_CASE("store: a state that cannot be made durable is loaded with that problem") {
+  const TemporaryFolder folder;
+  SyncSink sink;
+  {
+    FileStore earlier(folder.path, sink);
+    REQUIRE(earlier.load().ok());
+    REQUIRE(earlier.install("s", {}).ok());
+  }
+  bool works = false;
+  FileStoreOptions options;
+  options.sync_data = [&](int fd) { return works ? ::fdatasync(fd) : ::fdatasync(-1); };
+  FileStore store(folder.path, sink, options);
+  const StoredState broken = store.load().value();
+  CHECK(broken.snapshot == "s");
+  CHECK_FALSE(broken.write_problem.empty());
+  CHECK_FALSE(store.append("r").ok());
+  works = true;
+  CHECK(store.load().value().write_problem.empty());
+}
+
 TEST_CASE("store: an install concurrent with syncs loses nothing and replies to all of them") {
   const TemporaryFolder folder;
   SyncSink sink;
