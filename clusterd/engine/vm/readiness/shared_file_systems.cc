@@ -45,7 +45,12 @@ void add_shared_file_systems(ClusterState& state, const VmState& vm, NodeId node
     if (!is_automatic_storage(mount)) continue;
     const auto known = all.find(mount);
     const bool is_new = known == all.end();
-    if (is_new ? all.size() == kMaxSharedFileSystems : known->second.nodes.contains(node)) continue;
+    if (is_new && all.size() == kMaxSharedFileSystems) continue;
+    // The recorder cannot prove anything by itself, so the report of another node adds it too.
+    if (!is_new && known->second.nodes.contains(node) &&
+        known->second.nodes.contains(vm.readiness.storage.recorder.node)) {
+      continue;
+    }
     FlatSet<NodeId> proven;
     for (const auto& [other, unused] : state.nodes) {
       if (disk_readiness(state, vm, other) == Readiness::ready) proven.insert(other);
