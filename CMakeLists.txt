@@ -126,9 +126,9 @@ clusterd_layer(agent_readiness resource-agents/readiness
 clusterd_layer(fencing_agent fencing/agent DEPENDS ${edge} os LIBS Threads::Threads)
 clusterd_layer(fencing_watchdog fencing/watchdog DEPENDS ${edge} os
   LIBS Threads::Threads)
-# This layer includes fencing/watchdog/boottime.h, but links nothing from that folder.
+# This layer includes two headers of fencing/watchdog, but links nothing from that folder.
 clusterd_layer(fencing_storage fencing/storage DEPENDS ${edge} os
-  LIBS Threads::Threads)
+  LIBS PkgConfig::gnutls Threads::Threads)
 
 # This layer uses the secret files and the redaction of fencing/agent.
 clusterd_layer(agent_ocf resource-agents/ocf
@@ -227,7 +227,7 @@ target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc
   DEPENDS base fencing_watchdog LIBS Threads::Threads)
 clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
-  DEPENDS base fencing_storage LIBS Threads::Threads)
+  DEPENDS base fencing_storage adapters_corosync LIBS Threads::Threads)
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model os agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-launcher clusterd/os/helper/launcher/main.cc DEPENDS os_helper)

@@ -93,6 +93,9 @@ static void describe(JsonObject& out, const WatchdogReport& watchdog) {
   out("device", watchdog.device);
   out("problem", watchdog.problem);
   out("wait_ms", watchdog.wait, "The time from the last contact until the node is confirmed dead.");
+  out("network_path", watchdog.paths.network,
+      "The lease is also renewed over the network without the daemon and Corosync.");
+  out("storage_path", watchdog.paths.storage, "The lease is also renewed through shared storage.");
 }
 
 static void describe(JsonObject& out, const NodeReport::Storage& storage) {

@@ -41,8 +41,12 @@ disks::DiskWatcherOptions disk_options(const config::NodeSettings& settings,
   return options;
 }
 
-storage::HeartbeatClientOptions heartbeat_options(metrics::MetricsExporter& metrics) {
+storage::HeartbeatClientOptions heartbeat_options(const config::NodeSettings& settings,
+                                                  metrics::MetricsExporter& metrics) {
   storage::HeartbeatClientOptions options;
+  // The ports above that of the link probes belong to Corosync.
+  if (settings.link_probe_port != 0)
+    options.port = static_cast<std::uint16_t>(settings.link_probe_port - 1);
   options.on_poll = [&metrics](const std::string& storage, double seconds) {
     metrics.observe(metrics::Timed::heartbeat, storage, seconds);
   };
@@ -71,7 +75,7 @@ NodeAdapters::NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics,
       store_(make_store()),
       fencer_(events_),
       prober_(prober_options(metrics), hypervisor_, events_),
-      heartbeat_(loop, events_, heartbeat_options(metrics)) {
+      heartbeat_(loop, events_, heartbeat_options(settings, metrics)) {
   bitmaps_->use(jobs_);
 }
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/base/assert.h"
+#include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -26,6 +27,11 @@ bool concerns_domains(const Event& event) {
          !std::holds_alternative<OffersReceived>(event);
 }
 
+bool is_exit_for_fence(const Effect& effect) {
+  const auto* exit = std::get_if<Exit>(&effect);
+  return exit != nullptr && exit->code == kExitForFence;
+}
+
 }  // namespace
 
 class Controller::Impl final : public StepContext, public Components {
@@ -44,6 +50,7 @@ class Controller::Impl final : public StepContext, public Components {
     if (auto* delivered = std::get_if<Delivered>(&event)) return on(std::move(*delivered));
     if (const auto* drained = std::get_if<InputsDrained>(&event)) return on(*drained);
     if (const auto* sampled = std::get_if<LoadSampled>(&event)) return on(*sampled);
+    if (const auto* renewer = std::get_if<RenewerReported>(&event)) return on(*renewer);
     quiet = false;
     if (concerns_domains(event)) reporter.mark_dirty();
     std::visit([this](auto& alternative) { on(std::move(alternative)); }, event);
@@ -94,7 +101,9 @@ class Controller::Impl final : public StepContext, public Components {
     acks.acknowledge(*this, digests.with_digest(progress), replica.sync_requested());
     acks.demote_laggards(*this);
     precheck.reconcile(*this);  // before plan(): FoundOff must precede the fence that it replaces
-    watchdog.reconcile(*this);  // before anything that reads lease_expired()
+    const LeaseEnds lease_ends = plan_lease_ends(state(), cluster_now());
+    if (lease_ends.next) wake_at(*lease_ends.next);
+    watchdog.reconcile(*this, lease_ends.nodes);  // before anything that reads lease_expired()
     heartbeats.reconcile(*this);
     calendar.reconcile(*this);
     Coordinator::commit_view(*this);
@@ -151,6 +160,10 @@ class Controller::Impl final : public StepContext, public Components {
                 resources.is_releasing() || backups.is_releasing() || replication.is_releasing()});
     digests.exit_if_diverged(*this);
     fence_exit.reconcile(*this);
+    if (const auto exit = std::ranges::find_if(effects(), is_exit_for_fence);
+        exit != effects().end()) {
+      watchdog.stop_renewing(*this, static_cast<std::size_t>(exit - effects().begin()));
+    }
     if (is_unwritable()) store_probe.reconcile(*this);
   }
 
@@ -225,6 +238,9 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const ReconfigurationEnded& event) { reconfigurations.on(*this, event); }
   void on(const GuestResumed& event) { health.on(*this, event); }
   void on(const WatchdogChanged& event) { watchdog.on(*this, event); }
+  void on(const RenewerReported& event) {
+    if (watchdog.on(event)) quiet = false;
+  }
   void on(const CopyProgress& event) { migrations.on(*this, event); }
   void on(const PeersSilent& event) { precheck.on(*this, event); }
   void on(const ClientRequest& event) {

@@ -46,7 +46,7 @@ struct EffectTypes {
       ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest,
       RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
       CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
-      UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore>;
+      UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

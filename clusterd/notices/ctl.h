@@ -152,6 +152,14 @@ CLUSTERD_NOTICE(doctor_configuration_unchecked, (causes),
 CLUSTERD_NOTICE(doctor_watchdog_unsafe, (node, cause),
                 "{node} may resume after its VMs were restarted on other nodes, because "
                 "cluster.fencing.allow_unsafe_watchdog accepts its watchdog: {cause}");
+CLUSTERD_NOTICE(doctor_lease_without_storage, (node),
+                "{node} cannot renew its watchdog lease through shared storage, so it is reset if "
+                "the cluster network fails for longer than the lease. Check that half of the nodes "
+                "share a storage with heartbeats, and that Corosync has a key");
+CLUSTERD_NOTICE(doctor_lease_without_network, (node),
+                "{node} cannot renew its watchdog lease over the network without its daemon and "
+                "Corosync. Check that clusterd-heartbeat runs on all nodes, and that the firewalls "
+                "allow the UDP port below link_probe_port (5403)");
 CLUSTERD_NOTICE(doctor_reserve_insufficient, (limit, cause),
                 "The reserve is insufficient (limited by {limit}): {cause}");
 CLUSTERD_NOTICE(doctor_cluster_ok, (), "The cluster is operational and has no alarms");

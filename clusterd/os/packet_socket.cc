@@ -49,6 +49,21 @@ Result<int> listen_for_packets(const std::string& path) {
   return listener.release();
 }
 
+Descriptor connect_for_packets(const std::string& path) {
+  sockaddr_un address{};
+  if (!set_address(address, path)) {
+    errno = ENAMETOOLONG;
+    return {};
+  }
+  Descriptor fd = packet_socket();
+  if (fd && connect(fd.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0) {
+    const int error = errno;
+    fd.reset();
+    errno = error;
+  }
+  return fd;
+}
+
 PacketClient::PacketClient(Loop& loop, std::string path, Hooks hooks)
     : loop_(loop), path_(std::move(path)), hooks_(std::move(hooks)) {}
 
@@ -59,11 +74,9 @@ PacketClient::~PacketClient() {
 
 void PacketClient::connect() {
   retry_timer_ = Loop::kNoTimer;
-  sockaddr_un address{};
-  if (!set_address(address, path_)) return drop("the socket path is too long");
-  Descriptor fd = packet_socket();
-  const auto* target = reinterpret_cast<const sockaddr*>(&address);
-  if (!fd || ::connect(fd.get(), target, sizeof address) != 0) return drop(std::strerror(errno));
+  Descriptor fd = connect_for_packets(path_);
+  unserved_ = !fd && (errno == ENOENT || errno == ECONNREFUSED);
+  if (!fd) return drop(std::strerror(errno));
   if (const Status added = loop_.add_fd(fd.get(), [this](FdEvent) { receive(); }); !added) {
     return drop(added.error().message);
   }

@@ -18,6 +18,10 @@ inline constexpr std::size_t kMaxPacket = 64 * 1024;  // bytes
 // replaces an existing socket. Fails if the socket cannot be created.
 [[nodiscard]] Result<int> listen_for_packets(const std::string& path);
 
+// Connects to a helper's socket, without blocking now or later. Returns an empty descriptor and
+// sets errno if it cannot.
+[[nodiscard]] Descriptor connect_for_packets(const std::string& path);
+
 // The daemon's end of the connection. While disconnected, it tries to connect every half second.
 class PacketClient {
  public:
@@ -38,6 +42,9 @@ class PacketClient {
   void send(std::string_view packet);
   // Disconnects, for example after an invalid packet, and connects again later.
   void drop(const std::string& why);
+  [[nodiscard]] bool is_connected() const { return static_cast<bool>(socket_); }
+  // Returns whether the last attempt to connect has found that no process listens.
+  [[nodiscard]] bool is_unserved() const { return unserved_; }
 
  private:
   void receive();
@@ -46,6 +53,7 @@ class PacketClient {
   const std::string path_;
   const Hooks hooks_;
   Descriptor socket_;
+  bool unserved_ = false;
   Loop::TimerId retry_timer_ = Loop::kNoTimer;
 };
 

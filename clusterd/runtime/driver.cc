@@ -414,6 +414,9 @@ void Driver::execute(const CloseWatchdog&) {
 void Driver::execute(const ConfigureHeartbeat& effect) {
   if (ports_.heartbeat != nullptr) ports_.heartbeat->configure(effect);
 }
+void Driver::execute(const ConfigureRenewer& effect) {
+  if (ports_.heartbeat != nullptr) ports_.heartbeat->configure_renewer(effect);
+}
 void Driver::execute(const RunResourceAgent& effect) {
   if (ports_.resources != nullptr) ports_.resources->run(effect);
 }

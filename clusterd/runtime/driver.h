@@ -210,6 +210,7 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RenewWatchdog& effect);
   void execute(const CloseWatchdog& effect);
   void execute(const ConfigureHeartbeat& effect);
+  void execute(const ConfigureRenewer& effect);
   void execute(const SetLoadInterval& effect);
   void execute(const WatchDisks& effect);
   void execute(const UnwatchDisks& effect);

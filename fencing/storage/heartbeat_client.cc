@@ -22,7 +22,8 @@ HeartbeatClient::~HeartbeatClient() {
 
 void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
   const Instant now = watchdog::boottime();
-  HeartbeatRequest packet{kHeartbeatVersion, request.cluster, request.self, 0, {}};
+  HeartbeatRequest packet{kHeartbeatVersion, request.cluster, request.self, 0, {},
+                          options_.port,     renewer_};
   std::erase_if(storages_, [&](const auto& known) {
     const auto wanted = request.storages.find(known.first);
     return wanted == request.storages.end() || wanted->second.path != known.second.path;
@@ -50,11 +51,32 @@ void HeartbeatClient::configure(const ConfigureHeartbeat& request) {
   if (timer_ == Loop::kNoTimer && !storages_.empty()) advance_clock();
 }
 
+// Without an earlier configure(), the request is sent with the first one.
+void HeartbeatClient::configure_renewer(const ConfigureRenewer& request) {
+  renewer_ = request;
+  if (request_) request_->renewer = request;
+  send();
+  report_missing_renewer();
+  if (timer_ == Loop::kNoTimer) advance_clock();
+}
+
+// A process that starts later acknowledges nothing until it has the current request.
+void HeartbeatClient::report_missing_renewer() {
+  if (renewer_ && missing_since_)
+    post_report({.serial = renewer_->serial, .started = *missing_since_});
+}
+
+void HeartbeatClient::post_report(const RenewerReported& report) {
+  if (std::exchange(reported_, report) != report) events_.post(report);
+}
+
 void HeartbeatClient::send() {
   if (request_) connection_.send(to_bytes(*request_));
 }
 
 void HeartbeatClient::reached() {
+  missing_since_.reset();
+  silent_ticks_ = 0;
   for (auto& [name, storage] : storages_) storage.tracker.restart(watchdog::boottime());
   send();
 }
@@ -63,22 +85,31 @@ void HeartbeatClient::unreachable(const std::string& why) {
   for (auto& [name, storage] : storages_) {
     storage.tracker.fail(PollFailure::unusable, "clusterd-heartbeat cannot be reached: " + why);
   }
+  if (!connection_.is_unserved()) return;
+  if (!missing_since_) missing_since_ = watchdog::boottime();
+  report_missing_renewer();
 }
 
 void HeartbeatClient::receive(std::string_view packet) {
-  const auto result = from_packet<HeartbeatResult>(packet);
-  if (!result) return connection_.drop("it uses another protocol version");
-  const auto storage = storages_.find(result->storage);
+  const auto reply = from_packet<HeartbeatReply>(packet);
+  if (!reply) return connection_.drop("it uses another protocol version");
+  silent_ticks_ = 0;
+  if (const auto* report = std::get_if<RenewerReported>(&reply->body)) return post_report(*report);
+  receive_result(std::get<HeartbeatResult>(reply->body));
+}
+
+void HeartbeatClient::receive_result(const HeartbeatResult& result) {
+  const auto storage = storages_.find(result.storage);
   // Ignore a late result for storage that was removed or has a new path.
-  if (storage == storages_.end() || storage->second.path != result->path) return;
-  if (result->failure) {
-    storage->second.tracker.fail(*result->failure, result->problem);
+  if (storage == storages_.end() || storage->second.path != result.path) return;
+  if (result.failure) {
+    storage->second.tracker.fail(*result.failure, result.problem);
     return;
   }
   if (options_.on_poll) {
-    options_.on_poll(result->storage, static_cast<double>(result->duration) / 1e6);
+    options_.on_poll(result.storage, static_cast<double>(result.duration) / 1e6);
   }
-  storage->second.tracker.record_poll(result->heartbeats, result->begun, watchdog::boottime());
+  storage->second.tracker.record_poll(result.heartbeats, result.begun, watchdog::boottime());
   post_if_changed(storage->first, storage->second);
 }
 
@@ -86,7 +117,13 @@ void HeartbeatClient::receive(std::string_view packet) {
 void HeartbeatClient::advance_clock() {
   timer_ = Loop::kNoTimer;
   for (auto& [name, storage] : storages_) post_if_changed(name, storage);
-  if (storages_.empty()) return;
+  // A killed process keeps its connection while one of its threads is blocked on the storage, and
+  // its successor can be reached only through a new one.
+  constexpr int kMaxSilentTicks = 5;
+  if (renewer_ && connection_.is_connected() && ++silent_ticks_ > kMaxSilentTicks) {
+    connection_.drop("it does not respond");
+  }
+  if (storages_.empty() && !renewer_) return;
   timer_ = loop_.add_timer(kHeartbeatInterval, [this] { advance_clock(); });
 }
 

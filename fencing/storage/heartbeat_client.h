@@ -17,6 +17,7 @@ struct HeartbeatClientOptions {
   std::string socket = kHeartbeatSocket;
   // Optional. Receives the duration of each successful poll.
   std::function<void(const std::string& storage, double seconds)> on_poll;
+  std::uint16_t port = 0;  // the UDP port of the renewers; 0 disables their datagrams
 };
 
 class HeartbeatClient final : public Heartbeat {
@@ -27,6 +28,7 @@ class HeartbeatClient final : public Heartbeat {
   HeartbeatClient& operator=(const HeartbeatClient&) = delete;
 
   void configure(const ConfigureHeartbeat& request) override;
+  void configure_renewer(const ConfigureRenewer& request) override;
 
  private:
   struct Storage {
@@ -39,6 +41,9 @@ class HeartbeatClient final : public Heartbeat {
   void receive(std::string_view packet);
   void reached();
   void unreachable(const std::string& why);
+  void receive_result(const HeartbeatResult& result);
+  void post_report(const RenewerReported& report);
+  void report_missing_renewer();
   void advance_clock();
   void post_if_changed(const std::string& name, Storage& storage);
 
@@ -49,7 +54,11 @@ class HeartbeatClient final : public Heartbeat {
   bool connected_ = false;  // also true while connecting
   std::optional<HeartbeatRequest> request_;
   std::map<std::string, Storage> storages_;
-  Loop::TimerId timer_ = Loop::kNoTimer;  // runs while any storage is configured
+  std::optional<ConfigureRenewer> renewer_;
+  RenewerReported reported_;              // the event that was posted last
+  std::optional<Instant> missing_since_;  // no process has listened on the socket since then
+  int silent_ticks_ = 0;                  // of `timer_`, since the last packet or connection
+  Loop::TimerId timer_ = Loop::kNoTimer;  // runs while any storage or the renewer is configured
 };
 
 }  // namespace clusterd::storage

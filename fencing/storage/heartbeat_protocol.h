@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
@@ -22,26 +23,34 @@ struct HeartbeatRequest {
   std::uint32_t version = kHeartbeatVersion;
   ClusterId cluster;
   NodeBoot self;
-  std::uint32_t highest = 0;                 // the highest node id to read
-  std::map<std::string, std::string> paths;  // by storage
+  std::uint32_t highest = 0;                  // the highest node id to read
+  std::map<std::string, std::string> paths;   // by storage
+  std::uint16_t port = 0;                     // of the renewer's datagrams; 0: it sends none
+  std::optional<ConfigureRenewer> renewer{};  // nullopt leaves the renewer unchanged
 
-  CLUSTERD_FIELDS(s.version, s.cluster, s.self, s.highest, s.paths);
+  CLUSTERD_FIELDS(s.version, s.cluster, s.self, s.highest, s.paths, s.port, s.renewer);
   friend bool operator==(const HeartbeatRequest&, const HeartbeatRequest&) = default;
 };
 
 // The result of one poll of one storage: reading all heartbeats and writing this node's.
 struct HeartbeatResult {
-  std::uint32_t version = kHeartbeatVersion;
   std::string storage;
   std::string path;
   Instant begun;               // on CLOCK_BOOTTIME
   std::uint64_t duration = 0;  // microseconds
   std::optional<PollFailure> failure;
   std::string problem;
-  FlatMap<NodeId, HeartbeatSlot> heartbeats;  // empty after a failure
+  FlatMap<NodeId, HeartbeatSlot> heartbeats;  // without `received`; empty after a failure
 
-  CLUSTERD_FIELDS(s.version, s.storage, s.path, s.begun, s.duration, s.failure, s.problem,
-                  s.heartbeats);
+  CLUSTERD_FIELDS(s.storage, s.path, s.begun, s.duration, s.failure, s.problem, s.heartbeats);
+};
+
+// A packet to the daemon. A configured renewer reports after each request, and once a second.
+struct HeartbeatReply {
+  std::uint32_t version = kHeartbeatVersion;
+  std::variant<HeartbeatResult, RenewerReported> body;
+
+  CLUSTERD_FIELDS(s.version, s.body);
 };
 
 // Returns nullopt if the packet is malformed or has another version.

@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <chrono>
 #include <condition_variable>
@@ -35,11 +34,19 @@ Slot heartbeat(const HeartbeatRequest& request) {
   return Slot{request.cluster, request.self, now, wall_clock()};
 }
 
-HeartbeatResult poll_storage(SlotDevice& device, const HeartbeatRequest& request) {
+HeartbeatResult poll_storage(SlotDevice& device, const HeartbeatRequest& request,
+                             RenewerService& renewer) {
   HeartbeatResult result;
   result.begun = watchdog::boottime();
+  Slot ours = heartbeat(request);
+  const Result<SlotKeys> keys = renewer.prepare(ours);
+  if (!keys) {
+    result.failure = PollFailure::unusable;
+    result.problem = "Corosync's key is not available: " + keys.error().message;
+    return result;
+  }
   const auto begun = std::chrono::steady_clock::now();
-  auto seen = device.poll(heartbeat(request), request.highest);
+  auto seen = device.poll(ours, request.highest, keys.value());
   const auto duration = std::chrono::steady_clock::now() - begun;
   result.duration =
       static_cast<std::uint64_t>(std::chrono::round<std::chrono::microseconds>(duration).count());
@@ -48,6 +55,8 @@ HeartbeatResult poll_storage(SlotDevice& device, const HeartbeatRequest& request
     result.problem = std::move(failed->problem);
   } else {
     result.heartbeats = std::get<FlatMap<NodeId, HeartbeatSlot>>(std::move(seen));
+    renewer.receive_slots(result.heartbeats);
+    for (auto& [id, slot] : result.heartbeats) slot.received.clear();
   }
   return result;
 }
@@ -63,8 +72,8 @@ struct HeartbeatWriter::Connection {
     client.reset(fd);
   }
   // Drops the packet if the daemon is not reading.
-  void send_result(const HeartbeatResult& result) {
-    const std::string packet = to_bytes(result);
+  void reply(decltype(HeartbeatReply::body) body) {
+    const std::string packet = to_bytes(HeartbeatReply{kHeartbeatVersion, std::move(body)});
     const std::lock_guard lock(mutex);
     if (!client) return;
     static_cast<void>(
@@ -84,26 +93,42 @@ struct HeartbeatWriter::Poller {
   bool stopped = false;
 };
 
-Result<std::unique_ptr<HeartbeatWriter>> HeartbeatWriter::create(const std::string& socket) {
-  const auto listener = listen_for_packets(socket);
-  if (!listener) return listener.error();
-  return std::unique_ptr<HeartbeatWriter>(new HeartbeatWriter(listener.value()));
+Result<std::unique_ptr<HeartbeatWriter>> HeartbeatWriter::create(RenewerOptions options) {
+  const auto listening = listen_for_packets(options.socket);
+  if (!listening) return listening.error();
+  Descriptor listener(listening.value());
+  auto renewer = RenewerService::start(std::move(options));
+  if (!renewer) return renewer.error();
+  return std::unique_ptr<HeartbeatWriter>(
+      new HeartbeatWriter(std::move(listener), std::move(renewer).value()));
 }
 
-HeartbeatWriter::HeartbeatWriter(int listener)
-    : listener_(listener), connection_(std::make_shared<Connection>()) {}
+HeartbeatWriter::HeartbeatWriter(Descriptor listener, std::shared_ptr<RenewerService> renewer)
+    : listener_(std::move(listener)),
+      connection_(std::make_shared<Connection>()),
+      renewer_(std::move(renewer)) {}
 
 HeartbeatWriter::~HeartbeatWriter() {
+  renewer_->stop();
   apply_request({});
   connection_->set(-1);
 }
 
 void HeartbeatWriter::run_once(Duration timeout) {
-  std::array<pollfd, 2> waits{
-      {{listener_.get(), POLLIN, 0}, {connection_->client.get(), POLLIN, 0}}};
-  if (poll(waits.data(), waits.size(), static_cast<int>(timeout.count())) <= 0) return;
-  if (waits[1].revents != 0) receive_request();
-  if (waits[0].revents != 0) accept_client();
+  std::vector<pollfd> waits = renewer_->waits();
+  waits.insert(waits.begin(),
+               {{listener_.get(), POLLIN, 0}, {connection_->client.get(), POLLIN, 0}});
+  const Duration left =
+      std::clamp(std::min(next_ping_, next_report_) - watchdog::boottime(), Duration(0), timeout);
+  if (poll(waits.data(), waits.size(), static_cast<int>(left.count())) > 0) {
+    if (waits[1].revents != 0) receive_request();
+    if (waits[0].revents != 0) accept_client();
+  }
+  next_ping_ = renewer_->advance();
+  const Instant now = watchdog::boottime();
+  if (now < next_report_) return;
+  next_report_ = now + kHeartbeatInterval;
+  if (auto report = renewer_->report()) connection_->reply(std::move(*report));
 }
 
 // A new connection replaces the previous one.
@@ -116,10 +141,13 @@ void HeartbeatWriter::accept_client() {
 void HeartbeatWriter::receive_request() {
   std::vector<char> packet(kMaxPacket);
   const ssize_t got = recv(connection_->client.get(), packet.data(), packet.size(), 0);
-  if (got < 0 && (errno == EAGAIN || errno == EINTR)) return;
+  // ECONNRESET only reports unread replies. The last request of the daemon may still be waiting.
+  if (got < 0 && (errno == EAGAIN || errno == EINTR || errno == ECONNRESET)) return;
   const auto request = from_packet<HeartbeatRequest>(
       {packet.data(), static_cast<std::size_t>(std::max<ssize_t>(got, 0))});
   if (!request) return connection_->set(-1);
+  renewer_->configure(*request);
+  next_report_ = {};
   apply_request(*request);
 }
 
@@ -143,21 +171,24 @@ void HeartbeatWriter::apply_request(const HeartbeatRequest& request) {
       poller->request = request;
     }
     // The thread is never joined, because it may block on the storage indefinitely.
-    if (fresh)
-      std::thread([poller, connection = connection_] { run_poller(poller, connection); }).detach();
+    if (!fresh) continue;
+    std::thread([poller, connection = connection_, renewer = renewer_] {
+      run_poller(poller, connection, *renewer);
+    }).detach();
   }
 }
 
 void HeartbeatWriter::run_poller(const std::shared_ptr<Poller>& poller,
-                                 const std::shared_ptr<Connection>& connection) {
+                                 const std::shared_ptr<Connection>& connection,
+                                 RenewerService& renewer) {
   SlotDevice device(poller->path);
   for (std::unique_lock lock(poller->mutex); !poller->stopped;) {
     const HeartbeatRequest request = poller->request;
     lock.unlock();
-    HeartbeatResult result = poll_storage(device, request);
+    HeartbeatResult result = poll_storage(device, request, renewer);
     result.storage = poller->name;
     result.path = poller->path;
-    connection->send_result(result);
+    connection->reply(result);
     const Instant next =
         std::max(result.begun + kHeartbeatInterval, watchdog::boottime() + kShortestPause);
     lock.lock();

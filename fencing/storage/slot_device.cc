@@ -82,7 +82,8 @@ std::optional<PollError> SlotDevice::claim(const ClusterId& cluster) {
 }
 
 std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> SlotDevice::poll(const Slot& ours,
-                                                                         std::uint32_t highest) {
+                                                                         std::uint32_t highest,
+                                                                         const SlotKeys& keys) {
   const std::uint32_t self = ours.host.node.value;
   highest = std::max(highest, self);
   if (highest > kHighestSlot) {
@@ -104,9 +105,9 @@ std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> SlotDevice::poll(const S
   for (std::uint32_t number = 1; number <= highest; ++number) {
     const auto slot = decode_slot(block(number));
     const bool fits = slot && slot->cluster == ours.cluster && slot->host.node.value == number;
-    if (fits) heartbeats[slot->host.node] = HeartbeatSlot{slot->host.boot, slot->beat};
+    if (fits) heartbeats[slot->host.node] = verify_slot(*slot, keys);
   }
-  if (auto failed = write(self, ours)) return *failed;
+  if (auto failed = write(self, signed_slot(ours, keys))) return *failed;
   // An open file would keep the administrator from unmounting the file system.
   if (is_automatic_file(path_)) fd_.reset();
   return heartbeats;

@@ -26,8 +26,9 @@ class SlotDevice {
   // Writes `ours` and returns the heartbeats of the node ids up to `highest`. Claims blank storage
   // for the cluster. Fails without writing if the storage contains other data, such as another
   // cluster's slots, a file system or a partition table. After a failure, the next call reopens it.
-  [[nodiscard]] std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> poll(const Slot& ours,
-                                                                             std::uint32_t highest);
+  // `keys` sign `ours` and verify the other slots.
+  [[nodiscard]] std::variant<FlatMap<NodeId, HeartbeatSlot>, PollError> poll(
+      const Slot& ours, std::uint32_t highest, const SlotKeys& keys = {});
 
  private:
   struct Free {

@@ -43,6 +43,9 @@ struct WatchdogRequest {
   std::int64_t timeout_s = 0;  // the hardware timeout to set when the device is opened
   FixedText<256> device{};
   FixedText<64> boot{};  // the boot id, stored with the cause of a reset
+  // If not 0, the request only postpones the deadline of an open watchdog, and all fields but
+  // `until_ms` are ignored. clusterd-heartbeat sends such requests.
+  std::uint64_t extend_only = 0;
 };
 
 // The server's status, sent to each new connection and after every change.

@@ -90,8 +90,16 @@ void WatchdogServer::receive_requests(int client) {
   }
 }
 
+Instant WatchdogServer::deadline() const {
+  return std::max(instant(request_.until_ms), extended_);
+}
+
 void WatchdogServer::apply_request(const WatchdogRequest& request) {
   const bool was_open = device_ != nullptr && !unstoppable_;
+  if (request.extend_only != 0) {
+    if (was_open) extended_ = std::max(extended_, instant(request.until_ms));
+    return;
+  }
   const std::string problem = problem_;
   request_ = request;
   // A close request first opens the device if necessary: after an earlier server has died, the
@@ -135,7 +143,7 @@ void WatchdogServer::close() {
 
 void WatchdogServer::feed(Instant now) {
   next_feed_ = now + std::chrono::duration_cast<Duration>(device_->timeout()) / 4;
-  const bool should_feed = unstoppable_ || now < instant(request_.until_ms);
+  const bool should_feed = unstoppable_ || now < deadline();
   if (should_feed != !expired_) record_reset(!should_feed);
   expired_ = !should_feed;
   if (!should_feed) return;
@@ -176,7 +184,7 @@ void WatchdogServer::send_status(int client, std::uint64_t number) const {
   WatchdogReply reply;
   reply.open = device_ != nullptr && !unstoppable_ && problem_.empty() ? 1 : 0;
   reply.number = number;
-  reply.until_ms = request_.until_ms;
+  reply.until_ms = deadline().time_since_epoch().count();
   reply.lease_ms = request_.lease_ms;
   reply.timeout_s = device_ ? device_->timeout().count() : 0;
   set_text(reply.identity, identity_);

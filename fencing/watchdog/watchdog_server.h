@@ -1,5 +1,5 @@
 // WatchdogServer feeds this node's watchdog until the end of the lease: a deadline that the daemon
-// keeps extending while enough nodes respond to it (R20).
+// and clusterd-heartbeat keep extending while enough nodes respond to them (R20).
 //
 // It runs in its own small process that never blocks, so the daemon can hang, crash or be replaced
 // while the lease is valid. Requests carry an absolute deadline instead of "feed now", so a delayed
@@ -45,6 +45,7 @@ class WatchdogServer {
   void accept_client();
   void receive_requests(int client);
   void apply_request(const WatchdogRequest& request);
+  [[nodiscard]] Instant deadline() const;
   void open();
   void close();
   void feed(Instant now);
@@ -61,6 +62,7 @@ class WatchdogServer {
   bool expired_ = false;  // the lease has expired, and the reset is imminent
   bool closed_ = false;   // the device was closed cleanly and has not been reopened
   WatchdogRequest request_;
+  Instant extended_;  // the latest deadline of the requests with `extend_only`
   Instant next_feed_;
   std::string identity_;  // of the device that was opened last
   std::string unsafe_;

@@ -210,8 +210,10 @@ LAYERS = {
                                        system=True),
     "fencing/agent": Layer(EDGE + ["clusterd/os"], system=True),
     "fencing/watchdog": Layer(EDGE + ["clusterd/os"], system=True),
-    "fencing/storage": Layer(EDGE + ["clusterd/os", "fencing/watchdog/boottime.h"],
-                             system=True),
+    "fencing/storage": Layer(EDGE + ["clusterd/os", "fencing/watchdog/boottime.h",
+                                     "fencing/watchdog/watchdog_protocol.h",
+                                     "clusterd/adapters/corosync/knet_links.h"],
+                             ["gnutls/"], system=True),
     "tests/sim": Layer(CORE + ["tests/support"], ["CLI/"], system=True),
 }
 

@@ -77,6 +77,26 @@ void Player::add_faults() {
   };
   add_network();
   add_devices();
+  add_lease_paths();
+}
+
+void Player::add_lease_paths() {
+  commands_["renewer"] = [this](const Words& w) {
+    sim::SimRenewer& renewer = node(word(w, 1)).renewer();
+    const std::string& what = word(w, 2);
+    if (what == "up" || what == "down") return renewer.set_running(what == "up");
+    if (what == "port") return renewer.set_port_open(either(word(w, 3), "open", "closed"));
+    renewer.set_reachable(either(what, "reachable", "unreachable"));
+  };
+  commands_["slots"] = [this](const Words& w) {
+    sim::SimHeartbeat& heartbeat = node(word(w, 1)).heartbeat();
+    const std::string& what = word(w, 2);
+    using enum sim::SimSlots;
+    if (what == "delay") return heartbeat.set_delay(span(word(w, 3)));
+    if (what == "shared" || what == "local")
+      return heartbeat.set_slots(what == "local" ? local : shared);
+    heartbeat.set_slots(either(what, "forged", "replayed") ? forged : replayed);
+  };
 }
 
 void Player::add_network() {

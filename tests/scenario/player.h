@@ -48,6 +48,7 @@ class Player {
   void add_faults();
   void add_network();
   void add_devices();
+  void add_lease_paths();
   void add_guests();
   void add_device_changes();
   void add_firmware();

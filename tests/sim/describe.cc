@@ -354,6 +354,9 @@ class Describer {
   std::string operator()(const WatchdogChanged& e) const {
     return fmt::format("the watchdog is {}{}", e.open ? "open" : "closed", because(e.problem));
   }
+  std::string operator()(const RenewerReported& e) const {
+    return fmt::format("the renewer has a lease until {}", e.until.time_since_epoch().count());
+  }
   std::string operator()(const MirrorObserved& e) const {
     return copy(e.mirror, e.facts) + because(e.error.value_or(""));
   }
@@ -518,6 +521,11 @@ class Describer {
     std::string text = "writes heartbeats on";
     for (const auto& [name, storage] : e.storages) text += " " + name;
     return e.storages.empty() ? "writes no heartbeats" : text;
+  }
+  std::string operator()(const ConfigureRenewer& e) const {
+    std::string text = e.renews ? "configures the renewer" : "lets its lease expire";
+    for (const NodeId id : e.refused) text += ", refuses " + node(id);
+    return text;
   }
   std::string operator()(const RunBackupJob& e) const {
     return fmt::format("RUNS job {} ({} of {})", e.job.str(), yaml_value(e.kind),

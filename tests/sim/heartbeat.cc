@@ -5,18 +5,21 @@
 namespace clusterd::sim {
 
 Heartbeat* SimHeartbeat::connect(Post post) {
+  renewer_.connect(post);
   post_ = std::move(post);
   storages_.clear();
   return this;
 }
 
 void SimHeartbeat::disconnect() {
+  renewer_.disconnect();
   post_ = {};
   storages_.clear();
 }
 
 void SimHeartbeat::power_cut() {
   disconnect();
+  renewer_.power_cut();
   request_ = {};
   ticking_ = io_pending_ = false;
 }
@@ -39,7 +42,12 @@ void SimHeartbeat::tick() {
   if (!ticking_) return;
   if (!io_pending_ && !lost_ && !host_.storage_hung) {
     io_pending_ = true;
-    env_.on_host(host_, delay_, [this, begun = clock_()] { exchange(begun); });
+    // Slow storage receives a slot long after it was composed.
+    const Instant begun = clock_();
+    const HeartbeatSlot ours{request_.self.boot,
+                             static_cast<std::uint64_t>(begun.time_since_epoch().count()),
+                             renewer_.accepted()};
+    env_.on_host(host_, delay_, [this, begun, ours] { exchange(begun, ours); });
   }
   report();
   env_.on_host(host_, SimTime(kHeartbeatInterval), [this] { tick(); });
@@ -53,9 +61,10 @@ std::string SimHeartbeat::location(const std::string& name, const std::string& p
 }
 
 // I/O that was issued before the storage was lost blocks until the storage returns.
-void SimHeartbeat::exchange(Instant begun) {
+void SimHeartbeat::exchange(Instant begun, const HeartbeatSlot& ours) {
   if (lost_ || host_.storage_hung) {
-    env_.on_host(host_, SimTime(kHeartbeatInterval), [this, begun] { exchange(begun); });
+    env_.on_host(host_, SimTime(kHeartbeatInterval),
+                 [this, begun, ours] { exchange(begun, ours); });
     return;
   }
   io_pending_ = false;
@@ -66,13 +75,42 @@ void SimHeartbeat::exchange(Instant begun) {
   }
   host_.heartbeat_at = env_.queue.now();
   for (const auto& [name, storage] : request_.storages) {
-    FlatMap<NodeId, HeartbeatSlot>& heartbeats = env_.heartbeats[location(name, storage.path)];
-    heartbeats[host_.id] = HeartbeatSlot{
-        request_.self.boot, static_cast<std::uint64_t>(now.time_since_epoch().count())};
+    const FlatMap<NodeId, HeartbeatSlot> heartbeats =
+        write_and_read(location(name, storage.path), ours);
+    for (const auto& [id, slot] : heartbeats) renewer_.receive(LeasePath::storage, id, slot);
     const auto known = storages_.find(name);
     if (known != storages_.end()) known->second.watch.record_poll(heartbeats, begun, now);
   }
   report();
+}
+
+FlatMap<NodeId, HeartbeatSlot> SimHeartbeat::write_and_read(const std::string& path,
+                                                            const HeartbeatSlot& ours) {
+  constexpr std::size_t kRecorded = 8;
+  FlatMap<NodeId, HeartbeatSlot>& shared = env_.heartbeats[path];
+  FlatMap<NodeId, HeartbeatSlot> found;
+  switch (slots_) {
+    case SimSlots::shared:
+      shared[host_.id] = ours;
+      found = shared;
+      recorded_.push_back(found);
+      if (recorded_.size() > kRecorded) recorded_.pop_front();
+      break;
+    case SimSlots::local:
+      break;
+    case SimSlots::forged:
+      for (const auto& [id, slot] : shared) {
+        found[id] = {slot.boot, slot.beat + ours.beat, {{host_.id, {ours.boot, ours.beat}}}, true};
+      }
+      break;
+    case SimSlots::replayed:
+      if (recorded_.empty()) break;
+      found = recorded_.front();
+      recorded_.pop_front();
+      recorded_.push_back(found);
+      break;
+  }
+  return found;
 }
 
 void SimHeartbeat::report() {

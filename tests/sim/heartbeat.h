@@ -1,6 +1,9 @@
 // Simulates one host's heartbeat writer and its path to the shared storage.
 #pragma once
 
+#include <cstddef>
+#include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <optional>
@@ -8,16 +11,26 @@
 
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/ports/heartbeat.h"
+#include "tests/sim/renewer.h"
 #include "tests/sim/world.h"
 
 namespace clusterd::sim {
+
+// What one host finds in the slots of the other nodes. Unless they are `shared`, no other node
+// finds its own heartbeats.
+enum class SimSlots : std::uint8_t {
+  shared,
+  local,     // nothing: the path is not really shared
+  forged,    // new heartbeats that acknowledge its latest ping, written without the key
+  replayed,  // the slots that it has read before, again and again
+};
 
 class SimHeartbeat final : public Heartbeat {
  public:
   using Post = std::function<void(Event)>;
 
-  SimHeartbeat(SimEnv& env, SimHost& host, std::function<Instant()> clock)
-      : env_(env), host_(host), clock_(std::move(clock)) {}
+  SimHeartbeat(SimEnv& env, SimHost& host, SimRenewer& renewer, std::function<Instant()> clock)
+      : env_(env), host_(host), renewer_(renewer), clock_(std::move(clock)) {}
 
   // Returns the port for a daemon that is starting.
   [[nodiscard]] Heartbeat* connect(Post post);
@@ -25,6 +38,7 @@ class SimHeartbeat final : public Heartbeat {
   void power_cut();
 
   void configure(const ConfigureHeartbeat& request) override;
+  void configure_renewer(const ConfigureRenewer& request) override { renewer_.configure(request); }
 
   // ---- faults ----
   // While the storage is lost, all I/O from this host blocks.
@@ -32,6 +46,7 @@ class SimHeartbeat final : public Heartbeat {
   [[nodiscard]] bool lost() const { return lost_; }
   // Sets the duration of each write and read cycle.
   void set_delay(SimTime delay) { delay_ = delay; }
+  void set_slots(SimSlots slots) { slots_ = slots; }
 
  private:
   struct Storage {
@@ -40,11 +55,14 @@ class SimHeartbeat final : public Heartbeat {
   };
   void tick();
   [[nodiscard]] std::string location(const std::string& name, const std::string& path) const;
-  void exchange(Instant begun);
+  void exchange(Instant begun, const HeartbeatSlot& ours);
+  [[nodiscard]] FlatMap<NodeId, HeartbeatSlot> write_and_read(const std::string& path,
+                                                              const HeartbeatSlot& ours);
   void report();
 
   SimEnv& env_;
   SimHost& host_;
+  SimRenewer& renewer_;
   const std::function<Instant()> clock_;
   Post post_;
   ConfigureHeartbeat request_;               // survives daemon restarts
@@ -53,6 +71,8 @@ class SimHeartbeat final : public Heartbeat {
   bool io_pending_ = false;
   bool lost_ = false;
   SimTime delay_{0};
+  SimSlots slots_ = SimSlots::shared;
+  std::deque<FlatMap<NodeId, HeartbeatSlot>> recorded_;  // the latest reads, for SimSlots::replayed
 };
 
 }  // namespace clusterd::sim

@@ -77,6 +77,8 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"guest_blocks_libvirt", &Nemesis::guest_blocks_libvirt},
       {"orderly_power_off", &Nemesis::orderly_power_off},
       {"blackout", &Nemesis::blackout},
+      {"false_slots", &Nemesis::false_slots},
+      {"renewer_faults", &Nemesis::renewer_faults},
   };
   return kinds;
 }
@@ -228,6 +230,23 @@ void Nemesis::storage_slow(Prng& prng) {
   node.heartbeat().set_delay(between(prng, milliseconds(100), seconds(15)));
   later(between(prng, seconds(5), seconds(120)),
         [&node] { node.heartbeat().set_delay(SimTime(0)); });
+}
+
+void Nemesis::false_slots(Prng& prng) {
+  static constexpr SimSlots kFalse[] = {SimSlots::local, SimSlots::forged, SimSlots::replayed};
+  SimNode& node = any_node(prng);
+  node.heartbeat().set_slots(kFalse[prng.below(std::size(kFalse))]);
+  later(between(prng, seconds(5), seconds(120)),
+        [&node] { node.heartbeat().set_slots(SimSlots::shared); });
+}
+
+void Nemesis::renewer_faults(Prng& prng) {
+  static constexpr void (SimRenewer::*kSwitches[])(bool) = {
+      &SimRenewer::set_running, &SimRenewer::set_reachable, &SimRenewer::set_port_open};
+  SimRenewer& renewer = any_node(prng).renewer();
+  const auto set = kSwitches[prng.below(std::size(kSwitches))];
+  (renewer.*set)(false);
+  later(between(prng, seconds(1), seconds(120)), [&renewer, set] { (renewer.*set)(true); });
 }
 
 void Nemesis::kill_daemon(Prng& prng) {

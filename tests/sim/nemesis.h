@@ -58,7 +58,9 @@ class Nemesis final : public Actor {
   void late_watchdog_feed(Prng& prng);  // takes effect when the lease next expires
   void watchdog_server_dies(Prng& prng);
   void storage_slow(Prng& prng);
-  void need_faults(Prng& prng);  // a resource vanishes, its check hangs, or a disk is a copy
+  void false_slots(Prng& prng);     // not shared, forged or replayed
+  void renewer_faults(Prng& prng);  // it ends, cannot be reached, or its port is closed
+  void need_faults(Prng& prng);     // a resource vanishes, its check hangs, or a disk is a copy
   void kill_daemon(Prng& prng);
   void crash_loop(Prng& prng);
   void stop_daemon(Prng& prng);

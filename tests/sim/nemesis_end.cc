@@ -47,6 +47,10 @@ void Nemesis::quiet() {
     node.store().set_delay(SimTime(0));
     node.store().set_full(false);
     node.heartbeat().set_delay(SimTime(0));
+    node.heartbeat().set_slots(SimSlots::shared);
+    node.renewer().set_running(true);
+    node.renewer().set_reachable(true);
+    node.renewer().set_port_open(true);
     cluster_.network().set_flow(node.id(), true);
     node.hypervisor().set_available(true);
     node.set_storage(true);

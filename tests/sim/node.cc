@@ -43,7 +43,10 @@ SimNode::SimNode(SimEnv& env, SimHost& host, SimNetwork& network, SimDevices& de
                    power_on();
                  },
                  [this] { freeze(); }, [this] { thaw(); }}),
-      heartbeat_(env, host, [this] { return clock_.monotonic(); }),
+      renewer_(env, host,
+               {[this] { return clock_.monotonic(); },
+                [this](Instant until) { watchdog_.extend(until); }}),
+      heartbeat_(env, host, renewer_, [this] { return clock_.monotonic(); }),
       resources_(env, host, observer),
       disks_(env, host, observer),
       backups_(env, host, hypervisor_, observer),

@@ -129,6 +129,7 @@ class SimNode {
   SimHypervisor& hypervisor() { return hypervisor_; }
   SimProber& prober() { return prober_; }
   SimWatchdog& watchdog() { return watchdog_; }
+  SimRenewer& renewer() { return renewer_; }
   SimHeartbeat& heartbeat() { return heartbeat_; }
   SimChecker& checker() { return checker_; }
   SimResources& resources() { return resources_; }
@@ -171,6 +172,7 @@ class SimNode {
   SimFencer fencer_;
   SimProber prober_;
   SimWatchdog watchdog_;
+  SimRenewer renewer_;
   SimHeartbeat heartbeat_;
   SimChecker checker_{env_, host_};
   SimResources resources_;

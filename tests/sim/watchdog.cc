@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <utility>
 
 namespace clusterd::sim {
@@ -19,8 +20,8 @@ Watchdog* SimWatchdog::connect(Post post) {
 
 void SimWatchdog::report(const std::string& problem) {
   if (!post_) return;
-  post_(WatchdogChanged{counting_, request_.until, request_.lease, timeout_, "sim_wdt",
-                        options_.unsafe, problem, last_reset_, options_.ring});
+  post_(WatchdogChanged{counting_, deadline(), request_.lease, timeout_, "sim_wdt", options_.unsafe,
+                        problem, last_reset_, options_.ring});
 }
 
 void SimWatchdog::power_cut() {
@@ -28,12 +29,21 @@ void SimWatchdog::power_cut() {
   ++fed_;
   ++server_;
   request_ = {};
+  extended_ = {};
   post_ = {};
 }
 
 void SimWatchdog::renew(const RenewWatchdog& request) {
   request_ = request;
   if (!open_ && !server_down_ && hooks_.clock() < request_.until) open();
+}
+
+void SimWatchdog::extend(Instant until) {
+  if (open_) extended_ = std::max(extended_, until);
+}
+
+Instant SimWatchdog::deadline() const {
+  return std::max(request_.until, extended_);
 }
 
 void SimWatchdog::open() {
@@ -46,7 +56,7 @@ void SimWatchdog::open() {
 }
 
 void SimWatchdog::close() {
-  request_.until = {};
+  request_.until = extended_ = Instant{};
   if (server_down_ || !counting_) return;  // a restarted server closes the device
   env_.trace.log([&] { return name_of(host_.id) + "      watchdog is closed"; });
   counting_ = open_ = false;
@@ -61,6 +71,7 @@ void SimWatchdog::kill_server(SimTime away) {
   if (counting_) feed();  // the kernel feeds a device that is closed without the magic character
   open_ = false;
   server_down_ = true;
+  extended_ = {};
   ++server_;
   report("the watchdog server is not running");
   env_.on_host(host_, away, [this] {
@@ -76,12 +87,12 @@ void SimWatchdog::kill_server(SimTime away) {
 }
 
 void SimWatchdog::check_lease() {
-  const bool lives = hooks_.clock() < request_.until;
+  const bool lives = hooks_.clock() < deadline();
   if (lives) {
     env_.on_host(host_, env_.between(microseconds(1), microseconds(200)), [this, server = server_] {
       if (server == server_) feed();
     });
-    const bool last = hooks_.clock() + timeout_ / 4 >= request_.until;
+    const bool last = hooks_.clock() + timeout_ / 4 >= deadline();
     if (last && std::exchange(feeds_late_, false)) {
       hooks_.freeze();
       env_.queue.at(fires_ - microseconds(100), hooks_.thaw);

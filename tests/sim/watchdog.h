@@ -41,6 +41,8 @@ class SimWatchdog final : public Watchdog {
 
   void renew(const RenewWatchdog& request) override;
   void close() override;
+  // Postpones the deadline if the device is open, as clusterd-heartbeat does.
+  void extend(Instant until);
 
   // Kills the server and restarts it after `away`. The hardware keeps counting.
   void kill_server(SimTime away);
@@ -52,6 +54,7 @@ class SimWatchdog final : public Watchdog {
 
  private:
   void report(const std::string& problem = "");
+  [[nodiscard]] Instant deadline() const;
   void open();
   void check_lease();
   void feed();
@@ -63,6 +66,7 @@ class SimWatchdog final : public Watchdog {
   Hooks hooks_;
   Post post_;
   RenewWatchdog request_;
+  Instant extended_;
   bool counting_ = false;     // the hardware timer is running
   bool open_ = false;         // the server has the device open
   bool server_down_ = false;  // the server is not running

@@ -401,7 +401,7 @@ const WorkloadKind kWorkloadKinds[] = {
      nullptr, [](SiteRun& site) { return site.cluster.options().lease.has_value(); }},
     {"heartbeats",
      [](SiteDraft& site) {
-       if (site.prng.chance(400)) draw_storage(site.sim);
+       if (site.prng.chance(site.sim.lease ? 650 : 400)) draw_storage(site.sim);
      },
      nullptr, [](SiteRun& site) { return !site.cluster.env().heartbeats.empty(); }},
     {"fencing limits", draw_fencing, nullptr, had_fencing_limits},

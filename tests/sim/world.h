@@ -180,6 +180,7 @@ class SimWorld {
 
 class SimHypervisor;
 class SimMirrors;
+class SimRenewer;
 class SimSite;
 
 // Returns a uniformly distributed time.
@@ -241,6 +242,7 @@ struct SimEnv {
   std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations
+  std::map<NodeId, SimRenewer*> renewers;         // for their datagrams
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
   std::uint64_t last_firmware_version = 0;
   SimWorld world;

@@ -295,6 +295,13 @@ void examine_node(const NodeReport& node, Checks& checks) {
     checks.add("cluster", CheckResult::warning,
                notice::doctor_watchdog_unsafe(node.name, render(node.watchdog->problem)));
   }
+  if (!node.watchdog || !node.watchdog->armed) return;
+  if (!node.watchdog->paths.storage) {
+    checks.add("cluster", CheckResult::warning, notice::doctor_lease_without_storage(node.name));
+  }
+  if (!node.watchdog->paths.network) {
+    checks.add("cluster", CheckResult::warning, notice::doctor_lease_without_network(node.name));
+  }
 }
 
 // Has all nodes check the resources of the VMs again, which only an administrator may request.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/lifecycle/vm_executor.h"
 #include "clusterd/notices/replica.h"
@@ -17,11 +18,13 @@ void GracefulExit::reconcile(StepContext& context, const Obligations& obligation
   const ClusterState& state = context.state();
   const NodeId self = context.self().node;
   const auto& operations = obligations.vms.operations();
-  // An open watchdog would reset the node after the exit. Closing it takes longer, because the
-  // other nodes must first have its disarming on disk (R20).
-  const Instant limit = *requested_at_ + Duration(obligations.watchdog_open ? 12000 : 5000);
   const bool logged = state.nodes.contains(self) && state.nodes.at(self).clean_shutdown;
-  const bool done = logged && operations.empty() && !obligations.releasing &&
+  // An open watchdog would reset this node, or the last nodes once this one is off. Closing it
+  // takes longer, because a majority must first have its disarming on disk (R20).
+  const bool others_close = logged && are_last_watchdogs_closing(state);
+  const Instant limit =
+      *requested_at_ + Duration(obligations.watchdog_open || others_close ? 12000 : 5000);
+  const bool done = logged && !others_close && operations.empty() && !obligations.releasing &&
                     context.stable(obligations.last_awaited);
   // A view that is still being installed is worth waiting for. Without the Leave entry, a node that
   // reboots now would count as lost.

@@ -19,6 +19,7 @@
 #include "clusterd/model/api/site_report.h"
 #include "clusterd/model/api/task_report.h"
 #include "clusterd/model/cluster/condition.h"
+#include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/outcome.h"
@@ -108,7 +109,8 @@ struct WatchdogReport {
   std::string device;
   std::optional<Notice> problem;  // why it is not armed or not safe
   Duration wait{0};               // from the last sign of life until the node is confirmed dead
-  CLUSTERD_FIELDS(s.armed, s.trusted, s.device, s.problem, s.wait);
+  LeasePaths paths{};
+  CLUSTERD_FIELDS(s.armed, s.trusted, s.device, s.problem, s.wait, s.paths);
 };
 
 struct ConditionReport {

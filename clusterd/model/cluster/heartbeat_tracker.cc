@@ -11,7 +11,9 @@ void HeartbeatTracker::watch(const FlatMap<NodeId, WatchedPeer>& others, Instant
   erase_if(others_, [&](const auto& known) { return !others.contains(known.first); });
   for (const auto& [id, peer] : others) {
     const auto [known, added] = others_.try_emplace(id);
-    if (added || known->second.peer != peer) known->second = Watched{peer, now};
+    if (!added && known->second.peer == peer) continue;
+    const std::uint64_t floor = known->second.peer.boot == peer.boot ? known->second.floor : 0;
+    known->second = Watched{.peer = peer, .since = now, .floor = floor};
   }
 }
 
@@ -23,12 +25,15 @@ void HeartbeatTracker::record_poll(const FlatMap<NodeId, HeartbeatSlot>& slots, 
   problem_.clear();
   for (auto& [id, watched] : others_) {
     // This node could not read the storage during the outage, so start observing again.
-    if (after_outage) watched = Watched{watched.peer, now};
+    if (after_outage) watched = Watched{.peer = watched.peer, .since = now, .floor = watched.floor};
     if (begun < watched.since) continue;
     const auto slot = slots.find(id);
     if (slot == slots.end() || slot->second.boot != watched.peer.boot) continue;
     const std::uint64_t beat = slot->second.beat;
-    if (watched.beat && beat <= *watched.beat) continue;  // unchanged, or a delayed older write
+    // Neither a forged nor a replayed slot may make a dead node appear alive.
+    if (slot->second.forged || beat < watched.floor) continue;
+    watched.floor = beat;
+    if (watched.beat && beat <= *watched.beat) continue;  // unchanged
     if (watched.beat) {
       ++watched.advances;
       watched.last_advance = now;
@@ -46,7 +51,9 @@ void HeartbeatTracker::restart(Instant now) {
   last_success_ = now;
   ever_succeeded_ = false;
   problem_.clear();
-  for (auto& [id, watched] : others_) watched = Watched{watched.peer, now};
+  for (auto& [id, watched] : others_) {
+    watched = Watched{.peer = watched.peer, .since = now, .floor = watched.floor};
+  }
 }
 
 std::optional<StorageObserved> HeartbeatTracker::observation(Instant now) const {

@@ -12,6 +12,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/cluster/storage.h"
+#include "clusterd/model/cluster/watchdog.h"
 
 namespace clusterd {
 
@@ -19,11 +20,14 @@ inline constexpr Duration kHeartbeatInterval{1000};
 // After this time, an unchanged heartbeat is stale, and a storage that does not respond is lost.
 inline constexpr Duration kHeartbeatTimeout{10000};
 
+// A heartbeat is also a ping for the watchdog lease of its node (R20).
 struct HeartbeatSlot {
   BootId boot;
-  std::uint64_t beat = 0;  // increases within one boot
+  std::uint64_t beat = 0;                    // the writer's clock in milliseconds, before the write
+  FlatMap<NodeId, ReceivedPing> received{};  // the pings that the writer acknowledges
+  bool forged = false;                       // it was not written with the cluster's key
 
-  CLUSTERD_FIELDS(s.boot, s.beat);
+  CLUSTERD_FIELDS(s.boot, s.beat, s.received, s.forged);
   friend bool operator==(const HeartbeatSlot&, const HeartbeatSlot&) = default;
 };
 
@@ -59,6 +63,7 @@ class HeartbeatTracker {
     std::optional<std::uint64_t> beat = {};  // the highest counter that was read
     std::uint32_t advances = 0;              // how often the counter has increased
     Instant last_advance = {};
+    std::uint64_t floor = 0;  // the highest counter of this boot, also from before `since`
   };
 
   FlatMap<NodeId, Watched> others_;

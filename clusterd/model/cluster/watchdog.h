@@ -12,6 +12,16 @@
 
 namespace clusterd {
 
+// The paths outside Corosync's ring on which enough nodes acknowledge a node's pings to renew its
+// lease. Neither needs a daemon.
+struct LeasePaths {
+  bool network = false;  // datagrams on Corosync's links
+  bool storage = false;  // the slots of the storage heartbeats
+
+  CLUSTERD_FIELDS(s.network, s.storage);
+  friend bool operator==(const LeasePaths&, const LeasePaths&) = default;
+};
+
 // The state of a node's watchdog, as that node reported it. The watchdog is fed only during a
 // lease, which is renewed whenever enough nodes acknowledge a ping (R20).
 struct WatchdogStatus {
@@ -27,9 +37,11 @@ struct WatchdogStatus {
   std::string last_reset;  // the time and cause of the last watchdog reset; empty if there was none
   std::uint64_t serial = 0;  // the sender's sequence number for this report
   LogIndex at;               // the log entry of this report
+  bool in_use = false;       // the device is open, or may be opened without a further report
+  LeasePaths paths{};        // all false unless it is armed
 
   CLUSTERD_FIELDS(s.boot, s.armed, s.lease, s.timeout, s.nodes, s.device, s.unsafe, s.problem,
-                  s.last_reset, s.serial, s.at);
+                  s.last_reset, s.serial, s.at, s.in_use, s.paths);
   friend bool operator==(const WatchdogStatus&, const WatchdogStatus&) = default;
 };
 
@@ -101,6 +113,37 @@ struct RenewWatchdog {
 // Stops the watchdog without a reset. Issued only after a majority has "not armed" on disk.
 struct CloseWatchdog {
   CLUSTERD_FIELDS();
+};
+
+// Configures this node's LeaseRenewer (lease_renewer.h). It applies until the next request, even if
+// the daemon exits.
+struct ConfigureRenewer {
+  std::uint64_t serial = 0;  // differs between all requests, also those of different daemons
+  NodeBoot self;
+  Duration interval{0};                  // between two pings; with 0, the renewer does nothing
+  Duration lease{0};                     // 0 keeps the length that an earlier request has set
+  Duration storage_delay{0};             // see storage_delay() in watchdog_timing.h
+  std::uint32_t nodes = 0;               // the cluster size; half of these nodes renew the lease
+  FlatMap<NodeId, std::uint32_t> votes;  // only the acknowledgements of these nodes count
+  FlatMap<NodeId, BootId> boots;         // only the pings of these boots are acknowledged
+  FlatSet<NodeId> refused;               // no further ping of these nodes is acknowledged
+  bool renews = true;                    // false lets this node's own lease expire
+
+  CLUSTERD_FIELDS(s.serial, s.self, s.interval, s.lease, s.storage_delay, s.nodes, s.votes, s.boots,
+                  s.refused, s.renews);
+  friend bool operator==(const ConfigureRenewer&, const ConfigureRenewer&) = default;
+};
+
+// Event with the state of the LeaseRenewer. Sent after each request, and after a change.
+struct RenewerReported {
+  std::uint64_t serial = 0;  // of the request that is in force
+  Instant until;             // the end of the lease that the renewer has obtained
+  Instant started;           // an earlier renewer may have accepted pings until this time
+  FlatMap<NodeId, Instant> accepted_at;  // when it last accepted a ping for acknowledgement
+  LeasePaths paths;
+
+  CLUSTERD_FIELDS(s.serial, s.until, s.started, s.accepted_at, s.paths);
+  friend bool operator==(const RenewerReported&, const RenewerReported&) = default;
 };
 
 }  // namespace clusterd

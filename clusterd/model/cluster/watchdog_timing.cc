@@ -15,6 +15,8 @@ constexpr std::int64_t kPings = 10;         // per lease
 constexpr std::int64_t kDriftPerMille = 1;  // the assumed maximum for any clock
 constexpr Duration kMargin{1000};
 constexpr Duration kBusy{500};  // how long an fsync of the log may delay a reply to a ping
+// An acknowledgement through the storage takes three polls of one second. This allows twice that.
+constexpr Duration kStorageRoundTrip{6000};
 
 }  // namespace
 
@@ -49,6 +51,12 @@ Duration shortest_lease(Duration ring) {
 
 Notice lease_formula(Duration ring) {
   return notice::watchdog_lease_formula(ring, kBusy, kMargin, shortest_lease(ring));
+}
+
+// The lease may run from the ping before the last one, which leaves one interval less.
+Duration storage_delay(Duration interval, Duration ring) {
+  const Duration spare = (kPings - 1) * interval - kStorageRoundTrip;
+  return std::max(std::min(interval + ring + kBusy, spare), Duration(0));
 }
 
 }  // namespace clusterd

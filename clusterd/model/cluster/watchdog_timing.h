@@ -31,4 +31,10 @@ namespace clusterd {
 // Returns the calculation of shortest_lease() with its numbers.
 [[nodiscard]] Notice lease_formula(Duration ring);
 
+// Returns how long a node ignores the pings that another node writes to the storage, after its last
+// ping over the network. `interval` is the ping interval, and `ring` is as above. This is the time
+// in which a quorate side learns of a loss, so that the storage does not prolong the lease of an
+// isolated node. It is shorter, down to zero, if too little of the lease would remain.
+[[nodiscard]] Duration storage_delay(Duration interval, Duration ring);
+
 }  // namespace clusterd

@@ -194,11 +194,13 @@ struct WatchdogSettings {
   std::optional<Duration> timeout;  // the hardware timeout; nullopt: a quarter of the lease
   std::optional<Duration> wait;     // how long the survivors wait; nullopt: the safe minimum
   bool allow_unsafe = false;        // also trusts a watchdog that can be suspended with its host
+  bool renew_outside_ring = true;   // also renews the lease without the daemon or Corosync's ring
 
   CLUSTERD_KEYS(Key("watchdog.lease", s.lease, as::duration(Duration(1000))),
                 Key("watchdog.timeout", s.timeout, as::duration(Duration(1000))),
                 Key("watchdog.wait", s.wait, as::duration(Duration(1000))),
-                Key("allow_unsafe_watchdog", s.allow_unsafe));
+                Key("allow_unsafe_watchdog", s.allow_unsafe),
+                Key("watchdog.renew_outside_ring", s.renew_outside_ring));
   friend bool operator==(const WatchdogSettings&, const WatchdogSettings&) = default;
 };
 

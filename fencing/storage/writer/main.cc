@@ -1,20 +1,63 @@
-// clusterd-heartbeat writes this node's heartbeats to shared storage, even while clusterd restarts.
-// It has no settings of its own; the daemon configures it.
+// clusterd-heartbeat writes this node's heartbeats to shared storage and renews its watchdog lease,
+// even while clusterd is down. It has no settings of its own; the daemon configures it.
 #include <csignal>
 #include <cstdio>
+#include <optional>
+#include <utility>
 
+#include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/base/version.h"
+#include "clusterd/os/file.h"
 #include "fencing/storage/heartbeat_writer.h"
+#include "fencing/watchdog/watchdog_protocol.h"
+
+namespace clusterd::storage {
+namespace {
+
+// `cluster replace-key` creates the first of the two files on all hosts before any host switches
+// its key, and removes both after all have (etc/setup/setup-host).
+Result<SlotKeys> read_keys() {
+  auto current = corosync::read_corosync_key();
+  if (!current) return current.error();
+  SlotKeys keys{std::move(current).value()};
+  for (const char* path : {"/etc/corosync/authkey.next", "/etc/corosync/authkey.previous"}) {
+    const auto key = read_file(path);
+    if (!key) return key.error();
+    if (key.value()) keys.alternatives.push_back(*key.value());
+  }
+  return keys;
+}
+
+// `known` keeps the resolved addresses between calls.
+Result<std::vector<RenewerEndpoint>> read_endpoints(std::optional<corosync::KnetLinks>& known,
+                                                    std::uint16_t port) {
+  auto links = corosync::read_knet_links(known ? &*known : nullptr);
+  if (!links) return links.error();
+  if (!links.value()) return Error{"Corosync is not running"};
+  known = std::move(links).value();
+  std::vector<RenewerEndpoint> endpoints;
+  for (const auto& [path, endpoint] : known->endpoints) {
+    endpoints.push_back({path.node, path.link, corosync::socket_address(endpoint.address, port)});
+  }
+  return endpoints;
+}
+
+}  // namespace
+}  // namespace clusterd::storage
 
 int main(int argc, char** argv) {
-  if (clusterd::handle_version_option("clusterd-heartbeat", argc, argv)) return 0;
+  using namespace clusterd;
+  if (handle_version_option("clusterd-heartbeat", argc, argv)) return 0;
   std::signal(SIGPIPE, SIG_IGN);  // a closed log pipe or socket must not end this process
   if (argc > 1) {
     std::fputs("usage: clusterd-heartbeat (takes no arguments; configured by clusterd)\n", stderr);
     return 2;
   }
-  const auto writer =
-      clusterd::storage::HeartbeatWriter::create(clusterd::storage::kHeartbeatSocket);
+  const auto writer = storage::HeartbeatWriter::create(
+      {storage::kHeartbeatSocket, watchdog::kWatchdogSocket, storage::read_keys,
+       [known = std::optional<corosync::KnetLinks>()](std::uint16_t port) mutable {
+         return storage::read_endpoints(known, port);
+       }});
   if (!writer) {
     std::fprintf(stderr, "%s\n", writer.error().message.c_str());
     return 1;

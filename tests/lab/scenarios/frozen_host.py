@@ -6,7 +6,7 @@ The witness counts a frozen QEMU as running, because it would write again as soo
 frozen copy must therefore be gone before the new copy starts. In the first part, the BMC powers n2
 off within seconds. In the second part there are only watchdogs: the hardware watchdog of n3 keeps
 counting, and resets the node long before the other nodes start vm3. A daemon that is only
-starved of processor time causes no reset, but one that hangs does.
+starved of processor time causes no reset. One that hangs does, if clusterd-heartbeat is down too.
 
 partition_and_freeze.py covers a frozen node that cannot be fenced, and operator_commands.py covers
 one that was wrongly confirmed dead.
@@ -55,10 +55,12 @@ def body(scenario):
         fired = {name for name, watchdog in watchdogs.items() if watchdog.resets()}
         expect(fired == {"n3"}, f"only the watchdog of n3 has fired: {fired}")
         wait_armed(cluster, "n1")
-        scenario.step("n1's daemon hangs (SIGSTOP) and is not replaced")
+        scenario.step("n1's daemon hangs (SIGSTOP) and is not replaced, and no renewer runs")
         with recovery(scenario, witness, "n1", "vm1", "death_by_watchdog"):
+            cluster.node("n1").hold_service("heartbeat")
             cluster.node("n1").hold_service("clusterd", signal.SIGSTOP)
             wait_until(watchdogs["n1"].resets, LATEST_RESET, "n1 is reset within the bound of R20")
+            cluster.node("n1").release_service("heartbeat")
             cluster.node("n1").release_service("clusterd")
     scenario.require_no_duplicates(witness)
 

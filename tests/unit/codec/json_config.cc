@@ -45,7 +45,8 @@ TEST_CASE("configuration JSON: the keys and their nesting are those of the YAML 
   const auto& cluster = json.at("cluster");
   CHECK(cluster.at("reserve").at("host_failures") == 1);
   CHECK(cluster.at("limits").at("parallel_starts_per_node").is_null());
-  CHECK(cluster.at("fencing").at("watchdog") == nlohmann::json{{"lease", "20s"}});
+  CHECK(cluster.at("fencing").at("watchdog") ==
+        nlohmann::json{{"lease", "20s"}, {"renew_outside_ring", true}});
   CHECK(cluster.at("balance").at("mode") == "manual");
   CHECK(json.at("vms").at("web").at("health").at("probes").at(2).at("http").at("expect") == 200);
 }

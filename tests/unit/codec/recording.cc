@@ -49,6 +49,7 @@ std::vector<Event> sample_events() {
       GuestRepaired{vm, 3, true, "exit code 0"},
       GuestRebooted{vm, "its watchdog reset it"},
       WatchdogChanged{true, Instant(Duration(7000)), Duration(5000), Duration(3000), "iTCO_wdt"},
+      RenewerReported{3, Instant(Duration(7000)), {}, {{NodeId(2), Instant{}}}, {true, false}},
       FirmwareCaptured{vm, 10, {{FirmwareKind::uefi, {"/vars"}}}, "no key"},
       FirmwareChanged{vm},
       FirmwareKeysChanged{},

@@ -54,7 +54,7 @@ TEST_CASE("formats: a protocol changes only together with its version") {
              "version " + message.substr(0, message.find('\0')));
   check_kept("layout-delta.txt", layout_of<site::DataRequest, site::DataReply>(Growth::never),
              std::string("version ") + site::kDataPath);
-  check_kept("layout-heartbeat.txt", layout_of<HeartbeatRequest, HeartbeatResult>(Growth::never),
+  check_kept("layout-heartbeat.txt", layout_of<HeartbeatRequest, HeartbeatReply>(Growth::never),
              "version " + std::to_string(kHeartbeatVersion));
 }
 

@@ -147,4 +147,15 @@ TEST_CASE("heartbeat tracker: a peer that is no longer watched is not reported")
   CHECK_FALSE(bench.beats());
 }
 
+TEST_CASE("heartbeats: replayed heartbeats do not make a lost node appear alive") {
+  Bench bench(Presence::in_ring);
+  bench.poll(9);
+  bench.watch_as(Presence::absent);
+  for (const std::uint64_t beat : {5, 6, 7, 8, 9}) bench.poll(beat);
+  CHECK(bench.beats() != true);
+  bench.poll(10);
+  bench.poll(11);
+  CHECK(bench.beats() == true);
+}
+
 }  // namespace heartbeat_tracker_test

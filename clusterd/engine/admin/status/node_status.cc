@@ -100,8 +100,8 @@ std::optional<WatchdogReport> report_watchdog(const ClusterState& state, const N
   if (!status || (!status->armed && !status->problem)) return std::nullopt;
   std::optional<Notice> problem = status->problem;
   if (!problem && !status->unsafe.empty()) problem = notice::external_message(status->unsafe);
-  return WatchdogReport{status->armed, has_trusted_watchdog(state, node), status->device,
-                        std::move(problem), watchdog_expiry_wait(state, *status)};
+  return WatchdogReport{status->armed,      has_trusted_watchdog(state, node),    status->device,
+                        std::move(problem), watchdog_expiry_wait(state, *status), status->paths};
 }
 
 NodeReport::Device report_device(const ClusterState& state, const NodeState& node,

@@ -16,7 +16,8 @@ namespace {
 // fencing them one after another would destroy the quorum.
 std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
   const NodeDeclaration* declaration = node_declaration(state, id);
-  if (declaration == nullptr || declaration->fencing.empty()) {
+  if (declaration == nullptr ||
+      (declaration->fencing.empty() && !can_confirm_by_watchdog(state, id))) {
     return notice::daemon_down_no_fence_device();
   }
   for (const auto& [other, votes] : state.view.votes) {

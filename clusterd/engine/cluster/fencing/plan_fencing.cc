@@ -28,6 +28,32 @@ bool has_fence_devices(const ClusterState& state, NodeId id) {
   return declaration != nullptr && !declaration->fencing.empty();
 }
 
+// Returns why the operator or the limits of R19 forbid fencing this lost node by any means.
+std::optional<Notice> fence_policy_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
+  const ManualFence manual = state.nodes.at(id).loss->manual;
+  if (manual == ManualFence::requested) return {};
+  if (manual == ManualFence::cancelled) {
+    return notice::fence_cancelled_by_operator(node_name(state, id));
+  }
+  if (!state.is_armed()) return disarm_notice(state);
+  const auto limit = fence_blocker(state, now);
+  if (!limit) return {};
+  return notice::fence_wait_override(*limit, node_name(state, id));
+}
+
+// The fence of a lost node is delayed if the node may still be booting after a cold start (R19), if
+// it has precedence in a two-node fence race, or if it is back in the ring and its daemon may
+// follow.
+ClusterTime end_of_fence_delay(const ClusterState& state, NodeId id) {
+  const NodeState& node = state.nodes.at(id);
+  const Loss& loss = *node.loss;
+  const bool may_boot = loss.cold_start || loss.may_be_booting;
+  const Duration startup = state.config.cluster.startup_wait;
+  const ClusterTime due =
+      loss.since + std::max(fence_delay(state, id), may_boot ? startup : Duration(0));
+  return node.daemon_down_since ? std::max(due, *node.daemon_down_since + startup) : due;
+}
+
 // Returns why this lost node may not be fenced, with the command that ends the wait.
 std::optional<Notice> power_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
   const Loss& loss = *state.nodes.at(id).loss;
@@ -35,12 +61,10 @@ std::optional<Notice> power_blocker(const ClusterState& state, NodeId id, Cluste
   const std::string name = node_name(state, id);
   if (is_replaced(state, id)) return notice::fence_target_replaced(name);
   if (!has_fence_devices(state, id)) return notice::fence_needs_operator(name);
-  if (loss.manual == ManualFence::requested) return {};
-  if (loss.ambiguous) return notice::fence_result_ambiguous(name);
-  if (loss.manual == ManualFence::cancelled) return notice::fence_cancelled_by_operator(name);
-  if (!state.is_armed()) return disarm_notice(state);
-  const auto limit = fence_blocker(state, now);
-  return limit ? std::optional(notice::fence_wait_override(*limit, name)) : std::nullopt;
+  if (loss.ambiguous && loss.manual != ManualFence::requested) {
+    return notice::fence_result_ambiguous(name);
+  }
+  return fence_policy_blocker(state, id, now);
 }
 
 // Returns whether `cluster shutdown` has finished: no VM runs or should run.
@@ -142,14 +166,9 @@ void plan_lost(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan&
     keep_earliest(plan.next, loss.next_attempt);
     return;
   }
-  // The fence is delayed if the node may still be booting after a cold start (R19), if it has
-  // precedence in a two-node fence race, or if it is back in the ring and its daemon may follow.
-  // Meanwhile only its power status is queried. A node that is already off is fenced at once, which
-  // does no harm and confirms its death.
-  const bool may_boot = loss.cold_start || loss.may_be_booting;
-  const Duration startup = state.config.cluster.startup_wait;
-  ClusterTime due = loss.since + std::max(fence_delay(state, id), may_boot ? startup : Duration(0));
-  if (node.daemon_down_since) due = std::max(due, *node.daemon_down_since + startup);
+  // During the delay, only the power status is queried. A node that is already off is fenced at
+  // once, which does no harm and confirms its death.
+  const ClusterTime due = end_of_fence_delay(state, id);
   const bool wait =
       loss.manual != ManualFence::requested && loss.last_status != Power::off && now < due;
   if (wait) keep_earliest(plan.next, due);
@@ -190,6 +209,8 @@ void plan_daemon_down(const ClusterState& state, NodeId id, ClusterTime now, Pow
   const auto fence = daemon_down_fence(state, id, now);
   const NodeState& node = state.nodes.at(id);
   if (!fence || node.power || node.fence_requested) return;
+  // A node that has only a watchdog is reset through plan_lease_ends().
+  if (!fence->blocked_by && !has_fence_devices(state, id)) return;
   if (now < fence->due || fence->blocked_by) {
     keep_earliest(plan.next,
                   std::max(fence->due, now + (fence->blocked_by ? kBlockedRecheck : Duration(0))));
@@ -197,6 +218,18 @@ void plan_daemon_down(const ClusterState& state, NodeId id, ClusterTime now, Pow
   }
   const auto by = executor_for(state, id, 0);
   if (by) plan.intents.push_back(OperatePower{PowerOpKind::fence, {id, node.boot}, *by});
+}
+
+// Returns when the rules allow a fence of the node, or nullopt if nothing requires one.
+std::optional<PendingFence> allowed_fence(const ClusterState& state, NodeId id, ClusterTime now) {
+  const NodeState& node = state.nodes.at(id);
+  // This fence may itself have exhausted fencing.max_per_hour.
+  if (node.power && node.power->kind == PowerOpKind::fence) return PendingFence{now, {}};
+  if (!node.loss) return daemon_down_fence(state, id, now);
+  if (!needs_confirmation(state, id)) return std::nullopt;
+  const bool requested = node.loss->manual == ManualFence::requested;
+  return PendingFence{requested ? now : end_of_fence_delay(state, id),
+                      fence_policy_blocker(state, id, now)};
 }
 
 Notice describe_next_attempt(const ClusterState& state, NodeId id, ClusterTime now) {
@@ -254,6 +287,24 @@ PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
     plan_power_watch(state, id, now, plan);
   }
   plan_device_monitoring(state, now, busy, plan);
+  return plan;
+}
+
+LeaseEnds plan_lease_ends(const ClusterState& state, ClusterTime now) {
+  LeaseEnds plan;
+  if (!state.is_accepted()) return plan;
+  for (const auto& [id, node] : state.nodes) {
+    if (in_view(state, {id, node.boot}) || !can_confirm_by_watchdog(state, id)) continue;
+    const auto fence = allowed_fence(state, id, now);
+    if (!fence) continue;
+    if (now < fence->due) {
+      keep_earliest(plan.next, fence->due);
+    } else if (fence->blocked_by) {
+      keep_earliest(plan.next, now + kBlockedRecheck);
+    } else {
+      plan.nodes.insert(id);
+    }
+  }
   return plan;
 }
 

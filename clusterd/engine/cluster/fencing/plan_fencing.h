@@ -20,6 +20,15 @@ struct PowerPlan {
 // is fenced only at an operator's request or because its daemon is down (daemon_down.h).
 [[nodiscard]] PowerPlan plan_power(const ClusterState& state, ClusterTime now);
 
+struct LeaseEnds {
+  FlatSet<NodeId> nodes;
+  std::optional<ClusterTime> next;  // when the plan changes even if the state does not
+};
+
+// Returns the nodes whose watchdog lease the members let expire (R20). Ending a lease is a fence,
+// so it has the same reasons, delays and limits as one by a device. Every member evaluates this.
+[[nodiscard]] LeaseEnds plan_lease_ends(const ClusterState& state, ClusterTime now);
+
 // Returns why the node is not confirmed dead yet. If anything waits for that, the result includes
 // the command that ends the wait. The node must be lost.
 [[nodiscard]] Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now);

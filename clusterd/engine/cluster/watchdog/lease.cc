@@ -1,10 +1,10 @@
 #include "clusterd/engine/cluster/watchdog/lease.h"
 
 #include <algorithm>
-#include <vector>
 
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/lease_renewer.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
@@ -12,13 +12,21 @@
 namespace clusterd {
 namespace {
 
-// Returns how many other nodes must acknowledge a ping, so that they and its sender make up half.
-std::size_t required_peers(std::size_t nodes) {
-  return nodes == 0 ? 0 : (nodes - 1) / 2;
-}
-
 bool is_reliable(const ClusterState& state, const WatchdogStatus& watchdog) {
   return watchdog.unsafe.empty() || state.config.cluster.watchdog.allow_unsafe;
+}
+
+// Returns whether any `count` members overlap every set of peers that could renew the node's lease.
+// Nodes may have been added or removed since the node last counted them, so the total is the
+// largest known count.
+bool prevents_renewal(const ClusterState& state, NodeId node, std::size_t count) {
+  const std::size_t theirs = state.nodes.at(node).watchdog->nodes;
+  const std::size_t nodes = std::max({state.view.votes.size(), state.config.nodes.size(), theirs});
+  return count + required_peers(theirs) > nodes - 1;
+}
+
+bool is_staying(const ClusterState& state, NodeId id) {
+  return synced_member(state, id) != nullptr && !state.nodes.at(id).clean_shutdown;
 }
 
 }  // namespace
@@ -27,13 +35,10 @@ void LeaseTracker::receive(NodeId sender, const Ping& ping, const NodeBoot& self
   const auto before = peers.find(sender);
   const bool known = before != peers.end() && before->second.boot == ping.boot;
   peers[sender] = PingSource{ping.boot, ping.sent, now, true, known ? before->second.first : now};
-  const auto ours = ping.received.find(self.node);
-  // Only the acknowledgement of a ping that this boot has really sent may extend the lease.
-  if (ours == ping.received.end() || ours->second.boot != self.boot || ours->second.sent > sent) {
-    return;
-  }
+  const auto ours = acknowledged_ping(ping.received, self, sent);
+  if (!ours) return;
   std::uint64_t& newest = acknowledged[sender];
-  newest = std::max(newest, ours->second.sent);
+  newest = std::max(newest, *ours);
 }
 
 void LeaseTracker::advance_clock(Instant now) {
@@ -45,15 +50,7 @@ void LeaseTracker::advance_clock(Instant now) {
 }
 
 std::optional<Instant> LeaseTracker::renewed(const FlatMap<NodeId, std::uint32_t>& votes) const {
-  std::vector<std::uint64_t> others;
-  others.reserve(acknowledged.size());
-  for (const auto& [id, newest] : acknowledged) {
-    if (votes.contains(id)) others.push_back(newest);
-  }
-  const std::size_t needed = required_peers(nodes);
-  if (needed == 0 || others.size() < needed) return std::nullopt;
-  std::sort(others.rbegin(), others.rend());
-  return Instant(Duration(others[needed - 1]));
+  return acknowledged_by_half(acknowledged, votes, nodes);
 }
 
 std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant started) const {
@@ -86,6 +83,28 @@ bool needs_watchdog(const ClusterState& state, NodeId node) {
   return !state.vms.on(node).empty();
 }
 
+bool has_staying_majority(const ClusterState& state) {
+  const auto staying = std::ranges::count_if(
+      state.view.votes, [&](const auto& node) { return is_staying(state, node.first); });
+  return 2 * static_cast<std::size_t>(staying) >
+         std::max(state.view.votes.size(), state.config.nodes.size());
+}
+
+bool has_leaving_member(const ClusterState& state) {
+  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+    return state.nodes.at(member.first).clean_shutdown.has_value();
+  });
+}
+
+bool are_last_watchdogs_closing(const ClusterState& state) {
+  if (has_staying_majority(state) || !synced_node_majority(state)) return false;
+  return std::ranges::any_of(state.nodes, [&](const auto& entry) {
+    const auto& [id, node] = entry;
+    return is_staying(state, id) && node.watchdog && node.watchdog->boot == node.boot &&
+           node.watchdog->in_use;
+  });
+}
+
 bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {
   const auto& watchdog = node.watchdog;
   return watchdog && watchdog->armed && watchdog->boot == node.boot &&
@@ -95,8 +114,9 @@ bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {
 Notice daemon_loss_outlook(const ClusterState& state, NodeId id) {
   const NodeState& node = state.nodes.at(id);
   const bool armed = node.watchdog && node.watchdog->armed && node.watchdog->boot == node.boot;
-  return armed ? notice::watchdog_resets_without_daemon(node.watchdog->lease)
-               : notice::vms_run_unmonitored();
+  const bool resets = armed && node.watchdog->paths == LeasePaths{};
+  return resets ? notice::watchdog_resets_without_daemon(node.watchdog->lease)
+                : notice::vms_run_unmonitored();
 }
 
 Duration watchdog_expiry_wait(const ClusterState& state, const WatchdogStatus& watchdog) {
@@ -129,12 +149,16 @@ bool is_watchdog_expiry_confirmed(const ClusterState& state, NodeId node) {
   const FlatSet<NodeId>& by = state.nodes.at(node).loss->watchdog_expired_on;
   const auto count = std::count_if(by.begin(), by.end(),
                                    [&](NodeId id) { return synced_member(state, id) != nullptr; });
-  // The members that reported the expiry must overlap every set of peers that could renew the
-  // lease. Nodes may have been added or removed since the lost node last counted them, so the total
-  // is the largest known count.
-  const std::size_t theirs = state.nodes.at(node).watchdog->nodes;
-  const std::size_t nodes = std::max({state.view.votes.size(), state.config.nodes.size(), theirs});
-  return static_cast<std::size_t>(count) + required_peers(theirs) > nodes - 1;
+  return prevents_renewal(state, node, static_cast<std::size_t>(count));
+}
+
+bool can_confirm_by_watchdog(const ClusterState& state, NodeId id) {
+  const NodeState& node = state.nodes.at(id);
+  if (!has_trusted_watchdog(state, node) || node.facts.may_sleep) return false;
+  const auto count = std::ranges::count_if(state.view.members, [&](const auto& member) {
+    return member.first != id && member.second.phase == MemberPhase::synced;
+  });
+  return prevents_renewal(state, id, static_cast<std::size_t>(count));
 }
 
 std::optional<Notice> describe_watchdog_wait(const ClusterState& state, NodeId id,

@@ -67,10 +67,17 @@ struct LeaseTracker {
 [[nodiscard]] std::optional<Duration> cluster_ping_interval(const ClusterState& state);
 // Returns whether the node must arm its watchdog, because it holds a VM or could receive one.
 [[nodiscard]] bool needs_watchdog(const ClusterState& state, NodeId node);
+// Returns whether more than half of the nodes are synced and have not announced a clean shutdown.
+// Fewer nodes can neither disarm their watchdogs nor confirm a death by one.
+[[nodiscard]] bool has_staying_majority(const ClusterState& state);
+// Returns whether a member has announced a clean shutdown.
+[[nodiscard]] bool has_leaving_member(const ClusterState& state);
+// Returns whether the members that stay still need the leaving ones, to close their watchdogs.
+[[nodiscard]] bool are_last_watchdogs_closing(const ClusterState& state);
 // Returns whether the node's current boot has an armed watchdog that can confirm its death.
 [[nodiscard]] bool has_trusted_watchdog(const ClusterState& state, const NodeState& node);
 // Returns what happens to a node without a working daemon: its VMs run unmonitored, or its watchdog
-// resets it.
+// resets it because its lease has no path outside the ring.
 [[nodiscard]] Notice daemon_loss_outlook(const ClusterState& state, NodeId node);
 // Returns how long each member waits for this watchdog, from the last ping of its node.
 [[nodiscard]] Duration watchdog_expiry_wait(const ClusterState& state,
@@ -81,6 +88,8 @@ struct LeaseTracker {
 // Returns whether the wait has expired on so many synced members that the remaining nodes cannot
 // have renewed the lease. The node must be lost and have a watchdog.
 [[nodiscard]] bool is_watchdog_expiry_confirmed(const ClusterState& state, NodeId node);
+// Returns whether the node has a watchdog whose reset the other synced members could confirm.
+[[nodiscard]] bool can_confirm_by_watchdog(const ClusterState& state, NodeId node);
 // Returns the progress of the wait for a lost node's watchdog, or nullopt if there is no such wait.
 [[nodiscard]] std::optional<Notice> describe_watchdog_wait(const ClusterState& state, NodeId node,
                                                            ClusterTime now);

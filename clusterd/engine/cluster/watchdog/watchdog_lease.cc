@@ -28,7 +28,25 @@ bool covers_status(const WatchdogStatus& logged, const WatchdogStatus& current) 
   return logged.boot == current.boot && logged.armed == current.armed &&
          logged.device == current.device && logged.unsafe == current.unsafe &&
          logged.problem == current.problem && logged.last_reset == current.last_reset &&
+         logged.in_use == current.in_use && logged.paths == current.paths &&
          ((long_enough && logged.nodes == current.nodes) || !current.armed);
+}
+
+// Returns the status that this boot has logged, or nullptr.
+const WatchdogStatus* logged_status(const StepContext& context) {
+  const auto node = context.state().nodes.find(context.self().node);
+  if (node == context.state().nodes.end()) return nullptr;
+  const auto& status = node->second.watchdog;
+  return status && status->boot == context.self().boot ? &*status : nullptr;
+}
+
+// A boot that has logged a status may have a renewer that an earlier daemon has configured.
+bool uses_renewer(const StepContext& context) {
+  const auto is_armed = [](const auto& node) {
+    return node.second.watchdog && node.second.watchdog->armed;
+  };
+  return self_fences(context.state()) || logged_status(context) != nullptr ||
+         std::ranges::any_of(context.state().nodes, is_armed);
 }
 
 }  // namespace
@@ -49,13 +67,20 @@ void WatchdogLease::on(StepContext& context, NodeId sender, const Ping& ping) {
   }
 }
 
-void WatchdogLease::on_view_change(StepContext& context) {
-  lease_.next_ping = context.now();
+bool WatchdogLease::on(const RenewerReported& event) {
+  const RenewerReported before = std::exchange(renewer_, event);
+  return before.serial != event.serial || before.paths != event.paths;
 }
 
-void WatchdogLease::reconcile(StepContext& context) {
+void WatchdogLease::on_view_change(StepContext& context) {
+  lease_.next_ping = context.now();
+  reported_.clear();
+}
+
+void WatchdogLease::reconcile(StepContext& context, const FlatSet<NodeId>& to_fence) {
   lease_.advance_clock(context.now());
   send_ping(context);
+  configure_renewer(context, to_fence);
   report_status(context);
   extend_lease(context);
   report_expired_watchdogs(context);
@@ -80,6 +105,66 @@ void WatchdogLease::send_ping(StepContext& context) {
   for (const auto& [id, peer] : lease_.peers)
     ping.received[id] = ReceivedPing{peer.boot, peer.sent};
   context.propose(std::move(ping));
+}
+
+// The request follows the local replica even if this node is not synced, because the renewer is
+// needed most while there is no view. A daemon without a state leaves the earlier request in force.
+void WatchdogLease::configure_renewer(StepContext& context, const FlatSet<NodeId>& to_fence) {
+  const ClusterState& state = context.state();
+  if (context.view() == nullptr || !(request_ || uses_renewer(context))) return;
+  ConfigureRenewer wanted;
+  wanted.serial = request_ ? request_->serial : context.self().incarnation.value;
+  wanted.self = context.self_boot();
+  if (state.config.cluster.watchdog.renew_outside_ring) {
+    wanted.interval = cluster_ping_interval(state).value_or(Duration(0));
+  }
+  if (logged_status(context) != nullptr) wanted.lease = lease_.length;
+  wanted.storage_delay = storage_delay(wanted.interval, lease_.watchdog.ring);
+  wanted.nodes = std::max(lease_.nodes, cluster_size(context));
+  wanted.votes = context.view()->quorum.votes;
+  for (const auto& [id, node] : state.nodes) {
+    if (id == context.self().node || !wanted.votes.contains(id)) continue;
+    wanted.boots[id] = node.boot;
+    if (refuses(context, id, to_fence.contains(id))) wanted.refused.insert(id);
+  }
+  if (request_ == wanted) return;
+  ++wanted.serial;
+  request_ = wanted;
+  context.emit(std::move(wanted));
+}
+
+bool WatchdogLease::refuses(const StepContext& context, NodeId id, bool to_fence) const {
+  const ClusterState& state = context.state();
+  const NodeState& node = state.nodes.at(id);
+  if (node.dead.contains(node.boot)) return true;
+  // A report counts until the next view, even if this node loses quorum in the meantime.
+  const bool logged = node.loss && node.loss->watchdog_expired_on.contains(context.self().node);
+  if (logged || reported_.contains(id)) return true;
+  if (!context.quorate()) return false;
+  // A view that is still being installed interrupts the wait only for a node that is in its ring.
+  if (!context.synced() && context.view()->ring.contains(id)) return false;
+  if (to_fence) return true;
+  // A node that has sent no ping for the whole wait has been reset, whatever R19 allows.
+  if (!node.loss) return false;
+  const NodeBoot lost{id, node.loss->boot};
+  return !watchdog_fencing_blocker(state, lost) && end_of_wait(context, lost) <= context.now();
+}
+
+Instant WatchdogLease::end_of_wait(const StepContext& context, const NodeBoot& lost) const {
+  const ClusterState& state = context.state();
+  const auto accepted = renewer_.accepted_at.find(lost.node);
+  const Instant outside_ring =
+      accepted == renewer_.accepted_at.end() ? renewer_.started : accepted->second;
+  const Instant in_ring = lease_.silent_since(lost, started_).value_or(context.now());
+  return std::max(in_ring, outside_ring) +
+         watchdog_expiry_wait(state, *state.nodes.at(lost.node).watchdog);
+}
+
+void WatchdogLease::stop_renewing(StepContext& context, std::size_t exit) {
+  if (!request_) return;
+  ++request_->serial;
+  request_->renews = false;
+  context.emit_at(exit, ConfigureRenewer(*request_));
 }
 
 std::optional<Notice> WatchdogLease::arming_blocker(const ClusterState& state) const {
@@ -109,7 +194,11 @@ WatchdogStatus WatchdogLease::status(const StepContext& context, bool needed) co
   current.armed = lease_.wanted && !current.problem && device.open && !lease_.closing;
   // An open watchdog may still run on an earlier, longer lease.
   current.lease = device.open ? std::max(settings.lease, lease_.length) : settings.lease;
-  current.nodes = cluster_size(context);
+  current.in_use = device.open || lease_.wanted;
+  // The other nodes derive from `nodes` how many acknowledgements the renewer requires.
+  const WatchdogStatus* logged = is_renewer_current() ? nullptr : logged_status(context);
+  current.nodes = logged != nullptr ? logged->nodes : cluster_size(context);
+  if (current.armed) current.paths = logged != nullptr ? logged->paths : renewer_.paths;
   // The watchdog server may reopen the device at any time, with the timeout that is requested next.
   current.timeout = std::max(device.timeout, hardware_timeout(settings));
   current.device = device.device;
@@ -125,7 +214,9 @@ void WatchdogLease::report_status(StepContext& context) {
   if (!context.synced()) return;
   const ClusterState& state = context.state();
   const auto& logged = state.nodes.at(context.self().node).watchdog;
-  const bool needed = needs_watchdog(state, context.self().node) && !context.stopping();
+  // The last nodes disarm while a leaving member still completes their majority.
+  const bool too_few = !has_staying_majority(state) && (!is_open() || has_leaving_member(state));
+  const bool needed = needs_watchdog(state, context.self().node) && !context.stopping() && !too_few;
   lease_.wanted = needed && !arming_blocker(state);
   const bool unused =
       !logged && !self_fences(state) && lease_.watchdog.last_reset.empty() && !is_open();
@@ -153,15 +244,17 @@ void WatchdogLease::extend_lease(StepContext& context) {
   if (context.view() == nullptr || lease_.closing || !(is_open() || opens)) return;
   lease_.nodes = std::max(lease_.nodes, cluster_size(context));
   const auto renewed = lease_.renewed(context.view()->quorum.votes);
-  if (renewed && *renewed + lease_.length > std::max(lease_.until, now)) {
-    lease_.until = *renewed + lease_.length;
+  const Instant until = std::max(renewed ? *renewed + lease_.length : Instant{}, renewer_.until);
+  if (until > std::max(lease_.until, now)) {
+    lease_.until = until;
     lease_.warned = false;
     context.emit(RenewWatchdog{lease_.until, lease_.length, lease_.timeout});
   }
   if (!is_open() || lease_.warned) return;
-  const Instant half_expired = lease_.until - lease_.length / 2;
-  context.wake_at(half_expired);
-  if (now < half_expired) return;
+  // The storage renews the lease only after storage_delay().
+  const Instant warn_at = lease_.until - lease_.length / (renewer_.paths.storage ? 10 : 2);
+  context.wake_at(warn_at);
+  if (now < warn_at) return;
   lease_.warned = true;
   const Duration left = std::max(lease_.until - now, Duration(0)) + lease_.watchdog.timeout;
   context.log(notice::watchdog_lease_not_renewed(left));
@@ -170,8 +263,9 @@ void WatchdogLease::extend_lease(StepContext& context) {
 // Each member reports only its own observation. The death is confirmed in a second step, after a
 // majority has reported and every synced member has applied the reports. A ping from the lost node
 // needs a membership change, which discards the reports. No member can therefore have acknowledged
-// one since its report, even if the coordinator was suspended in between.
-void WatchdogLease::report_expired_watchdogs(StepContext& context) const {
+// one since its report, even if the coordinator was suspended in between. Outside the ring, the
+// renewer has confirmed its refusal before the report, and refuses() keeps it until that change.
+void WatchdogLease::report_expired_watchdogs(StepContext& context) {
   const ClusterState& state = context.state();
   if (!context.may_act() || !state.is_accepted()) return;
   for (const NodeId id : context.index().lost) {
@@ -184,11 +278,12 @@ void WatchdogLease::report_expired_watchdogs(StepContext& context) const {
       if (agreed && context.is_coordinator()) context.propose(WatchdogExpired{lost, true});
       continue;
     }
-    const Instant since = lease_.silent_since(lost, started_).value_or(context.now());
-    const Instant due = since + watchdog_expiry_wait(state, *node.watchdog);
+    const Instant due = end_of_wait(context, lost);
     if (context.now() < due) {
       context.wake_at(due);
-    } else {
+    } else if (is_renewer_current() &&
+               (request_->refused.contains(id) || !request_->boots.contains(id))) {
+      reported_.insert(id);
       context.propose(WatchdogExpired{lost, false});
     }
   }

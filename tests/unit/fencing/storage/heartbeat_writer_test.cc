@@ -3,6 +3,7 @@
 #include "fencing/storage/heartbeat_writer.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -15,6 +16,8 @@
 #include "fencing/storage/heartbeat_client.h"
 #include "fencing/storage/slots.h"
 #include "fencing/watchdog/boottime.h"
+#include "fencing/watchdog/watchdog_client.h"
+#include "fencing/watchdog/watchdog_server.h"
 #include "tests/support/background_loop.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
@@ -39,16 +42,41 @@ struct TwoNodes {
   const std::string& folder = home.path;
   std::unique_ptr<qb::MainLoop> loop = std::move(qb::MainLoop::create()).value();
   std::vector<StorageObserved> events;
+  std::map<std::uint64_t, RenewerReported> reports;  // the latest one for each serial
+  WatchdogChanged device;
   std::unique_ptr<EventQueue> queue;
 
   TwoNodes() {
     REQUIRE(close(creat((folder + "/san").c_str(), 0600)) == 0);
     std::filesystem::resize_file(folder + "/san", kSlotsSize);
-    queue = std::make_unique<EventQueue>(
-        *loop, [this](const Event& event) { events.push_back(std::get<StorageObserved>(event)); });
+    queue = std::make_unique<EventQueue>(*loop, [this](const Event& event) {
+      if (const auto* report = std::get_if<RenewerReported>(&event)) {
+        reports[report->serial] = *report;
+      } else if (const auto* changed = std::get_if<WatchdogChanged>(&event)) {
+        device = *changed;
+      } else {
+        events.push_back(std::get<StorageObserved>(event));
+      }
+    });
   }
 
   [[nodiscard]] std::string socket(int host) const { return folder + "/" + std::to_string(host); }
+  [[nodiscard]] RenewerOptions options(int host, const std::string& key = "secret") const {
+    return {
+        socket(host), socket(host) + ".watchdog",
+        [key]() -> Result<SlotKeys> { return SlotKeys{key}; },
+        [](std::uint16_t) -> Result<std::vector<RenewerEndpoint>> { return Error{"no links"}; }};
+  }
+  // The serial is the node id. A third node is absent.
+  static ConfigureRenewer renewer(std::uint32_t self, std::uint32_t other) {
+    return {.serial = self,
+            .self = host(self),
+            .interval = Duration(2000),
+            .lease = Duration(20000),
+            .nodes = 3,
+            .votes = {{NodeId(1), 1}, {NodeId(2), 1}, {NodeId(3), 1}},
+            .boots = {{NodeId(other), host(other).boot}}};
+  }
   static NodeBoot host(std::uint32_t id) { return {NodeId(id), BootId{numbered_uuid(4, id)}}; }
   [[nodiscard]] ConfigureHeartbeat request(std::uint32_t self, std::uint32_t other) const {
     ConfigureHeartbeat request{ClusterId{numbered_uuid(1, 1)}, host(self), {}};
@@ -79,14 +107,14 @@ struct TwoNodes {
 
 TEST_CASE("heartbeat writer: heartbeats continue without the daemon until the writer exits") {
   TwoNodes bench;
-  const RunningWriter ours(HeartbeatWriter::create(bench.socket(1)));
+  const RunningWriter ours(HeartbeatWriter::create(bench.options(1)));
   std::vector<double> took;
   HeartbeatClient port(*bench.loop, *bench.queue,
                        {bench.socket(1), [&](const std::string& storage, double seconds) {
                           CHECK(storage == "san");
                           took.push_back(seconds);
                         }});
-  auto theirs = std::make_unique<RunningWriter>(HeartbeatWriter::create(bench.socket(2)));
+  auto theirs = std::make_unique<RunningWriter>(HeartbeatWriter::create(bench.options(2)));
   {
     HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(2), {}});
     daemon.configure(bench.request(2, 1));
@@ -111,13 +139,13 @@ TEST_CASE("heartbeat writer: a missing writer is reported, but the storage is no
   CHECK_FALSE(bench.events.back().lost);
   CHECK(bench.events.back().problem ==
         "clusterd-heartbeat cannot be reached: No such file or directory");
-  const RunningWriter deadline(HeartbeatWriter::create(bench.socket(1)));
+  const RunningWriter deadline(HeartbeatWriter::create(bench.options(1)));
   bench.until([&] { return bench.events.back().problem.empty(); });
 }
 
 TEST_CASE("heartbeat writer: a request without storage stops the earlier daemon's heartbeats") {
   TwoNodes bench;
-  const RunningWriter writer(HeartbeatWriter::create(bench.socket(1)));
+  const RunningWriter writer(HeartbeatWriter::create(bench.options(1)));
   {
     HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(1), {}});
     daemon.configure(bench.request(1, 2));
@@ -129,6 +157,56 @@ TEST_CASE("heartbeat writer: a request without storage stops the earlier daemon'
   const auto written = std::filesystem::last_write_time(bench.folder + "/san");
   bench.until([deadline = boottime() + Duration(2500)] { return boottime() > deadline; });
   CHECK(std::filesystem::last_write_time(bench.folder + "/san") == written);
+}
+
+TEST_CASE("heartbeat writer: the storage renews a lease without a daemon, but not without a key") {
+  const std::string key = GENERATE("secret", "");
+  TwoNodes bench;
+  const WatchdogClientOptions options{.device = bench.folder + "/fifo",
+                                      .socket = bench.options(2).watchdog_socket,
+                                      .reason_file = bench.folder + "/reason"};
+  REQUIRE(mkfifo(options.device.c_str(), 0600) == 0);
+  const Descriptor fifo(open(options.device.c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
+  const test::BackgroundLoop<WatchdogServer> server(
+      WatchdogServer::create({options.socket, options.reason_file}));
+  const RunningWriter one(HeartbeatWriter::create(bench.options(1, key)));
+  const RunningWriter two(HeartbeatWriter::create(bench.options(2, key)));
+  const Instant first = boottime() + Duration(15000);
+  {
+    WatchdogClient device(*bench.loop, *bench.queue, options);
+    device.renew({first, Duration(20000), Duration(1000)});
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(2), {}});
+    daemon.configure_renewer(TwoNodes::renewer(2, 1));
+    daemon.configure(bench.request(2, 1));
+    bench.until([&] { return bench.device.open && bench.reports.contains(2); });
+  }
+  HeartbeatClient port(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  port.configure(bench.request(1, 2));
+  port.configure_renewer(TwoNodes::renewer(1, 2));
+  bench.until([&] { return bench.beats(2) == true && bench.reports.contains(1); });
+  if (key.empty()) {
+    CHECK(bench.reports.at(1).accepted_at.empty());
+    return;
+  }
+  bench.until([&] { return bench.reports.at(1).paths.storage; });
+  // The server reports its deadline to each new client.
+  while (bench.device.until == first && boottime() < first) {
+    bench.device.open = false;
+    const WatchdogClient next(*bench.loop, *bench.queue, options);
+    bench.until([&] { return bench.device.open; });
+  }
+  CHECK(bench.device.until > first);
+}
+
+TEST_CASE("heartbeat writer: a missing writer confirms every request for the renewer") {
+  TwoNodes bench;
+  const Instant before = boottime();
+  HeartbeatClient port(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  port.configure(bench.request(1, 2));
+  port.configure_renewer(TwoNodes::renewer(1, 2));
+  bench.until([&] { return bench.reports.contains(1); });
+  CHECK(bench.reports.at(1).started >= before);
+  CHECK(bench.reports.at(1).until == Instant{});
 }
 
 }  // namespace heartbeat_writer_test

@@ -126,6 +126,21 @@ TEST_CASE("slots: a change to any byte invalidates a slot") {
   CHECK_FALSE(decode_slot(std::string(kSlotSize, '\0')));
 }
 
+TEST_CASE("slots: only the keys of the cluster authenticate a slot, also during a replacement") {
+  Slot ping = slot(2, 71);
+  for (std::uint32_t id = 1; id <= kMaxSlotPings; ++id)
+    ping.received[NodeId(id)] = {ping.host.boot, ~0ULL};
+  const Slot sent = signed_slot(ping, {"old", {"new"}});
+  CHECK(decode_slot(encode_slot(sent)) == sent);
+  CHECK_FALSE(verify_slot(sent, {"old"}).forged);
+  CHECK_FALSE(verify_slot(sent, {"new", {"old"}}).forged);
+  CHECK(verify_slot(sent, {"new"}).forged);
+  CHECK(verify_slot(ping, {"old", {""}}).forged);
+  Slot changed = sent;
+  --changed.received.at(NodeId(1)).sent;
+  CHECK(verify_slot(changed, {"old"}).forged);
+}
+
 TEST_CASE("slots: storage of another cluster is not modified") {
   const SharedFile file;
   SlotDevice theirs(file.path);

@@ -21,6 +21,13 @@ struct LeaseBench : ComponentBench {
     REQUIRE(log_report().armed);
     next_step(2s);  // the next ping is due
   }
+  // Confirms the request of the current step, and returns it.
+  ConfigureRenewer confirm_request() {
+    const ConfigureRenewer request = only<ConfigureRenewer>();
+    REQUIRE(watchdog.on(RenewerReported{request.serial}));
+    next_step();
+    return request;
+  }
   WatchdogStatus log_report() {
     const ReportWatchdog report = only<ReportWatchdog>();
     proposal_delivered(report);
@@ -84,6 +91,9 @@ TEST_CASE_METHOD(LeaseBench, "watchdog lease: a death needs the full wait and a 
   CHECK(none<WatchdogExpired>());
   next_step(1ms);
   watchdog.reconcile(*this);
+  CHECK(none<WatchdogExpired>());
+  CHECK(confirm_request().refused.contains(n3));
+  watchdog.reconcile(*this);
   CHECK_FALSE(only<WatchdogExpired>().agreed);
 
   next_step();
@@ -96,6 +106,52 @@ TEST_CASE_METHOD(LeaseBench, "watchdog lease: a death needs the full wait and a 
   all_applied = true;
   watchdog.reconcile(*this);
   CHECK(only<WatchdogExpired>().agreed);
+}
+
+TEST_CASE_METHOD(LeaseBench, "watchdog lease: a node stays refused after its expiry was reported") {
+  NodeState& lost = cluster.lose("n3").node_state("n3");
+  lost.watchdog = WatchdogStatus{lost.boot, true, 20s, 5s, 3};
+  next_step(1min);
+  watchdog.reconcile(*this);
+  confirm_request();
+  watchdog.reconcile(*this);
+  REQUIRE_FALSE(none<WatchdogExpired>());
+  next_step();
+  membership.quorum.quorate = false;
+  watchdog.reconcile(*this);
+  CHECK(none<ConfigureRenewer>());
+  watchdog.on_view_change(*this);
+  watchdog.reconcile(*this);
+  CHECK(confirm_request().refused.empty());
+
+  lost.loss->watchdog_expired_on = {n1};
+  WatchdogLease restarted(now());
+  restarted.reconcile(*this);
+  CHECK(only<ConfigureRenewer>().refused.contains(n3));
+}
+
+TEST_CASE_METHOD(LeaseBench,
+                 "watchdog lease: a new cluster size is reported after the renewer has it") {
+  membership.quorum.votes[NodeId(9)] = 1;
+  watchdog.reconcile(*this);
+  CHECK(none<ReportWatchdog>());
+  const std::uint32_t nodes = confirm_request().nodes;
+  watchdog.reconcile(*this);
+  CHECK(log_report().nodes == nodes);
+}
+
+TEST_CASE_METHOD(LeaseBench, "watchdog lease: the renewer can be turned off") {
+  watchdog.reconcile(*this);
+  CHECK(confirm_request().interval == 2s);
+  cluster.state().config.cluster.watchdog.renew_outside_ring = false;
+  watchdog.reconcile(*this);
+  CHECK(confirm_request().interval == 0s);
+}
+
+TEST_CASE_METHOD(LeaseBench, "watchdog lease: it is not renewed after an exit for a fence") {
+  emit(Exit{});
+  watchdog.stop_renewing(*this, 0);
+  CHECK_FALSE(std::get<ConfigureRenewer>(effects().front()).renews);
 }
 
 }  // namespace watchdog_lease_test

@@ -1,0 +1,42 @@
+"""Faults that all nodes of a lab share."""
+
+import contextlib
+
+
+@contextlib.contextmanager
+def crashing_daemons(cluster, life_seconds=0.5):
+    """Within the block, every daemon is killed `life_seconds` after each start."""
+    with _released(cluster):
+        for node in cluster.nodes.values():
+            node.crash_service("clusterd", life_seconds)
+        yield
+
+
+@contextlib.contextmanager
+def daemons_down(cluster):
+    """Kills all daemons, and keeps them down within the block."""
+    with _released(cluster):
+        for node in cluster.nodes.values():
+            node.hold_service("clusterd")
+        yield
+
+
+def reboot_switch(cluster, seconds, late_node, late_seconds, wait):
+    """Isolates every node for `seconds`, and `late_node` for `late_seconds` more.
+
+    `wait(seconds)` passes the time. The storage and the BMCs remain reachable.
+    """
+    cluster.partition(*([name] for name in cluster.nodes))
+    wait(seconds)
+    cluster.partition([late_node], [name for name in cluster.nodes if name != late_node])
+    wait(late_seconds)
+    cluster.heal()
+
+
+@contextlib.contextmanager
+def _released(cluster):
+    try:
+        yield
+    finally:
+        for node in cluster.nodes.values():
+            node.release_service("clusterd")
