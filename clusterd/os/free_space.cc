@@ -30,8 +30,10 @@ std::optional<std::string> describe_shortage(const FreeSpace& space,
   constexpr std::uint64_t kEnoughBytes = 10ULL << 30;
   constexpr std::uint64_t kEnoughInodes = 50'000;
   if (space.size == 0) return std::nullopt;  // the file system reports no size, as ramfs does
-  const std::uint64_t bytes =
-      min_free.value_or(std::min(space.size / 10, kEnoughBytes + space.size / 100));
+  // A limit that was chosen for the storage of VMs must not report an empty /run.
+  const std::uint64_t bytes = min_free && *min_free <= space.size / 2
+                                  ? *min_free
+                                  : std::min(space.size / 10, kEnoughBytes + space.size / 100);
   if (space.free < bytes) return "less than " + format_size(bytes) + " is free";
   const std::uint64_t inodes = std::min(space.inodes / 10, kEnoughInodes);
   if (space.lacks(0, inodes)) return "fewer than " + std::to_string(inodes) + " inodes are free";

@@ -27,8 +27,9 @@ struct FreeSpace {
 [[nodiscard]] Result<FreeSpace> measure_space(const std::string& path);
 
 // Returns what the file system lacks, or nullopt if it has enough space. The text does not change
-// while the space shrinks. `min_free` is in bytes. By default it is 10 % of the size, but at most
-// 10 GiB plus 1 %: 2 GB of 20 GB, and 211 GB of 20 TB. Of the inodes, 10 % or 50,000 must be free.
+// while the space shrinks. `min_free` is in bytes. If it is not set or exceeds half of the size,
+// the limit is 10 % of the size, but at most 10 GiB plus 1 %: 2 GB of 20 GB, and 211 GB of 20 TB.
+// Of the inodes, 10 % or 50,000 must be free.
 [[nodiscard]] std::optional<std::string> describe_shortage(const FreeSpace& space,
                                                            std::optional<std::uint64_t> min_free);
 

@@ -28,19 +28,7 @@ class StateDisk:
         self._flood = f"{self._volume.path}/flood"
 
     def fill(self, spare=0):
-        """Takes all but `spare` bytes. With 0, it also takes the blocks that are kept for root."""
-        space = os.statvfs(self._volume.path)
-        flood = os.open(self._flood, os.O_WRONLY | os.O_CREAT, 0o600)
-        try:
-            step = space.f_bavail * space.f_frsize - spare
-            if step > 0:
-                _extend(flood, step)
-            step = 0 if spare else 1 << 26
-            while step >= space.f_frsize:
-                if not _extend(flood, step):
-                    step //= 2
-        finally:
-            os.close(flood)
+        fill(self._flood, spare)
 
     def free(self):
         os.unlink(self._flood)
@@ -60,6 +48,23 @@ class StateDisk:
     def reject_writes(self, rejects=True):
         """Makes every write of the replicated state fail, as a read-only file system does."""
         run(["chattr", "-R", "+i" if rejects else "-i", f"{self._state}/state"])
+
+
+def fill(path, spare=0):
+    """Extends the file `path` until `spare` bytes are free. With 0, it also takes the blocks that
+    are kept for root. Raises OSError on failure."""
+    space = os.statvfs(os.path.dirname(path))
+    flood = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
+    try:
+        step = space.f_bavail * space.f_frsize - spare
+        if step > 0:
+            _extend(flood, step)
+        step = 0 if spare else 1 << 26
+        while step >= space.f_frsize:
+            if not _extend(flood, step):
+                step //= 2
+    finally:
+        os.close(flood)
 
 
 def _extend(descriptor, size):

@@ -10,7 +10,8 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import full_disks, partial_failures, power_loss, view  # noqa: E402
+from clusterlab import bare_guest, full_disks, guests, partial_failures  # noqa: E402
+from clusterlab import power_loss, view  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
@@ -20,6 +21,8 @@ DEADLINE = 90.0
 # The default lease of 20 s, and the timeout of the watchdog, with a margin.
 UNTIL_RESET = 25.0 + partial_failures.WATCHDOG_TIMEOUT
 WARNING, CRITICAL = 1, 2
+SPARE = 12 << 20  # less than the `min_free_space` of the lab
+THIN_UUID = "7d1f6c52-3b0e-4a39-8c55-0e6a1b9d4f21"
 
 
 def wait_health(cluster, via, level, code, **args):
@@ -44,12 +47,29 @@ def change_configuration(cluster, turn):
     return cluster.ctl_result("n2", "--timeout", "5", "apply", "-f", path).returncode == 0
 
 
+def check_vm_storage(scenario, pool):
+    cluster = scenario.cluster
+    scenario.step("there is a warning about the file system of a VM's disk")
+    folder = cluster.topology.directory
+    image = guests.make_image(f"{pool.path}/thin.qcow2", "qcow2")
+    xml = bare_guest.domain_xml(guests.disk_element(image, "vda", image_format="qcow2", driver=""))
+    write_file(f"{folder}/thin.xml",
+               xml.replace(">vm1<", ">thin<").replace(bare_guest.UUID, THIN_UUID))
+    write_file(f"{folder}/thin.yaml", "vms:\n  thin: { domain: thin.xml, state: stopped }\n")
+    flood = f"{pool.path}/flood"
+    full_disks.fill(flood, SPARE)
+    cluster.ctl("n1", "apply", "-f", f"{folder}/thin.yaml")
+    wait_health(cluster, "n1", WARNING, "alarm_disk_space_low", subject=pool.path[:63])
+    os.unlink(flood)
+
+
 def check_warning(scenario, disks):
     scenario.step("there is a warning while the file systems still have space")
     for disk in disks.values():
-        disk.fill(12 << 20)
+        disk.fill(SPARE)
     for name in disks:
-        wait_health(scenario.cluster, "n1", WARNING, "alarm_disk_space_low", node=name)
+        wait_health(scenario.cluster, "n1", WARNING, "alarm_disk_space_low", node=name,
+                    subject=full_disks.STATE)
     expect(has([check for _, _, check in view.doctor(scenario.cluster, "n1")[1]],
                "alarm_disk_space_low"), "doctor reports the file system")
 
@@ -124,6 +144,8 @@ def body(scenario):
     with contextlib.ExitStack() as stack:
         power_loss.make_mounts_private()
         disks = {name: full_disks.StateDisk(node, stack) for name, node in cluster.nodes.items()}
+        pool = power_loss.Volume(f"{cluster.topology.shared_directory}/pool")
+        stack.callback(pool.unmount)
         watchdog = partial_failures.start_watchdogs(cluster)
         for node in cluster.nodes.values():
             node.boot()
@@ -132,12 +154,13 @@ def body(scenario):
             view.initialize_and_wait(cluster, {"vm1": "n1"}, workers=["n1"], backup="n3",
                                      vms_per_node=1, watchdog=watchdog)
             view.wait_armed(cluster, "n2")
+            check_vm_storage(scenario, pool)
             check_warning(scenario, disks)
             check_reserve(scenario, disks)
-            guests = cluster.qemu_pids()
+            processes = cluster.qemu_pids()
             check_exhaustion(scenario, disks)
             check_failed_writes(scenario, disks)
-            expect(cluster.qemu_pids() == guests, "the guest has kept running")
+            expect(cluster.qemu_pids() == processes, "the guest has kept running")
     scenario.require_no_duplicates(witness)
 
 

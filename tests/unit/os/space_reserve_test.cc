@@ -74,7 +74,8 @@ TEST_CASE("free space: the default threshold suits a small and a large file syst
 
 TEST_CASE("free space: a setting replaces the threshold for bytes, but not that for inodes") {
   CHECK_FALSE(describe_shortage({20 * kGigabyte, kGigabyte}, kGigabyte).has_value());
-  CHECK(describe_shortage({20 * kGigabyte, 10 * kGigabyte}, 11 * kGigabyte).has_value());
+  CHECK(describe_shortage({20 * kGigabyte, 5 * kGigabyte}, 6 * kGigabyte).has_value());
+  CHECK_FALSE(describe_shortage({kGigabyte, kGigabyte}, 6 * kGigabyte).has_value());
   CHECK(describe_shortage({kGigabyte, kGigabyte, 1000, 99}, 1).has_value());
   CHECK_FALSE(describe_shortage({kGigabyte, kGigabyte, 100'000'000, 60'000}, 1).has_value());
 }

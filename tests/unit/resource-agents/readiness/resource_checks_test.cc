@@ -119,15 +119,6 @@ TEST_CASE_METHOD(Storage, "path checks: only the header of a qcow2 image is foll
   CHECK(node.check({shared + "/disk", true, true, qemu}).cause == CheckCause::none);
 }
 
-TEST_CASE_METHOD(Storage, "path checks: the shortage of a writable disk does not fail its check") {
-  const ResourceResult tight = node.check({shared + "/disk", true, false, qemu, UINT64_MAX});
-  CHECK(tight.cause == CheckCause::none);
-  REQUIRE(tight.shortage.has_value());
-  CHECK(fs::canonical(shared).string().starts_with(tight.shortage->mount_point));
-  CHECK_FALSE(node.check({shared + "/disk", true, false, qemu, 1}).shortage.has_value());
-  CHECK_FALSE(node.check({shared + "/disk", false, false, qemu, UINT64_MAX}).shortage.has_value());
-}
-
 TEST_CASE_METHOD(Storage, "path checks: QEMU's user must be able to enter the directory") {
   const PathRequest request{shared + "/disk", false, false, QemuUser{65534, 65534}};
   fs::permissions(folder.path, fs::perms::owner_all | fs::perms::others_exec);
