@@ -118,6 +118,9 @@ class Daemon {
   Notifier notifier_;
   LogLimiter http_log_;
   int exit_code_ = 0;
+  // Such a daemon learns of no `disarm` or changed setting, so it must not act on its host. Its
+  // link probes would also make other nodes count on it for a majority (R37).
+  bool unwritable_ = false;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
   std::vector<Notice> link_alarms_;
   struct WatchedHost {
@@ -151,7 +154,7 @@ class Daemon {
   std::unique_ptr<SensorWatch> sensors_;
   std::unique_ptr<SpaceWatch> space_;
   std::unique_ptr<CorosyncLink> corosync_;
-  std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0
+  std::unique_ptr<LinkGuard> link_guard_;  // null if link_probe_port is 0, or if unwritable_
   web::AlertWebhook alerts_{
       loop_, ControlService::kFirstWebhookClient,
       [this]() -> const ClusterState& { return driver_->controller().state(); },
@@ -497,6 +500,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   }
   if (const std::string& problem = loaded.value().start.write_problem; !problem.empty()) {
     log(qb::LogLevel::error, "The cluster state cannot be written: " + problem);
+    unwritable_ = true;
   }
   NodeAdapters& node = *adapters_;
   DriverPorts ports{
@@ -531,7 +535,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   corosync_ = std::make_unique<CorosyncLink>(
       loop_, self.node, *driver_, [this] { wake(); }, options);
   group_.set(&corosync_->group());
-  if (settings_.link_probe_port == 0) return ok_status();
+  if (settings_.link_probe_port == 0 || unwritable_) return ok_status();
   link_guard_ = std::make_unique<LinkGuard>(
       loop_, driver_->controller(), corosync_->ring(), settings_.link_probe_port,
       LinkGuard::Hooks{[this](Event event) { consume(std::move(event)); }, on_listener_change()});
@@ -580,8 +584,11 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
     if (!set) return set.error();
   }
   watch_sleep();
-  LibvirtWatch libvirt_watch(loop_, driver_->controller(), adapters_->hypervisor(),
-                             [this](const std::string& line) { log(qb::LogLevel::warning, line); });
+  std::optional<LibvirtWatch> libvirt_watch;
+  if (!unwritable_) {
+    libvirt_watch.emplace(loop_, driver_->controller(), adapters_->hypervisor(),
+                          [this](const std::string& line) { log(qb::LogLevel::warning, line); });
+  }
   watch_pacemaker();
   watch_space();
   BridgeWatch bridges(loop_, driver_->controller(),

@@ -195,6 +195,9 @@ void LinkGuard::update_alarms() {
   if (applied_.links && !applied_.links->endpoints.empty()) {
     for (const NodeId node : group) unmeasured_since_.try_emplace(node, now);
     unmeasured_since_.erase(controller_.self().node);
+    for (const auto& [id, member] : controller_.state().view.members) {
+      if (member.phase == MemberPhase::unwritable) unmeasured_since_.erase(id);  // sends no probes
+    }
     for (const NodeId node : ring_.silent()) unmeasured_since_.erase(node);
   }
   for (const auto& [path, quality] : table_.measured()) {
