@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/links.h"
 #include "clusterd/notices/render.h"
 #include "fencing/watchdog/boottime.h"
@@ -115,6 +116,10 @@ corosync::RingFacts LinkGuard::ring_facts() const {
   // A large node has thousands of VMs, so they are counted only when it can matter.
   if (!table_.knows_of_faults() && facts.unreachable.empty() && !facts.late) return facts;
   facts.vms = count_held_vms(state, {self.node, self.boot});
+  facts.has_only_copy = vm_storage().only_copy_on(state, self.node).has_value();
+  for (const auto& [id, member] : state.view.members) {
+    if (member.phase == MemberPhase::unwritable) facts.unwritable.insert(id);
+  }
   if (facts.vms != 0 && !has_armed_watchdog(state)) {
     facts.tolerance = std::max(ring_change_, RingMonitor::kInterval);
   }

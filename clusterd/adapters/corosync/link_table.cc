@@ -1,6 +1,7 @@
 #include "clusterd/adapters/corosync/link_table.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 namespace clusterd::corosync {
@@ -16,17 +17,18 @@ bool is_better(const PathQuality& a, const PathQuality& b) {
 }
 
 // Returns the node with the most unusable connections among `nodes`, or nullopt if none has any. Of
-// two nodes that only lack each other, all nodes choose the same one.
+// two nodes that only lack each other, all nodes choose the same one, and spare the only copy of a
+// mirror.
 std::optional<NodeId> worst_node(const Reports& nodes) {
-  std::pair<std::ptrdiff_t, NodeId> worst{0, NodeId{}};
+  std::tuple<std::ptrdiff_t, bool, NodeId> worst{0, false, NodeId{}};
   for (const auto& node : nodes) {
     const auto faults = std::ranges::count_if(nodes, [&](const auto& other) {
       return node.second.unusable.contains(other.first) ||
              other.second.unusable.contains(node.first);
     });
-    worst = std::max(worst, {faults, node.first});
+    worst = std::max(worst, {faults, !node.second.has_only_copy, node.first});
   }
-  return worst.first == 0 ? std::nullopt : std::optional(worst.second);
+  return std::get<0>(worst) == 0 ? std::nullopt : std::optional(std::get<NodeId>(worst));
 }
 
 bool are_all_connected(const Reports& nodes) {
@@ -123,6 +125,7 @@ Reachability LinkTable::resolve_splits(const RingFacts& ring, Duration elapsed) 
     silent_rounds = std::min(silent_rounds, path.meter.unconfirmed_rounds());
   }
   own.vms = ring.vms;
+  own.has_only_copy = ring.has_only_copy;
   const auto take_decisions = [&] {
     own.isolated = split_.is_isolated();
     own.votes = ring.corosync_runs && !has_left_ && !own.isolated;
@@ -175,8 +178,11 @@ void LinkTable::choose_links(const RingFacts& ring) {
 std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& ring) const {
   if (!knows_of_faults()) return std::nullopt;
   Reports nodes = reports_;
-  std::erase_if(nodes, [](const auto& node) { return !node.second.votes; });
+  std::erase_if(nodes, [&](const auto& node) {
+    return !node.second.votes || ring.unwritable.contains(node.first);
+  });
   nodes[self_] = own_reachability();
+  nodes[self_].has_only_copy = ring.has_only_copy;
   while (const auto worst = worst_node(nodes)) nodes.erase(*worst);
   if (nodes.contains(self_) || !are_all_connected(nodes) || !ring.has_quorum(nodes)) {
     return std::nullopt;

@@ -49,11 +49,12 @@ struct Reachability {
   FlatSet<NodeId> unsteady{};  // usable, but no link is steady; see PathMeter::is_steady()
   FlatSet<NodeId> severed{};   // neither the probes nor knet pass on any link
   Exclusions excluded{};
-  std::uint32_t vms = 0;  // see RingFacts
-  bool isolated = false;  // the node has left the ring because it is excluded
+  std::uint32_t vms = 0;       // see RingFacts
+  bool isolated = false;       // the node has left the ring because it is excluded
+  bool has_only_copy = false;  // see RingFacts
 
   CLUSTERD_FIELDS(s.usable, s.unusable, s.votes, s.unsteady, s.severed, s.excluded, s.vms,
-                  s.isolated);
+                  s.isolated, s.has_only_copy);
 };
 
 struct LinkProbe {

@@ -34,6 +34,8 @@ struct RingFacts {
   FlatSet<NodeId> unreachable;   // by knet, on all links
   FlatSet<NodeId> members;       // of this node's ring, with or without a daemon
   std::uint32_t vms = 0;         // that a fence of this node would stop
+  bool has_only_copy = false;    // of a mirror, so that its VM could not start on another node
+  FlatSet<NodeId> unwritable;    // members that cannot write their state, and so recover no VM
   bool late = false;             // this node's messages take unusually long
   bool may_leave = false;        // by the configuration, and the cluster is armed
   Duration tolerance{0};         // how long the ring may be disturbed before this node acts

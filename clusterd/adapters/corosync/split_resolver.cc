@@ -56,14 +56,16 @@ bool breaks_ring(const Reports& nodes, const FlatSet<NodeId>& members) {
 }
 
 // Returns the node to exclude next, or nullopt if no two of `nodes` are split. A node that is out
-// of the ring already comes first, because it is lost in any case.
+// of the ring already comes first, because it is lost in any case. One with the only copy of a
+// mirror comes last.
 std::optional<NodeId> cheapest_to_exclude(const Reports& nodes, const RingFacts& ring) {
-  using Rank = std::tuple<bool, bool, std::size_t, std::int64_t, NodeId>;
+  using Rank = std::tuple<bool, bool, bool, std::size_t, std::int64_t, NodeId>;
   const bool is_quorate = ring.has_quorum(ring.members);
   std::optional<Rank> first;
   for (const auto& [node, report] : nodes) {
     const std::size_t splits = split_from(nodes, node).size();
-    const Rank rank{report.isolated, is_quorate && !ring.members.contains(node), splits,
+    const Rank rank{report.isolated,           is_quorate && !ring.members.contains(node),
+                    !report.has_only_copy,     splits,
                     -std::int64_t{report.vms}, node};
     if (splits != 0 && (!first || *first < rank)) first = rank;
   }

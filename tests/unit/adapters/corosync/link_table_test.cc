@@ -215,6 +215,9 @@ TEST_CASE("links: a node stays unless the others are sound and would have quorum
   SECTION("another node runs no Corosync") {
     mesh.without_corosync = {NodeId(1)};
   }
+  SECTION("another node cannot write its state") {
+    mesh.ring.unwritable = {NodeId(1)};
+  }
   SECTION("the quorum device does not vote") {
     mesh.ring.quorum = 3;
   }
@@ -335,6 +338,27 @@ TEST_CASE("links: the side of a split that Corosync has dropped stays out, also 
   }
   mesh.run(7);
   mesh.require_no_action(5);
+}
+
+TEST_CASE("links: of a pair, the node with the only copy of a mirror stays") {
+  SplitMesh mesh(3);
+  mesh.vms = {{1, 5}, {2, 1}};
+  mesh.before_round = [&, knet = mesh.before_round](std::uint32_t self) {
+    knet(self);
+    mesh.ring.has_only_copy = self == 2;
+  };
+  SECTION("they cannot reach each other") {
+    mesh.cuts = {pair_of(1, 2)};
+  }
+  SECTION("their links lose packets") {
+    mesh.drops = [&](const LinkProbe& probe) {
+      return !Mesh::touches(probe, 3) && mesh.prng.chance(300);
+    };
+  }
+  mesh.run(20);
+  mesh.ring.late = true;
+  mesh.run(20);
+  CHECK(mesh.leavers() == Numbers{1});
 }
 
 TEST_CASE("links: of a split into two groups, only one group leaves") {
