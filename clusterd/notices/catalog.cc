@@ -60,6 +60,7 @@ struct Registration {
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/protection.h"
+#include "clusterd/notices/qemu_hangs.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/render.h"

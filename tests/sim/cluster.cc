@@ -597,7 +597,9 @@ std::string SimCluster::guest_problem(const ClusterState& state, VmId id, const 
     if (guest.state == DomainState::paused_io_error) return name_of(id) + " waits for its disk";
     if (health_settings(state, vm).on_unhealthy == OnUnhealthy::alert) continue;
     if (guest.state == DomainState::crashed) return "the guest of " + name_of(id) + " has panicked";
-    if (guest.qemu_hang == SimQemuHang::own_fault) return "the QEMU of " + name_of(id) + " hangs";
+    // Without heartbeats, the cluster cannot know that an RBD image works.
+    if (guest.qemu_hang == SimQemuHang::own_fault && !env_.images.contains(id))
+      return "the QEMU of " + name_of(id) + " hangs";
   }
   const HealthPolicy* const policy = health_policy(state, vm);
   if (policy == nullptr || policy->on_unhealthy == OnUnhealthy::alert) return "";

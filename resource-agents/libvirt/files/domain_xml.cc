@@ -178,6 +178,14 @@ std::string adoptable_xml(const std::string& xml) {
   return out.str();
 }
 
+bool dumps_core_after(GuestFailure failure, std::string_view xml) {
+  const char* query = failure == GuestFailure::panic
+                          ? "/domain/on_crash[starts-with(., 'coredump')]"
+                          : "/domain/devices/watchdog[@action='dump']";
+  pugi::xml_document document;
+  return document.load_buffer(xml.data(), xml.size()) && document.select_node(query);
+}
+
 bool has_volatile_tpm(std::string_view xml) {
   pugi::xml_document document;
   return document.load_buffer(xml.data(), xml.size()) && document.select_node(kVolatileTpms);

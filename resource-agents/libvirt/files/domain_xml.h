@@ -36,6 +36,11 @@ struct StartTag {
 [[nodiscard]] Result<std::string> prepare_domain_xml(const std::string& declared,
                                                      const StartTag& tag);
 
+enum class GuestFailure { panic, watchdog };
+// Returns whether the domain XML makes libvirt dump the guest's memory after this failure. libvirt
+// then destroys, restarts or resumes the guest by itself.
+[[nodiscard]] bool dumps_core_after(GuestFailure failure, std::string_view xml);
+
 // Returns whether this version of libvirt, as virConnectGetLibVersion() encodes it, lets the paused
 // copy on a migration's target open its disks for writing (decision 0089).
 [[nodiscard]] constexpr bool activates_disks_early(unsigned long version) {

@@ -8,6 +8,8 @@
 // domain that stays locked therefore prevents all starts, although new connections succeed.
 #include <fmt/core.h>
 
+#include <thread>
+
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
 
@@ -27,6 +29,17 @@ bool access_all_domains(Session& session) {
                                                 &records, VIR_CONNECT_GET_ALL_DOMAINS_STATS_PAUSED);
   if (count >= 0) virDomainStatsRecordListFree(records);
   return count >= 0 || virConnectIsAlive(session.connection()) == 1;
+}
+
+// libvirt parses the messages of a guest's agent on a thread that is named after the domain. For
+// ordinary messages, that thread runs only for moments.
+bool is_busy_with_guest(pid_t daemon, const std::string& domain) {
+  constexpr int kSamples = 10;
+  for (int sample = 0; sample < kSamples; ++sample) {
+    if (sample > 0) std::this_thread::sleep_for(Duration(50));
+    if (!has_running_thread(daemon, "vm-" + domain)) return false;
+  }
+  return true;
 }
 
 }  // namespace
@@ -132,8 +145,7 @@ void LibvirtHypervisor::Core::confirm_blocker(Session& session, const std::strin
     return set_blocker({false, cause}, std::nullopt);
   }
   const RecordedDomain& domain = blocked->domain;
-  // libvirt parses the messages of a guest's agent on a thread with this name.
-  const bool by_guest = has_running_thread(*daemon, "vm-" + domain.name);
+  const bool by_guest = is_busy_with_guest(*daemon, domain.name);
   if (!by_guest && (waits_for_storage(*daemon) || is_exiting(domain.pid))) {
     return set_blocker(
         {false, fmt::format("it waits for the storage or the exit of the domain {}", domain.name)},

@@ -71,6 +71,13 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   queried.agent_connected = facts.agent_connected;
   queried.observation = {
       vm, *known, agents.has_replied(vm, queried.domain_id), facts.started_by, {}};
+  if (*known == DomainState::crashed) {
+    // The restart of a crashed guest would cut the dump short. An event follows at its end.
+    const bool by_watchdog = state == VIR_DOMAIN_PAUSED && reason == VIR_DOMAIN_PAUSED_WATCHDOG;
+    if (dumps_core_after(by_watchdog ? GuestFailure::watchdog : GuestFailure::panic, xml.get())) {
+      queried.observation.state = DomainState::paused;
+    }
+  }
   if (migrates.value()) queried.observation.external = ExternalMigration::in_progress;
   queried.xml = xml.get();
   // Without an ID, the domain has just stopped, and libvirt may have described an older definition.

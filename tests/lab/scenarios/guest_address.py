@@ -72,7 +72,8 @@ def default_check(scenario, cluster, own_address):
         return find(status(cluster, "n2")["alarms"], "alarm_vm_agent_silent", vm="vm1")
 
     scenario.step("without a declared check, the other node shows the agent, addresses and load")
-    cluster.declare(**declaration(f"{{ default_check: {{ alarm_after: {ALARM_AFTER}s }} }}"))
+    cluster.declare(**declaration(
+        f"{{ boot_grace: {ALARM_AFTER}s, default_check: {{ alarm_after: {ALARM_AFTER}s }} }}"))
     wait_check(cluster, "guest_agent", "passing")
     in_guest(cluster, "vm1", "ip -4 addr flush dev eth0; ip addr del 10.98.0.7/32 dev lo;"
              f" ip addr add {own_address}/24 dev eth0")

@@ -99,12 +99,13 @@ CheckStatus check_status(const CheckState& state) {
 }
 
 // An agent also stops responding while its guest shuts down or reboots, so the failures below the
-// threshold are not even a suspicion. After a reboot, the guest also has its boot_grace.
+// threshold are not even a suspicion. After a reboot, the guest also has its boot_grace. So does a
+// guest that is still doing I/O: it has not panicked, and may be shutting down.
 Health default_health(const GuestWatch& watch, const CheckState& state) {
   if (state.last == CheckOutcome::passed) return Health::healthy;
   const GuestAgentCheck& check = *watch.policy.guest_agent;
   const bool booting = watch.rebooted && !state.has_passed;
-  const auto tolerated = booting ? watch.policy.boot_grace / check.interval : 0;
+  const auto tolerated = booting || state.was_busy ? watch.policy.boot_grace / check.interval : 0;
   return state.failures >= check.failure_threshold + tolerated ? Health::agent_silent
                                                                : Health::none;
 }
@@ -163,11 +164,13 @@ void record_check(GuestWatch& watch, const GuestChecked& result) {
   state.last = result.outcome;
   switch (result.outcome) {
     case CheckOutcome::passed:
+      state.was_busy = false;
       state.has_passed = true;
       state.failures = 0;
       state.detail.clear();
       break;
     case CheckOutcome::busy:
+      state.was_busy = true;
       state.failures = state.has_passed && !watch.is_default ? 0 : state.failures + 1;
       break;
     case CheckOutcome::failed:

@@ -25,8 +25,9 @@ struct CheckState {
   std::optional<CheckOutcome> last;  // nullopt: no result since this watch began
   std::uint32_t failures = 0;        // consecutive
   std::string detail;                // of the last failure, or why the result is unknown
+  bool was_busy = false;             // the guest has done I/O since the check last passed
 
-  CLUSTERD_FIELDS(s.has_passed, s.last, s.failures, s.detail);
+  CLUSTERD_FIELDS(s.has_passed, s.last, s.failures, s.detail, s.was_busy);
 };
 
 // The progress of the repair command of a watch.

@@ -2,10 +2,14 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/heartbeats/heartbeats.h"
+#include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/health.h"
+#include "clusterd/notices/qemu_hangs.h"
 
 namespace clusterd {
 namespace {
@@ -38,6 +42,21 @@ bool may_storage_hang_qemu(const ClusterState& state, const VmId& id, const Node
   return false;
 }
 
+// QEMU waits for a network disk in user space, and such a disk is rarely checked. Only heartbeats
+// would show its outage in time.
+bool has_unwatched_network_disk(const ClusterState& state, const VmId& id, NodeId node) {
+  const VmState& vm = state.vms.at(id);
+  for (const auto& [name, path] : heartbeat_storages(state, node)) {
+    if (!is_automatic_storage(name) && uses_storage(state, vm, name)) return false;
+  }
+  const auto is_rbd = [](const auto& disk) { return disk.second.client.has_value(); };
+  const auto is_remote = [](const auto& need) {
+    return need.second.kind == NeedKind::network_disk;
+  };
+  return std::ranges::any_of(current_disks(state, id), is_rbd) ||
+         std::ranges::any_of(needs_of(state, vm), is_remote);
+}
+
 }  // namespace
 
 std::optional<Notice> qemu_hang_blocker(const ClusterState& state, const VmId& id,
@@ -54,6 +73,11 @@ std::optional<Notice> qemu_hang_blocker(const ClusterState& state, const VmId& i
   });
   if (captured || state.vms.at(id).holders.at(host).migrating_out) {
     return notice::qemu_hang_during_job();
+  }
+  // Declared checks restart a guest that does not respond, even without that evidence.
+  if (health_policy(state, state.vms.at(id)) == nullptr &&
+      has_unwatched_network_disk(state, id, host.node)) {
+    return notice::qemu_hang_storage_unverified();
   }
   return std::nullopt;
 }

@@ -44,16 +44,18 @@ void BlockedLibvirt::reconcile(StepContext& context) {
   const VmState* vm = found == state.vms.end() ? nullptr : &found->second;
   if (vm != nullptr && is_being_created(*vm, context.self_boot())) return;
 
-  std::erase_if(restarts_,
-                [&](const auto& last) { return context.now() - last.second >= kRepeatWindow; });
-  const auto last = restarts_.find(id);
+  // A slow call of another client must not count against the guest.
+  std::map<VmId, Instant>& restarts = blocker_->by_guest ? guest_restarts_ : restarts_;
+  std::erase_if(restarts,
+                [&](const auto& one) { return context.now() - one.second >= kRepeatWindow; });
+  const auto last = restarts.find(id);
   const bool managed = vm != nullptr && desired(*vm) != DesiredState::unmanaged;
   const bool forced = managed && vm->restraints.forced_off;
-  const bool repeated = blocker_->by_guest && last != restarts_.end();
+  const bool repeated = blocker_->by_guest && last != restarts.end();
   const bool kill = managed && settings.stop_blocking_guest && (forced || repeated);
   Instant due = since_;
   if (!kill && !blocker_->by_guest) due = since_ + kSlowCallGrace;
-  if (!kill && last != restarts_.end()) due = std::max(due, last->second + kRestartInterval);
+  if (!kill && last != restarts.end()) due = std::max(due, last->second + kRestartInterval);
   if (context.now() < due) return context.wake_at(due);
 
   const auto undeclared = node.facts.undeclared.find(id);
@@ -61,7 +63,7 @@ void BlockedLibvirt::reconcile(StepContext& context) {
       undeclared != node.facts.undeclared.end() ? undeclared->second.name : vm_name(state, id);
   context.log(kill ? notice::libvirt_unblocking_with_qemu(name) : notice::libvirt_unblocking(name));
   context.emit(UnblockLibvirt{id, kill});
-  restarts_[id] = context.now();
+  restarts[id] = context.now();
   blocker_.reset();
 }
 

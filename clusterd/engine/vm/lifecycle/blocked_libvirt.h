@@ -16,12 +16,13 @@ class BlockedLibvirt {
   // Emits UnblockLibvirt at most once for each report of a blocking domain.
   void reconcile(StepContext& context);
 
-  CLUSTERD_FIELDS(s.blocker_, s.since_, s.restarts_);
+  CLUSTERD_FIELDS(s.blocker_, s.since_, s.restarts_, s.guest_restarts_);
 
  private:
   std::optional<BlockingDomain> blocker_;
   Instant since_;                     // when that domain was first reported
   std::map<VmId, Instant> restarts_;  // the last restart of libvirt for each domain, if recent
+  std::map<VmId, Instant> guest_restarts_;  // the same, where the guest was the cause
 };
 
 }  // namespace clusterd

@@ -61,6 +61,17 @@ TEST_CASE("domain xml: a panic device is added only where it is wanted, supporte
   CHECK_FALSE(adds(q35, "<qemu:commandline><qemu:arg value='pvpanic-pci'/></qemu:commandline>"));
 }
 
+TEST_CASE("domain xml: a core dump is expected only after the failure for which it is requested") {
+  using enum GuestFailure;
+  const std::string on_panic = domain("<on_crash>coredump-destroy</on_crash>");
+  const std::string on_watchdog =
+      domain("<on_crash>preserve</on_crash><devices><watchdog action='dump'/></devices>");
+  CHECK(dumps_core_after(panic, on_panic));
+  CHECK_FALSE(dumps_core_after(watchdog, on_panic));
+  CHECK(dumps_core_after(watchdog, on_watchdog));
+  CHECK_FALSE(dumps_core_after(panic, on_watchdog));
+}
+
 TEST_CASE("domain xml: no crash action lets libvirt restart the guest") {
   const auto crash = [](const std::string& declared) {
     const auto xml = prepare_domain_xml(domain("<on_crash>" + declared + "</on_crash>"), tag());

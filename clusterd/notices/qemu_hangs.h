@@ -1,0 +1,12 @@
+// Notices about a hung QEMU whose storage cannot be verified.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+CLUSTERD_NOTICE(qemu_hang_storage_unverified, (),
+                "it is not restarted because its network disk may be the cause, and no storage in "
+                "its `requires` has heartbeats");
+
+}  // namespace clusterd::notice
