@@ -571,7 +571,9 @@ void Player::ctl(const Words& words) {
                    force && what == "stop" ? VmCommandKind::force_stop : vm_kind->second, true,
                    named ? words[4] : "", group, words.back() == "--task"});
   } else if (const auto kind = kNodeCommands.find(what); kind != kNodeCommands.end()) {
-    send(NodeCommand{subject, kind->second, force, true, until_boot});
+    NodeCommand command{subject, kind->second, force, true, until_boot};
+    command.for_shutdown = words.size() > 4 && words[4] == "--for-shutdown";
+    send(command);
   } else if (what == "set-condition" || what == "clear-condition") {
     send(NodeCommand{.name = subject,
                      .kind = what == "set-condition" ? NodeCommandKind::set_condition

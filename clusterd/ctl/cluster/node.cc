@@ -2,6 +2,9 @@
 #include <fmt/core.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <chrono>
+#include <thread>
 #include <utility>
 
 #include "clusterd/adapters/host/migration_check.h"
@@ -15,6 +18,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/replica.h"
 #include "clusterd/notices/whatif.h"
 
 namespace clusterd::ctl {
@@ -91,12 +95,29 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
   return finish(options, drained);
 }
 
+// A daemon that was restarted just before the shutdown, as by an upgrade, needs a moment to join. A
+// host without quorum does not wait, because it may be the last one of a cluster that is powered
+// off.
+int drain_for_shutdown(const Options& options, NodeCommand request) {
+  using std::chrono::steady_clock;
+  const auto deadline = steady_clock::now() + std::chrono::seconds(15);
+  request.this_node = true;
+  while (true) {
+    const ControlReply reply = send_request(options, request);
+    const bool may_join = reply.code == ReplyCode::unavailable &&
+                          std::ranges::none_of(reply.notices, [](const Notice& cause) {
+                            return cause == notice::waiting_for_quorum;
+                          });
+    if (!may_join || steady_clock::now() >= deadline) return finish(options, reply);
+    std::this_thread::sleep_for(std::chrono::milliseconds(500));
+  }
+}
+
 // Drains or undrains the selected nodes. Nothing is sent if the selection is invalid.
 int command_nodes(const Options& options, NodeCommand request, const NameSelection& selection,
                   bool dry_run) {
   const bool drains = request.kind == NodeCommandKind::drain;
-  // During the shutdown of a host, a forecast has no reader.
-  request.this_node = request.this_node || request.for_shutdown;
+  if (request.for_shutdown) return drain_for_shutdown(options, request);
   if (request.this_node) return run_command(options, request);
   std::set<std::string> names = selection.names;
   if (names.size() != 1) {

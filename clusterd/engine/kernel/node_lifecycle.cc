@@ -30,8 +30,8 @@ void mark_lost(ClusterState& state, NodeId id, bool cold_start) {
   if (node.fence_requested == node.boot) loss.manual = ManualFence::requested;
   loss.shut_down_cleanly = node.clean_shutdown.has_value();
   if (node.power_watch && node.power_watch->status == Power::on) loss.last_status = Power::on;
-  loss.stays_off = loss.shut_down_cleanly && loss.last_status != Power::on &&
-                   loss.manual != ManualFence::requested;
+  loss.stays_off = (loss.shut_down_cleanly || is_shutting_down(node)) &&
+                   loss.last_status != Power::on && loss.manual != ManualFence::requested;
   loss.at = state.position.index;
   node.fence_requested.reset();
   node.loss = loss;

@@ -238,13 +238,13 @@ std::optional<Notice> shutdown_notice(const ClusterState& state) {
 
 namespace {
 
-// Returns whether Corosync would have quorum with only the members that are not in `off`.
-bool keeps_quorum_without(const ClusterState& state, const FlatSet<NodeId>& off) {
+// Returns whether Corosync would have quorum with only these nodes.
+bool has_quorum(const ClusterState& state, const FlatSet<NodeId>& nodes) {
   std::uint64_t all = state.view.device_votes;
   std::uint64_t left = state.view.device_votes;
   for (const auto& [id, votes] : state.view.votes) {
     all += votes;
-    if (!off.contains(id) && member_of(state, id) != nullptr) left += votes;
+    if (nodes.contains(id)) left += votes;
   }
   const bool two_nodes = state.view.votes.size() == 2 && state.view.wait_for_all;
   return left * 2 > all || (two_nodes && left * 2 == all);
@@ -253,26 +253,31 @@ bool keeps_quorum_without(const ClusterState& state, const FlatSet<NodeId>& off)
 }  // namespace
 
 std::optional<Notice> drain_blocker(const ClusterState& state, const FlatSet<NodeId>& nodes) {
-  FlatSet<NodeId> drained;
+  FlatSet<NodeId> remaining;
   std::vector<std::string> names;
   bool drains_more = false;
   for (const auto& [id, node] : state.nodes) {
-    if (!node.maintenance && !nodes.contains(id)) continue;
-    drains_more = drains_more || !node.maintenance;
-    drained.insert(id);
-    names.push_back(node_name(state, id));
+    if (node.maintenance || nodes.contains(id)) {
+      drains_more = drains_more || !node.maintenance;
+      names.push_back(node_name(state, id));
+    } else if (member_of(state, id) != nullptr) {
+      remaining.insert(id);
+    }
   }
-  if (!drains_more || keeps_quorum_without(state, drained)) return std::nullopt;
+  if (!drains_more || has_quorum(state, remaining)) return std::nullopt;
   return notice::drain_would_lose_quorum(names);
 }
 
 bool is_cluster_powering_off(const ClusterState& state) {
-  FlatSet<NodeId> stopping;
+  FlatSet<NodeId> remaining;
+  bool any_stops = false;
   for (const auto& [id, node] : state.nodes) {
-    const bool in_ring = member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
-    if (in_ring && is_shutting_down(node)) stopping.insert(id);
+    // A node whose daemon is restarting keeps its vote.
+    if (member_of(state, id) == nullptr && !state.view.daemon_down.contains(id)) continue;
+    any_stops = any_stops || is_shutting_down(node);
+    if (!is_shutting_down(node)) remaining.insert(id);
   }
-  return !stopping.empty() && !keeps_quorum_without(state, stopping);
+  return any_stops && !has_quorum(state, remaining);
 }
 
 std::optional<Notice> shutdown_drain_blocker(const ClusterState& state, NodeId node) {

@@ -114,8 +114,9 @@ std::optional<Notice> confirm_dead_blocker(const ClusterState& state, const Node
   // A node whose power status was not queried may be on: a clean shutdown of the daemon leaves VMs
   // running, and a disarmed cluster makes no query. A replaced machine is exempt, because the fence
   // devices now refer to its successor.
-  const bool queried = node.power || node.power_watch ||
-                       (node.loss && node.loss->attempts + node.loss->status_queries > 0);
+  const bool queried =
+      node.power_watch ||
+      (node.loss && (node.power || node.loss->attempts + node.loss->status_queries > 0));
   if (declares_fencing(state, host.node) && !queried && holds_vms(state, host) && !replaced) {
     return notice::confirm_dead_not_queried(name);
   }

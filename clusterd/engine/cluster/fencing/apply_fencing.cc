@@ -139,6 +139,16 @@ void close_fence_of_live_node(ClusterState& state, const PowerOperationResult& b
   record(state, EventKind::fence_device, id, std::nullopt,
          notice::fence_ends_rejoin_wait(node_name(state, id), body.level));
   expire_clean_shutdowns(state);
+  if (node.loss) node.loss->stays_off = false;  // this fence has powered it off
+}
+
+// A technician may be working on a host that an operator has drained or shut down. The drain of a
+// reboot that has hung is no such sign.
+bool may_power_on(const ClusterState& state, const NodeState& node) {
+  const bool is_drained_for_shutdown = is_shutting_down(node) && node.drained_boot == node.boot;
+  if (node.maintenance && !is_drained_for_shutdown) return false;
+  return state.config.cluster.after_fence == AfterFence::power_on &&
+         !(node.loss && node.loss->stays_off);
 }
 
 // A device whose last status was "off" while the node was running controls some other machine.
@@ -167,9 +177,7 @@ bool confirm_by_reboot(ClusterState& state, NodeState& node, const NodeBoot& tar
   }
   const Duration startup = state.config.cluster.startup_wait;
   loss.next_attempt = state.time + backoff(startup, startup * 16, loss.attempts);
-  const bool power_on = state.config.cluster.after_fence == AfterFence::power_on;
-  if (!power_on || node.maintenance || !may_control_node(node, body.level)) return false;
-  if (loss.stays_off) return false;
+  if (!may_power_on(state, node) || !may_control_node(node, body.level)) return false;
   // A suspended node would resume its VMs, which may run elsewhere by then after a `confirm-dead`.
   if (node.facts.may_sleep) return false;
   node.power_on_due = loss.boot;
@@ -346,6 +354,9 @@ bool is_off_conclusive(const ClusterState& state, const NodeBoot& target,
 void watch_power(ApplyContext& entry, const PowerOperationResult& body, Power status,
                  const PowerOperation& operation) {
   static constexpr Duration kMaxOffInterval{60000};  // an older "off" may be an unrelated error
+  // A heartbeat counts after a first poll and two advances, which take 3 s (HeartbeatTracker).
+  // Queries are at least kOffInterval apart.
+  static constexpr std::uint32_t kHeartbeatQueries = 4;
   ClusterState& state = entry.state;
   const NodeBoot& target = operation.target;
   NodeState& node = state.nodes.at(target.node);
@@ -356,6 +367,7 @@ void watch_power(ApplyContext& entry, const PowerOperationResult& body, Power st
                          before.level == body.level && interval >= kOffInterval &&
                          interval <= kMaxOffInterval;
   if (!twice_off || !is_off_conclusive(state, target, body.level)) return;
+  if (before.queries < kHeartbeatQueries && !heartbeat_storages(state, target.node).empty()) return;
   if (!node.loss) end_rejoin_wait(state, {target.node});
   record_death(state, entry.observer, target, DeathCause::found_off,
                notice::death_by_status(body.level), device_outcomes(node, body, target.boot));
@@ -594,7 +606,7 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
       node.power && node.power->target == host && node.power->kind == PowerOpKind::fence;
   const bool tried = node.loss && node.loss->boot == host.boot && node.loss->attempts > 0;
   const bool maybe_off = cause == DeathCause::watchdog && (fencing || tried);
-  const bool stays_off = node.loss && node.loss->boot == host.boot && node.loss->stays_off;
+  const bool power_on = may_power_on(state, node);
   if (node.boot == host.boot) node.power_watch.reset();
   node.dead.insert_or_assign(host.boot, Death{cause, state.time, detail, state.position.epoch});
   forget_old_boots(node);
@@ -619,10 +631,8 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
     node.power.reset();
   }
   const bool is_off = cause == DeathCause::fenced || cause == DeathCause::found_off || maybe_off;
-  const bool power_on = state.config.cluster.after_fence == AfterFence::power_on;
   if (cause == DeathCause::operator_confirmation) cancel_power_on(node);
-  // A technician may be working on a host that is drained or was shut down.
-  if (is_off && power_on && !node.maintenance && !stays_off) {
+  if (is_off && power_on) {
     node.power_on_due = host.boot;
     node.power_on_attempts = 0;
   }

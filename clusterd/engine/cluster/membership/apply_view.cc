@@ -114,7 +114,12 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   if (node.boot != member.boot) entry.observer.boot_joined(state, id);
   node.boot = member.boot;
   if (node.drained_boot && node.drained_boot != member.boot) end_maintenance(state, id);
-  if (node.clean_shutdown && !known) node.clean_shutdown.reset();
+  if (node.clean_shutdown && !known) {
+    // The shutdown has ended without a new boot, as `systemctl soft-reboot` does.
+    if (is_shutting_down(node) && node.drained_boot) end_maintenance(state, id);
+    node.stopping_boot.reset();
+    node.clean_shutdown.reset();
+  }
   if (member.phase == MemberPhase::unwritable) {
     if (known) return;
     record(state, EventKind::alarm, id, std::nullopt,
