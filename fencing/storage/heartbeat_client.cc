@@ -1,6 +1,10 @@
 #include "fencing/storage/heartbeat_client.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
+#include <cstring>
 #include <utility>
 
 #include "fencing/watchdog/boottime.h"
@@ -66,6 +70,20 @@ void HeartbeatClient::report_missing_renewer() {
     post_report({.serial = renewer_->serial, .started = *missing_since_});
 }
 
+// A renewer that hangs confirms no refusal, and would block every confirmation by a watchdog.
+void HeartbeatClient::supervise_renewer() {
+  constexpr int kMaxSilentTicks = 5;
+  silent_ticks_ = missing_since_ ? 0 : silent_ticks_ + 1;
+  // A killed process keeps its connection while one of its threads is blocked on the storage, and
+  // its successor can be reached only through a new one.
+  if (silent_ticks_ == kMaxSilentTicks) connection_.drop("it does not respond");
+  if (silent_ticks_ < 2 * kMaxSilentTicks) return;
+  silent_ticks_ = 0;
+  // Without its socket, the process accepts no ping and counts as missing. It exits if it resumes.
+  const bool removed = unlink(options_.socket.c_str()) == 0;
+  connection_.drop(removed ? std::string("it does not respond") : std::strerror(errno));
+}
+
 void HeartbeatClient::post_report(const RenewerReported& report) {
   if (std::exchange(reported_, report) != report) events_.post(report);
 }
@@ -76,7 +94,6 @@ void HeartbeatClient::send() {
 
 void HeartbeatClient::reached() {
   missing_since_.reset();
-  silent_ticks_ = 0;
   for (auto& [name, storage] : storages_) storage.tracker.restart(watchdog::boottime());
   send();
 }
@@ -117,12 +134,7 @@ void HeartbeatClient::receive_result(const HeartbeatResult& result) {
 void HeartbeatClient::advance_clock() {
   timer_ = Loop::kNoTimer;
   for (auto& [name, storage] : storages_) post_if_changed(name, storage);
-  // A killed process keeps its connection while one of its threads is blocked on the storage, and
-  // its successor can be reached only through a new one.
-  constexpr int kMaxSilentTicks = 5;
-  if (renewer_ && connection_.is_connected() && ++silent_ticks_ > kMaxSilentTicks) {
-    connection_.drop("it does not respond");
-  }
+  if (renewer_) supervise_renewer();
   if (storages_.empty() && !renewer_) return;
   timer_ = loop_.add_timer(kHeartbeatInterval, [this] { advance_clock(); });
 }

@@ -44,6 +44,7 @@ class HeartbeatClient final : public Heartbeat {
   void receive_result(const HeartbeatResult& result);
   void post_report(const RenewerReported& report);
   void report_missing_renewer();
+  void supervise_renewer();
   void advance_clock();
   void post_if_changed(const std::string& name, Storage& storage);
 
@@ -57,7 +58,7 @@ class HeartbeatClient final : public Heartbeat {
   std::optional<ConfigureRenewer> renewer_;
   RenewerReported reported_;              // the event that was posted last
   std::optional<Instant> missing_since_;  // no process has listened on the socket since then
-  int silent_ticks_ = 0;                  // of `timer_`, since the last packet or connection
+  int silent_ticks_ = 0;                  // of `timer_`, since the last packet
   Loop::TimerId timer_ = Loop::kNoTimer;  // runs while any storage or the renewer is configured
 };
 

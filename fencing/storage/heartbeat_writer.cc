@@ -114,7 +114,7 @@ HeartbeatWriter::~HeartbeatWriter() {
   connection_->set(-1);
 }
 
-void HeartbeatWriter::run_once(Duration timeout) {
+bool HeartbeatWriter::run_once(Duration timeout) {
   std::vector<pollfd> waits = renewer_->waits();
   waits.insert(waits.begin(),
                {{listener_.get(), POLLIN, 0}, {connection_->client.get(), POLLIN, 0}});
@@ -126,9 +126,10 @@ void HeartbeatWriter::run_once(Duration timeout) {
   }
   next_ping_ = renewer_->advance();
   const Instant now = watchdog::boottime();
-  if (now < next_report_) return;
+  if (now < next_report_) return true;
   next_report_ = now + kHeartbeatInterval;
   if (auto report = renewer_->report()) connection_->reply(std::move(*report));
+  return renewer_->owns_socket();
 }
 
 // A new connection replaces the previous one.

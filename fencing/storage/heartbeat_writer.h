@@ -27,7 +27,8 @@ class HeartbeatWriter {
   HeartbeatWriter& operator=(const HeartbeatWriter&) = delete;
 
   // Waits up to `timeout` for a connection, a request or a ping, and processes it.
-  void run_once(Duration timeout);
+  // Returns false if the socket was removed or replaced, so that no daemon can connect any more.
+  bool run_once(Duration timeout);
 
  private:
   struct Connection;  // shared with the threads

@@ -174,8 +174,7 @@ void RenewerService::receive(LeasePath path, NodeId sender, const HeartbeatSlot&
   // Without a key, any writer of the storage could keep an isolated node alive.
   if (stopped_ || !keys_ || keys_.value().current.empty()) return;
   // A daemon that does not find this process at the socket concludes that it acknowledges nothing.
-  struct stat socket {};
-  if (stat(options_.socket.c_str(), &socket) != 0 || socket.st_ino != socket_inode_) return;
+  if (!owns_socket()) return;
   renewer_.receive(path, sender, ping, watchdog::boottime());
 }
 
@@ -194,6 +193,11 @@ void RenewerService::extend_watchdog() {
   request.extend_only = 1;
   if (send(watchdog_.get(), &request, sizeof request, MSG_NOSIGNAL) < 0) return watchdog_.reset();
   extended_ = until;
+}
+
+bool RenewerService::owns_socket() const {
+  struct stat socket {};
+  return stat(options_.socket.c_str(), &socket) == 0 && socket.st_ino == socket_inode_;
 }
 
 std::optional<RenewerReported> RenewerService::report() const {

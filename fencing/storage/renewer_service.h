@@ -55,6 +55,8 @@ class RenewerService {
   [[nodiscard]] std::vector<pollfd> waits() const;
   // Receives the waiting datagrams and sends those that are due. Returns when the next ones are.
   Instant advance();
+  // Returns whether `options.socket` still leads to this process. If not, no ping is accepted.
+  [[nodiscard]] bool owns_socket() const;
   // Returns nullopt until the daemon has configured the renewer.
   [[nodiscard]] std::optional<RenewerReported> report() const;
 

@@ -444,14 +444,18 @@ void Player::add_operator() {
     }
     reply_ = cluster().request(at.id(), apply);
   };
-  // lease n1 20s: changes the cluster's watchdog lease.
+  // lease n1 20s|off: changes the cluster's watchdog lease, or turns self-fencing off.
   commands_["lease"] = [this](const Words& words) {
     sim::SimNode& at = running_node(word(words, 1));
     ApplyConfiguration apply;
     apply.base = at.state().config.version;
     apply.upsert.cluster = at.state().config.cluster;
-    apply.upsert.cluster->watchdog.lease =
-        std::chrono::duration_cast<Duration>(span(word(words, 2)));
+    ClusterSettings& settings = *apply.upsert.cluster;
+    if (word(words, 2) == "off") {
+      settings.on_quorum_loss = OnQuorumLoss::freeze;
+    } else {
+      settings.watchdog.lease = std::chrono::duration_cast<Duration>(span(words[2]));
+    }
     reply_ = cluster().request(at.id(), apply);
   };
   // nodelist n1 n1.example.org: renames the node in corosync.conf, and reloads that file.

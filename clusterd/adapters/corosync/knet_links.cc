@@ -115,7 +115,12 @@ sockaddr_storage socket_address(const std::string& address, std::uint16_t port) 
 Result<std::string> read_corosync_key() {
   const Cmap cmap;
   if (cmap.code() != CS_OK) return corosync_error("libcmap: cannot connect", cmap.code());
-  return read_knet_key(cmap.get());
+  auto key = read_knet_key(cmap.get());
+  // A key also appears to be missing if Corosync has just exited.
+  if (number_at(cmap.get(), "runtime.config.totem.token", 0) == 0) {
+    return Error{"Corosync has stopped while its key was read"};
+  }
+  return key;
 }
 
 Result<std::optional<KnetLinks>> read_knet_links(const KnetLinks* before) {

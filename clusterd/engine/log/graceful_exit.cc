@@ -22,8 +22,10 @@ void GracefulExit::reconcile(StepContext& context, const Obligations& obligation
   // An open watchdog would reset this node, or the last nodes once this one is off. Closing it
   // takes longer, because a majority must first have its disarming on disk (R20).
   const bool others_close = logged && are_last_watchdogs_closing(state);
-  const Instant limit =
-      *requested_at_ + Duration(obligations.watchdog_open || others_close ? 12000 : 5000);
+  const bool any_armed =
+      std::ranges::any_of(state.nodes, [](const auto& node) { return may_be_armed(node.second); });
+  const bool waits_longer = obligations.watchdog_open || (logged ? others_close : any_armed);
+  const Instant limit = *requested_at_ + Duration(waits_longer ? 12000 : 5000);
   const bool done = logged && !others_close && operations.empty() && !obligations.releasing &&
                     context.stable(obligations.last_awaited);
   // A view that is still being installed is worth waiting for. Without the Leave entry, a node that

@@ -2,6 +2,7 @@
 // even while clusterd is down. It has no settings of its own; the daemon configures it.
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <optional>
 #include <utility>
 
@@ -62,5 +63,10 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "%s\n", writer.error().message.c_str());
     return 1;
   }
-  for (;;) writer.value()->run_once(std::chrono::hours(1));
+  while (writer.value()->run_once(std::chrono::hours(1))) {
+  }
+  std::fprintf(stderr, "%s was removed or replaced. Exiting, to be restarted\n",
+               storage::kHeartbeatSocket);
+  // Threads may be blocked on the storage or in Corosync, so no destructor may run.
+  std::_Exit(1);
 }

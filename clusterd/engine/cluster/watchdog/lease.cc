@@ -25,8 +25,13 @@ bool prevents_renewal(const ClusterState& state, NodeId node, std::size_t count)
   return count + required_peers(theirs) > nodes - 1;
 }
 
+// A host announces its shutdown first, and its daemon may then exit too early to log Leave.
+bool is_leaving(const NodeState& node) {
+  return node.clean_shutdown || is_shutting_down(node);
+}
+
 bool is_staying(const ClusterState& state, NodeId id) {
-  return synced_member(state, id) != nullptr && !state.nodes.at(id).clean_shutdown;
+  return synced_member(state, id) != nullptr && !is_leaving(state.nodes.at(id));
 }
 
 }  // namespace
@@ -65,12 +70,18 @@ bool self_fences(const ClusterState& state) {
   return state.config.cluster.on_quorum_loss == OnQuorumLoss::self_fence;
 }
 
-// Members that are still armed after a configuration change need acknowledgements too.
+bool may_be_armed(const NodeState& node) {
+  return node.watchdog && node.watchdog->armed && node.watchdog->boot == node.boot &&
+         !node.dead.contains(node.boot);
+}
+
+// Nodes that are still armed after a configuration change need acknowledgements too, also those
+// that are isolated or have no daemon.
 std::optional<Duration> cluster_ping_interval(const ClusterState& state) {
   std::optional<Duration> lease;
   if (self_fences(state)) lease = state.config.cluster.watchdog.lease;
   for (const auto& [id, node] : state.nodes) {
-    if (!node.watchdog || !node.watchdog->armed || member_of(state, id) == nullptr) continue;
+    if (!may_be_armed(node)) continue;
     lease = std::min(lease.value_or(node.watchdog->lease), node.watchdog->lease);
   }
   return lease ? std::optional(ping_interval(*lease)) : std::nullopt;
@@ -92,7 +103,7 @@ bool has_staying_majority(const ClusterState& state) {
 
 bool has_leaving_member(const ClusterState& state) {
   return std::ranges::any_of(state.view.members, [&](const auto& member) {
-    return state.nodes.at(member.first).clean_shutdown.has_value();
+    return is_leaving(state.nodes.at(member.first));
   });
 }
 
@@ -100,8 +111,8 @@ bool are_last_watchdogs_closing(const ClusterState& state) {
   if (has_staying_majority(state) || !synced_node_majority(state)) return false;
   return std::ranges::any_of(state.nodes, [&](const auto& entry) {
     const auto& [id, node] = entry;
-    return is_staying(state, id) && node.watchdog && node.watchdog->boot == node.boot &&
-           node.watchdog->in_use;
+    return synced_member(state, id) != nullptr && !node.clean_shutdown && node.watchdog &&
+           node.watchdog->boot == node.boot && node.watchdog->in_use;
   });
 }
 

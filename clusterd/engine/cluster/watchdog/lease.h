@@ -63,14 +63,16 @@ struct LeaseTracker {
 
 // Returns whether the cluster is configured with `on_quorum_loss: self_fence`.
 [[nodiscard]] bool self_fences(const ClusterState& state);
+// Returns whether the node's last known boot has an armed watchdog and is not confirmed dead.
+[[nodiscard]] bool may_be_armed(const NodeState& node);
 // Returns the ping interval for the shortest lease in use, or nullopt if no node needs pings.
 [[nodiscard]] std::optional<Duration> cluster_ping_interval(const ClusterState& state);
 // Returns whether the node must arm its watchdog, because it holds a VM or could receive one.
 [[nodiscard]] bool needs_watchdog(const ClusterState& state, NodeId node);
-// Returns whether more than half of the nodes are synced and have not announced a clean shutdown.
+// Returns whether more than half of the nodes are synced and have not announced a shutdown.
 // Fewer nodes can neither disarm their watchdogs nor confirm a death by one.
 [[nodiscard]] bool has_staying_majority(const ClusterState& state);
-// Returns whether a member has announced a clean shutdown.
+// Returns whether a member has announced the shutdown of its daemon or of its host.
 [[nodiscard]] bool has_leaving_member(const ClusterState& state);
 // Returns whether the members that stay still need the leaving ones, to close their watchdogs.
 [[nodiscard]] bool are_last_watchdogs_closing(const ClusterState& state);

@@ -40,11 +40,26 @@ const WatchdogStatus* logged_status(const StepContext& context) {
   return status && status->boot == context.self().boot ? &*status : nullptr;
 }
 
+// Returns the cluster size of which half must acknowledge a ping. The other nodes rely on the
+// logged size, so a smaller one must not apply before it is logged too.
+std::uint32_t lease_nodes(const StepContext& context) {
+  const WatchdogStatus* logged = logged_status(context);
+  return std::max(cluster_size(context), logged != nullptr && logged->armed ? logged->nodes : 0);
+}
+
+// A node that is not a member does not learn that the renewers were turned off, and needs them.
+bool are_renewers_on(const ClusterState& state) {
+  return state.config.cluster.watchdog.renew_outside_ring ||
+         std::ranges::any_of(state.nodes, [&](const auto& entry) {
+           const auto& [id, node] = entry;
+           return may_be_armed(node) && node.watchdog->paths != LeasePaths{} &&
+                  synced_member(state, id) == nullptr;
+         });
+}
+
 // A boot that has logged a status may have a renewer that an earlier daemon has configured.
 bool uses_renewer(const StepContext& context) {
-  const auto is_armed = [](const auto& node) {
-    return node.second.watchdog && node.second.watchdog->armed;
-  };
+  const auto is_armed = [](const auto& node) { return may_be_armed(node.second); };
   return self_fences(context.state()) || logged_status(context) != nullptr ||
          std::ranges::any_of(context.state().nodes, is_armed);
 }
@@ -115,12 +130,12 @@ void WatchdogLease::configure_renewer(StepContext& context, const FlatSet<NodeId
   ConfigureRenewer wanted;
   wanted.serial = request_ ? request_->serial : context.self().incarnation.value;
   wanted.self = context.self_boot();
-  if (state.config.cluster.watchdog.renew_outside_ring) {
+  if (are_renewers_on(state)) {
     wanted.interval = cluster_ping_interval(state).value_or(Duration(0));
   }
   if (logged_status(context) != nullptr) wanted.lease = lease_.length;
   wanted.storage_delay = storage_delay(wanted.interval, lease_.watchdog.ring);
-  wanted.nodes = std::max(lease_.nodes, cluster_size(context));
+  wanted.nodes = std::max(lease_.nodes, lease_nodes(context));
   wanted.votes = context.view()->quorum.votes;
   for (const auto& [id, node] : state.nodes) {
     if (id == context.self().node || !wanted.votes.contains(id)) continue;
@@ -232,7 +247,7 @@ void WatchdogLease::report_status(StepContext& context) {
   if (!delivered || (this_boot && (differs || !is_known_to_majority(context, logged->at)))) return;
   lease_.length = state.config.cluster.watchdog.lease;
   lease_.timeout = hardware_timeout(state.config.cluster.watchdog);
-  lease_.nodes = cluster_size(context);
+  lease_.nodes = lease_nodes(context);
   if (!is_open() || lease_.wanted || !this_boot || lease_.closing) return;
   context.emit(CloseWatchdog{});
   lease_.closing = true;  // it counts as open until WatchdogChanged arrives
@@ -242,7 +257,7 @@ void WatchdogLease::extend_lease(StepContext& context) {
   const Instant now = context.now();
   const bool opens = lease_.wanted && lease_.timeout > Duration(0);
   if (context.view() == nullptr || lease_.closing || !(is_open() || opens)) return;
-  lease_.nodes = std::max(lease_.nodes, cluster_size(context));
+  lease_.nodes = std::max(lease_.nodes, lease_nodes(context));
   const auto renewed = lease_.renewed(context.view()->quorum.votes);
   const Instant until = std::max(renewed ? *renewed + lease_.length : Instant{}, renewer_.until);
   if (until > std::max(lease_.until, now)) {

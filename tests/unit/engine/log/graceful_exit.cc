@@ -52,9 +52,14 @@ TEST_CASE_METHOD(ExitBench,
   SECTION("the inventory") {
     cluster.state().view.members.at(n1).inventory_done = false;
   }
+  SECTION("a fence, while another watchdog may need the Leave entry") {
+    obligations.fencing = true;
+    cluster.node_state("n2").watchdog = WatchdogStatus{cluster.host("n2").boot, true};
+    next_step(5s);
+  }
   graceful.reconcile(*this, obligations);
   CHECK(effects().empty());
-  next_step(obligations.watchdog_open ? 12s : 5s);
+  next_step(obligations.watchdog_open || cluster.node_state("n2").watchdog ? 12s : 5s);
   graceful.reconcile(*this, obligations);
   CHECK(only<Exit>().code == 0);
   CHECK(none<Leave>());

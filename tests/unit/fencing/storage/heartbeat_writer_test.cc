@@ -209,4 +209,15 @@ TEST_CASE("heartbeat writer: a missing writer confirms every request for the ren
   CHECK(bench.reports.at(1).until == Instant{});
 }
 
+TEST_CASE("heartbeat writer: a writer that hangs counts as missing, and ends when it resumes") {
+  TwoNodes bench;
+  const auto hung = HeartbeatWriter::create(bench.options(1));
+  REQUIRE(hung.ok());
+  HeartbeatClient port(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  port.configure(bench.request(1, 2));
+  port.configure_renewer(TwoNodes::renewer(1, 2));
+  bench.until([&] { return bench.reports.contains(1); });
+  CHECK_FALSE(hung.value()->run_once(Duration(0)));
+}
+
 }  // namespace heartbeat_writer_test

@@ -140,12 +140,27 @@ TEST_CASE_METHOD(LeaseBench,
   CHECK(log_report().nodes == nodes);
 }
 
+TEST_CASE_METHOD(LeaseBench,
+                 "watchdog lease: a smaller cluster size applies only once it is logged") {
+  cluster.node_state("n1").watchdog->nodes = 5;
+  watchdog.reconcile(*this);
+  CHECK(only<ConfigureRenewer>().nodes == 5);
+  acknowledge(only<Ping>());
+  watchdog.reconcile(*this);
+  CHECK(none<RenewWatchdog>());
+}
+
 TEST_CASE_METHOD(LeaseBench, "watchdog lease: the renewer can be turned off") {
   watchdog.reconcile(*this);
   CHECK(confirm_request().interval == 2s);
   cluster.state().config.cluster.watchdog.renew_outside_ring = false;
   watchdog.reconcile(*this);
   CHECK(confirm_request().interval == 0s);
+  // A node that has missed the change still depends on the renewers.
+  NodeState& lost = cluster.lose("n3").node_state("n3");
+  lost.watchdog = WatchdogStatus{.boot = lost.boot, .armed = true, .lease = 20s, .paths = {true}};
+  watchdog.reconcile(*this);
+  CHECK(confirm_request().interval == 2s);
 }
 
 TEST_CASE_METHOD(LeaseBench, "watchdog lease: it is not renewed after an exit for a fence") {
