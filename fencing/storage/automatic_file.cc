@@ -16,10 +16,12 @@ namespace clusterd::storage {
 namespace {
 
 // These errors are replies of a file system that works. A guest may well be able to use its disk.
-PollError automatic_file_error(int error) {
+PollError automatic_file_error(int error, bool has_worked) {
   constexpr std::array kHarmless{ENOENT, ENOTDIR, EISDIR, ELOOP,  EACCES, EPERM,
-                                 EINVAL, ENXIO,   ENOSPC, EDQUOT, EAGAIN, EMFILE};
-  const bool harmless = std::ranges::count(kHarmless, error) != 0;
+                                 EINVAL, EEXIST,  ENOSPC, EDQUOT, EAGAIN, EMFILE};
+  // A path that has always been read-only may be so only in the sandbox of this service.
+  const bool harmless =
+      std::ranges::count(kHarmless, error) != 0 || (error == EROFS && !has_worked);
   return {harmless ? PollFailure::unusable : PollFailure::io_error,
           std::generic_category().message(error)};
 }
@@ -30,33 +32,37 @@ bool is_automatic_file(const std::string& path) {
   return std::filesystem::path(path).filename().native().starts_with(kAutomaticHeartbeat);
 }
 
-// QEMU's user can usually write to the directory, and must not be able to redirect root's writes.
-std::optional<PollError> open_automatic_file(const std::string& path, Descriptor& file) {
+// QEMU's user and other hosts can write to the directory. They must not be able to redirect root's
+// writes, or to make it open a device, so the file is examined before it is opened.
+std::optional<PollError> open_automatic_file(const std::string& path, bool has_worked,
+                                             Descriptor& file) {
+  const auto failure = [has_worked] { return automatic_file_error(errno, has_worked); };
   const std::filesystem::path whole(path);
   const Descriptor directory(::open(whole.parent_path().c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   struct stat status {};
   if (!directory || ::fstatat(directory.get(), kStorageMarker, &status, AT_SYMLINK_NOFOLLOW) != 0) {
-    return automatic_file_error(errno);
+    return failure();
   }
   const std::string name = whole.filename();
-  // O_NONBLOCK keeps the lease of another process from blocking the call, as a hung storage would.
-  constexpr int kFlags = O_RDWR | O_DIRECT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
-  int opened = ::openat(directory.get(), name.c_str(), kFlags);
-  if (opened < 0 && errno == ENOENT) {
-    opened = ::openat(directory.get(), name.c_str(), kFlags | O_CREAT, 0600);
+  int found = ::openat(directory.get(), name.c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+  if (found < 0 && errno == ENOENT) {
+    found = ::openat(directory.get(), name.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   }
-  if (opened < 0) return automatic_file_error(errno);
-  file.reset(opened);
-  if (::fstat(opened, &status) != 0 || ::fcntl(opened, F_SETFL, O_DIRECT) != 0) {
-    return automatic_file_error(errno);
-  }
+  const Descriptor located(found);
+  if (!located || ::fstat(found, &status) != 0) return failure();
   const auto size = static_cast<off_t>(kSlotsSize);
   if (!S_ISREG(status.st_mode) || status.st_nlink > 1 ||
       (status.st_size != 0 && status.st_size != size)) {
     return PollError{PollFailure::unusable, "it is another file and was not modified; remove it"};
   }
+  // O_NONBLOCK keeps the lease of another process from blocking the call, as a hung storage would.
+  const std::string self = "/proc/self/fd/" + std::to_string(found);
+  const int opened = ::open(self.c_str(), O_RDWR | O_DIRECT | O_NONBLOCK | O_CLOEXEC);
+  if (opened < 0) return failure();
+  file.reset(opened);
+  if (::fcntl(opened, F_SETFL, O_DIRECT) != 0) return failure();
   // Several nodes may do this at once, which changes no slot.
-  if (status.st_size == 0 && ::ftruncate(opened, size) != 0) return automatic_file_error(errno);
+  if (status.st_size == 0 && ::ftruncate(opened, size) != 0) return failure();
   return std::nullopt;
 }
 

@@ -15,8 +15,9 @@ namespace clusterd::storage {
 // Opens the file for direct I/O, and creates it with the size of all slots if it is missing. Can
 // block on the storage. Fails as `unusable` if the directory has no kStorageMarker, as below an
 // unmounted file system, if access is denied, or if the path is a link or not a regular file. Other
-// errors are an `io_error`. The problem does not name the path.
-[[nodiscard]] std::optional<PollError> open_automatic_file(const std::string& path,
+// errors are an `io_error`. A read-only file system is one only if the file `has_worked` before.
+// The problem does not name the path.
+[[nodiscard]] std::optional<PollError> open_automatic_file(const std::string& path, bool has_worked,
                                                            Descriptor& file);
 
 }  // namespace clusterd::storage

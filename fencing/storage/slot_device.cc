@@ -28,7 +28,7 @@ std::optional<PollError> SlotDevice::open() {
   if (fd_) return std::nullopt;
   if (!is_automatic_file(path_)) {
     fd_.reset(::open(path_.c_str(), O_RDWR | O_DIRECT | O_CLOEXEC));
-  } else if (auto failed = open_automatic_file(path_, fd_)) {
+  } else if (auto failed = open_automatic_file(path_, buffer_ != nullptr, fd_)) {
     return fail(failed->how, std::move(failed->problem));
   }
   if (!fd_ && errno == EINVAL) {

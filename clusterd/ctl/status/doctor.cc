@@ -27,7 +27,6 @@
 #include "clusterd/ctl/vm/definition.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/model/cluster/cut_off.h"
-#include "clusterd/model/cluster/storage.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/heartbeat_gap.h"
 #include "clusterd/model/config/resolve.h"
@@ -40,7 +39,6 @@
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/status.h"
-#include "clusterd/notices/storage.h"
 #include "clusterd/os/helper/users.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/tool.h"
@@ -275,10 +273,6 @@ void examine_isolation(const StatusReport& status, const corosync::CorosyncSetti
 // Skips storage that the node has lost and watchdogs that are not trusted: both raise an alarm.
 void examine_node(const NodeReport& node, Checks& checks) {
   for (const NodeReport::Storage& storage : node.storages) {
-    if (storage.problem && !storage.lost && is_automatic_storage(storage.name)) {
-      checks.add("storage", CheckResult::warning,
-                 notice::heartbeat_write_failed(node.name, storage.name, *storage.problem));
-    }
     if (storage.problem) continue;
     if (const auto& missing = storage.missing_heartbeats; missing.empty()) {
       checks.add("storage", CheckResult::ok, notice::doctor_heartbeats_ok(node.name, storage.name));

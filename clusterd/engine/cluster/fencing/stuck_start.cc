@@ -92,9 +92,10 @@ std::optional<PendingFence> stuck_start_fence(const ClusterState& state, NodeId 
                                                  : vm.operation->since + start_timeout(state, vm)));
   }
   if (!due) return std::nullopt;
-  // When a storage returns that all nodes had lost, this node may be a little later than others.
+  // When a storage returns that all nodes had lost, this node may be a little later than others. It
+  // then also needs time to query the outcome again.
   for (const auto& [other, peer] : state.nodes) {
-    if (other != id) due = std::max(*due, peer.storage_recovered_at + settings.stuck_start_timeout);
+    due = std::max(*due, peer.storage_recovered_at + settings.stuck_start_timeout);
   }
   return PendingFence{*due, stuck_start_blocker(state, id, now)};
 }

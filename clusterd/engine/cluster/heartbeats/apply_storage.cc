@@ -19,8 +19,7 @@ void record_storage_change(ClusterState& state, NodeId id, const std::string& st
     add_event(notice::storage_lost(name, storage, status.problem));
   } else if (before.lost && !status.lost) {
     add_event(notice::storage_restored(name, storage));
-  } else if (!status.problem.empty() && status.problem != before.problem && !status.lost &&
-             !is_automatic_storage(storage)) {
+  } else if (!status.problem.empty() && status.problem != before.problem && !status.lost) {
     add_event(notice::heartbeat_write_failed(name, storage, status.problem));
   }
 }

@@ -46,7 +46,10 @@ HeartbeatMonitor::Statuses HeartbeatMonitor::statuses(const Statuses& reported) 
       continue;
     }
     StorageStatus& status = result[name];
-    status.lost = observed->second.lost;
+    // Only a successful heartbeat ends a loss. Another error, as after a forced unmount, does not.
+    const auto before = reported.find(name);
+    const bool was_lost = before != reported.end() && before->second.lost;
+    status.lost = observed->second.lost || (was_lost && !observed->second.problem.empty());
     status.problem = observed->second.problem;
     for (const auto& [id, other] : observed->second.peers) {
       const auto watched = storage.others.find(id);

@@ -28,7 +28,7 @@ void report_storage_alarms(const ClusterState& state, StatusReport& report) {
   for (const NodeReport& node : report.nodes) {
     if (synced_member(state, node.id) == nullptr) continue;
     for (const NodeReport::Storage& storage : node.storages) {
-      if (!storage.problem || (!storage.lost && is_automatic_storage(storage.name))) continue;
+      if (!storage.problem) continue;
       report.alarms.push_back(
           storage.lost ? notice::storage_lost(node.name, storage.name, *storage.problem)
                        : notice::heartbeat_write_failed(node.name, storage.name, *storage.problem));

@@ -13,8 +13,7 @@ namespace clusterd {
 [[nodiscard]] std::vector<NodeReport::Storage> report_storages(const ClusterState& state,
                                                                NodeId node);
 
-// Adds an alarm for each storage problem of a synced member. `report.nodes` must be complete. A
-// file system that merely does not permit automatic heartbeats raises none; `doctor` reports it.
+// Adds an alarm for each storage problem of a synced member. `report.nodes` must be complete.
 void report_storage_alarms(const ClusterState& state, StatusReport& report);
 
 }  // namespace clusterd

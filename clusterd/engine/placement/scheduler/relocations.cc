@@ -524,11 +524,13 @@ class RelocationPlanner {
     const bool repairs = relocation.cause == Cause::placement_rule;
     auto wait = slot_blocker(relocation.from.node);
     if (!wait) wait = slot_blocker(to);
-    if (!wait && (repairs || relocation.cause == Cause::evacuation)) wait = recovery_blocker();
-    // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
-    // So does a VM whose node is about to be fenced.
+    // A VM whose node is about to be fenced cannot wait for another recovery or for a failback.
     const bool precedes_fence = relocation.cause == Cause::evacuation &&
                                 storage_evacuation_time(state_, relocation.from.node).has_value();
+    if (!wait && (repairs || relocation.cause == Cause::evacuation) && !precedes_fence) {
+      wait = recovery_blocker();
+    }
+    // Without a failed migration, `next` is the delay of a failback, which a repair ignores.
     const bool urgent = relocation.cause == Cause::io_error ||
                         ((repairs || precedes_fence) && vm.migration.failed == 0);
     const bool is_alternative = may_change_target(relocation) &&

@@ -1,15 +1,19 @@
 #include "clusterd/engine/vm/lifecycle/fence_exit.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
+#include <vector>
 
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
+#include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/disks/storage_health.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
@@ -20,38 +24,53 @@ namespace {
 
 // ---- Whether another node would do better ----
 
-// Returns whether the VM would start on `target` after the death of `from`.
-bool would_start_on(const ClusterState& state, const VmId& id, NodeId from, NodeId target,
-                    ClusterTime now) {
-  if (target == from || !should_run(state.vms.at(id))) return false;
-  if (storage_health(state, id, target) == StorageHealth::hung) return false;
-  const auto excluded = check_constraints(state, id, target, now);
-  if (!excluded) return true;
-  const Relations relations(state.config);
-  if (excluded->kind == ExclusionKind::affinity) {
-    // A partner on the same node would be restarted too, and then no longer ties the VM.
-    return std::ranges::any_of(relations.of(id).group, [&](const VmId& partner) {
-      const auto vm = state.vms.find(partner);
-      return partner != id && vm != state.vms.end() && may_be_active_on(state, vm->second, from);
-    });
-  }
-  const bool lacks_room =
-      excluded->kind == ExclusionKind::memory || excluded->kind == ExclusionKind::vcpus;
-  if (!lacks_room || is_preemptible(state, relations, id)) return false;
-  NodeCapacity capacity = capacity_of(state, target);
-  for (const auto& [other, vm] : state.vms.on(target)) {
-    if (is_preemptible(state, relations, other)) capacity.give_back(vm.size);
+// Returns whether the VM fits on the node, if necessary in place of its preemptible VMs.
+bool would_have_room(const ClusterState& state, const Relations& relations, const VmId& id,
+                     NodeId target, NodeCapacity capacity) {
+  if (!is_preemptible(state, relations, id)) {
+    for (const auto& [other, vm] : state.vms.on(target)) {
+      if (is_preemptible(state, relations, other)) capacity.give_back(vm.size);
+    }
   }
   Demand demand;
   demand.add(state.vms.at(id).size);
   return !room_exclusion(target, capacity, demand, Detail::omit, mode_of(state, relations, id));
 }
 
-bool would_start_elsewhere(const ClusterState& state, const VmId& id, NodeId from,
-                           ClusterTime now) {
-  return std::ranges::any_of(state.view.members, [&](const auto& member) {
-    return would_start_on(state, id, from, member.first, now);
-  });
+// Returns whether the VM would start on `target` after the death of `from`. `room` may include
+// other VMs of `from`.
+bool would_start_on(const ClusterState& state, const VmId& id, NodeId from, NodeId target,
+                    const Capacity& room, ClusterTime now) {
+  const VmState& vm = state.vms.at(id);
+  if (target == from || !should_run(vm)) return false;
+  // A recovery would try a node whose check has failed, but that hope justifies no fence.
+  if (readiness_on(vm, target) >= Readiness::failed) return false;
+  if (storage_health(state, id, target) == StorageHealth::hung) return false;
+  const Relations relations(state.config);
+  // A partner on the same node would be restarted too, and then no longer ties the VM.
+  const auto is_restarted_too = [&](const VmId& partner) {
+    const auto other = state.vms.find(partner);
+    return partner != id && other != state.vms.end() &&
+           may_be_active_on(state, other->second, from);
+  };
+  if (const auto excluded = check_constraints(state, id, target, now)) {
+    const ExclusionKind kind = excluded->kind;
+    const bool is_released = kind == ExclusionKind::affinity &&
+                             std::ranges::any_of(relations.of(id).group, is_restarted_too);
+    if (!is_released && kind != ExclusionKind::memory && kind != ExclusionKind::vcpus) return false;
+  }
+  return would_have_room(state, relations, id, target, room.of(target));
+}
+
+// Takes the VM's room on the first node where it would start. Returns false if there is none.
+bool reserve_restart(const ClusterState& state, const VmId& id, NodeId from, Capacity& room,
+                     ClusterTime now) {
+  for (const auto& [target, member] : state.view.members) {
+    if (!would_start_on(state, id, from, target, room, now)) continue;
+    room.reserve(state.vms.at(id).size, target);
+    return true;
+  }
+  return false;
 }
 
 std::optional<Notice> only_copy_blocker(const ClusterState& state, NodeId id) {
@@ -72,12 +91,13 @@ std::optional<NodeId> node_with_hung_guest(const ClusterState& state, NodeId bes
 }
 
 std::optional<Notice> stuck_start_futility(const ClusterState& state, NodeId id, ClusterTime now) {
+  const Capacity room(state);
   bool has_target = false;
   for (const auto& [vm_id, vm] : state.vms.in(VmSet::busy)) {
     const auto& open = vm.operation;
     if (!open || open->executor.node != id || !is_stuck_start(state, *open)) continue;
     for (const auto& [target, member] : state.view.members) {
-      if (!would_start_on(state, vm_id, id, target, now)) continue;
+      if (!would_start_on(state, vm_id, id, target, room, now)) continue;
       if (storage_health(state, vm_id, target) == StorageHealth::sound) return std::nullopt;
       has_target = true;
     }
@@ -113,29 +133,68 @@ bool guest_hangs(const ClusterState& state, const VmId& id, NodeId node) {
 
 std::optional<Notice> storage_fence_futility(const ClusterState& state, NodeId id,
                                              const StorageLoss& loss, ClusterTime now) {
+  const Capacity room(state);
   bool any_hangs = false;
   for (const auto& [vm_id, vm] : state.vms.on(id)) {
     if (!uses_storage(state, vm, loss.storage) || !guest_hangs(state, vm_id, id)) continue;
     any_hangs = true;
     for (const NodeId writer : loss.writers) {
-      if (would_start_on(state, vm_id, id, writer, now)) return std::nullopt;
+      if (would_start_on(state, vm_id, id, writer, room, now)) return std::nullopt;
     }
   }
   return any_hangs ? notice::storage_loss_no_other_node() : notice::storage_loss_no_hung_guest();
 }
 
-// A guest that still works migrates first. If it cannot, the fence may restart it, but not end it.
-std::optional<Notice> working_guest_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
+bool may_guest_work(const ClusterState& state, const VmId& id, NodeId node) {
+  return !guest_hangs(state, id, node) && !has_disk_problem(state, id, node);
+}
+
+// Returns whether the VM could migrate, and has not been tried yet.
+bool awaits_first_migration(const ClusterState& state, const VmId& id, NodeId node,
+                            ClusterTime now) {
+  const VmState& vm = state.vms.at(id);
+  if (vm.migration.failed != 0 || running_node(state, id) != node || !should_run(vm)) return false;
+  return !live_migration_blocker(state, id) &&
+         std::ranges::any_of(state.view.members, [&](const auto& member) {
+           return member.first != node &&
+                  !check_constraints(state, id, member.first, now, NodePurpose::required_migration);
+         });
+}
+
+// Waits for the guests that are leaving, or whose slot the migrations of other nodes may occupy.
+std::optional<Notice> evacuation_blocker(const ClusterState& state, NodeId id,
+                                         const StorageLoss& loss, ClusterTime now) {
+  const bool has_migrations = std::ranges::any_of(state.vms.in(VmSet::busy), [](const auto& vm) {
+    const auto& open = vm.second.operation;
+    return open && is_migration(open->kind) && !open->unknown;
+  });
   for (const auto& [vm_id, vm] : state.vms.on(id)) {
-    if (guest_hangs(state, vm_id, id) || has_disk_problem(state, vm_id, id)) continue;
+    if (!may_guest_work(state, vm_id, id) || lost_storage(state, vm, id) != nullptr) continue;
     const auto& open = vm.operation;
     const bool leaves = open && (is_migration(open->kind) || open->kind == VmOpKind::stop);
-    if (leaves && now <= open->deadline && lost_storage(state, vm, id) == nullptr) {
+    const bool is_queued = !open && has_migrations &&
+                           now < loss.due + migration_timeout(state, vm) &&
+                           awaits_first_migration(state, vm_id, id, now);
+    if (is_queued || (leaves && now <= open->deadline)) {
       return notice::storage_loss_evacuating(vm.name);
     }
-    if (!would_start_elsewhere(state, vm_id, id, now)) {
-      return notice::storage_loss_working_guest(vm.name);
-    }
+  }
+  return std::nullopt;
+}
+
+// The fence may restart a guest that works and cannot migrate, but must not end it. All VMs of the
+// node then compete for the same room, in the order of their priorities.
+std::optional<Notice> working_guest_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
+  std::vector<std::tuple<std::uint32_t, bool, VmId>> order;
+  for (const auto& [vm_id, vm] : state.vms.on(id)) {
+    const auto rules = resolved(state, vm);
+    order.emplace_back(rules ? rules->priority : 0, !may_guest_work(state, vm_id, id), vm_id);
+  }
+  std::sort(order.rbegin(), order.rend());
+  Capacity room(state);
+  for (const auto& [priority, hangs, vm_id] : order) {
+    if (reserve_restart(state, vm_id, id, room, now) || hangs) continue;
+    return notice::storage_loss_working_guest(vm_name(state, vm_id));
   }
   const auto& undeclared = state.nodes.at(id).facts.undeclared;
   if (undeclared.empty()) return std::nullopt;
@@ -150,6 +209,7 @@ std::optional<Notice> storage_fence_blocker(const ClusterState& state, NodeId id
   if (auto futile = storage_fence_futility(state, id, loss, now)) return futile;
   if (auto copy = only_copy_blocker(state, id)) return copy;
   if (auto blocker = member_fence_blocker(state, id, now)) return blocker;
+  if (auto leaving = evacuation_blocker(state, id, loss, now)) return leaving;
   return working_guest_blocker(state, id, now);
 }
 

@@ -253,6 +253,9 @@ void follow_configuration(ClusterState& state, const Configuration& before) {
 void expire_readiness(ClusterState& state, const Body& body) {
   if (std::holds_alternative<InstallView>(body)) {
     follow_boots(state);
+  } else if (std::holds_alternative<ReportStorage>(body) ||
+             std::holds_alternative<ReportReadiness>(body)) {
+    move_unusable_heartbeats(state);
   } else if (const auto* change = std::get_if<ChangeConfiguration>(&body)) {
     // Their recorded devices are discarded, even if their declarations stay the same.
     for (const std::string& name : change->force_vms) {

@@ -21,14 +21,23 @@ bool is_current_disk(const ClusterState& state, const VmState& vm, Digest disk) 
   });
 }
 
-// Returns the directory of a disk in this file system, which is `preferred` if possible.
+bool has_unusable_heartbeat(const ClusterState& state, const std::string& mount) {
+  return std::ranges::any_of(state.nodes, [&](const auto& node) {
+    const auto status = node.second.storages.find(mount);
+    return status != node.second.storages.end() && !status->second.lost &&
+           !status->second.problem.empty();
+  });
+}
+
+// Returns the directory of a disk in this file system, which is `preferred` if possible. With
+// `only_active`, the disks of stopped VMs do not count.
 std::optional<std::string> used_directory(const ClusterState& state, const std::string& mount,
-                                          const std::string& preferred) {
+                                          const std::string& preferred, bool only_active) {
   std::optional<std::string> found;
   for (const auto& [id, vm] : state.vms) {
     for (const auto& [disk, identity] : vm.readiness.storage.disks) {
       if (identity.mount_point() != mount || (found && identity.directory != preferred)) continue;
-      if (!is_current_disk(state, vm, disk)) continue;
+      if ((only_active && !active_on(vm)) || !is_current_disk(state, vm, disk)) continue;
       if (identity.directory == preferred) return preferred;
       found = identity.directory;
     }
@@ -61,10 +70,19 @@ void add_shared_file_systems(ClusterState& state, const VmState& vm, NodeId node
   }
 }
 
+void move_unusable_heartbeats(ClusterState& state) {
+  for (auto& [mount, shared] : state.shared_file_systems) {
+    if (!has_unusable_heartbeat(state, mount)) continue;
+    if (auto directory = used_directory(state, mount, shared.directory, true)) {
+      shared.directory = std::move(*directory);
+    }
+  }
+}
+
 void prune_shared_file_systems(ClusterState& state) {
   auto& all = state.shared_file_systems;
   for (auto one = all.begin(); one != all.end();) {
-    auto directory = used_directory(state, one->first, one->second.directory);
+    auto directory = used_directory(state, one->first, one->second.directory, false);
     if (directory) one->second.directory = std::move(*directory);
     one = directory ? std::next(one) : all.erase(one);
   }

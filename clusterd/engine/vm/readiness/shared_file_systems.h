@@ -12,6 +12,10 @@ namespace clusterd {
 // those beyond kMaxSharedFileSystems, and a VM with OCF resources, whose mounts come and go.
 void add_shared_file_systems(ClusterState& state, const VmState& vm, NodeId node);
 
+// Moves a heartbeat file that a node cannot use to the directory of an active VM, because that of a
+// stopped VM may have been renamed or removed. Takes O(nodes) for each file system that works.
+void move_unusable_heartbeats(ClusterState& state);
+
 // Removes the file systems in which no VM has a disk any longer. If only the directory of the
 // heartbeat file is unused, and may therefore be deleted, that of another disk replaces it.
 void prune_shared_file_systems(ClusterState& state);

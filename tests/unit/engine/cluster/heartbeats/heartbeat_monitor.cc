@@ -50,4 +50,11 @@ TEST_CASE_METHOD(HeartbeatBench, "heartbeat monitor: a new daemon keeps its pred
   CHECK_FALSE(only<ReportStorage>().storages.at("san").lost);
 }
 
+TEST_CASE_METHOD(HeartbeatBench, "heartbeat monitor: another error does not end a loss") {
+  cluster.node_state("n1").storages["san"].lost = true;
+  monitor.on(*this, StorageObserved{"san", false, "No such file or directory"});
+  monitor.reconcile(*this);
+  CHECK(only<ReportStorage>().storages.at("san").lost);
+}
+
 }  // namespace heartbeat_monitor_test

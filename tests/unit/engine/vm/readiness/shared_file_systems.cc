@@ -54,4 +54,13 @@ TEST_CASE_METHOD(SharedBench, "shared file systems: the heartbeat leaves with th
   CHECK(heartbeat_storages(state(), NodeId(1)).empty());
 }
 
+TEST_CASE_METHOD(SharedBench, "shared file systems: an unusable heartbeat moves to an active VM") {
+  state().vms.at(cluster.vm_id("a")).holders.clear();
+  move_unusable_heartbeats(state());
+  CHECK(path().starts_with("/srv/vms/a/"));
+  cluster.node_state("n2").storages["/srv/vms"].problem = "No such file or directory";
+  move_unusable_heartbeats(state());
+  CHECK(path().starts_with("/srv/vms/b/"));
+}
+
 }  // namespace shared_file_systems_test
