@@ -59,7 +59,8 @@ TEST_CASE("recovery bound: the bound is the sum of the worst-case waits") {
   const Duration stop = s((45 + 15) * 2 + 30);
   const Duration start = s(60 + 60 + 40);
   const Duration disk = s(60);  // the longest interval between attempts to resume a guest
-  CHECK(recovery_bound(example()) == agreement + confirmation + stop + start + disk);
+  const Duration hang = s(60 + 300);  // of QEMU processes that hang together
+  CHECK(recovery_bound(example()) == agreement + confirmation + stop + start + hang + disk);
 }
 
 TEST_CASE("recovery bound: a limit on parallel starts adds one timeout for each wave") {

@@ -32,7 +32,7 @@ TEST_CASE_METHOD(ControllerBench,
                  "controller: reports share one Ack, and a command is acknowledged at once") {
   wait(5s);
   const std::size_t before = count<Ack>(n3);
-  set_domain(n2, DomainState::crashed);
+  set_domain(n2, DomainState::paused);
   set_domain(n2, DomainState::running);
   CHECK(count<Ack>(n3) == before);
   wait(5s);
