@@ -23,7 +23,7 @@ groups:
       - record: clusterd:alarm
         expr: >
           max by (cluster, scope, code, severity, runbook, cause, device, kind, label, limit, link,
-          mirror, node, plan, repository, resource, site, storage, subject, value, vm)
+          mirror, node, peer, plan, repository, resource, site, storage, subject, value, vm)
           (clusterd_alarm{scope="cluster"} and on (instance) clusterd:authoritative)
           or clusterd_alarm{scope="daemon"}
 
