@@ -144,6 +144,8 @@ TEST_CASE("controller: every change of a watchdog is reported") {
   QuorumFacts four = bench.quorum(true);
   four.votes[NodeId(4)] = 1;
   bench.post(n2, QuorumChanged{four});
+  CHECK(reported->nodes == 3);  // the renewer may still use the old size
+  bench.post(n2, RenewerReported{bench.last<ConfigureRenewer>(n2).serial});
   CHECK(reported->nodes == 4);
 
   // A watchdog that is being closed is not armed, even if it is needed again.
