@@ -1,4 +1,5 @@
 // Compares the reported reserve and what-if with the behaviour of a simulated cluster.
+#include <algorithm>
 #include <bit>
 
 #include "clusterd/engine/placement/protection/tolerance.h"
@@ -96,17 +97,23 @@ std::unique_ptr<SimCluster> start(const Setup& setup) {
   return cluster;
 }
 
-// Cuts the power of `down`. Returns whether every VM runs two minutes later, and requires that
-// what-if predicted it.
+// Fails the hosts of `down`. Returns whether every VM runs elsewhere two minutes later, and
+// requires that what-if predicted it. A forecast assumes the worst failure. For a limit of fencing
+// that is a host which hangs, because one that is found off needs no fence (R18).
 bool recovers(const Setup& setup, const FlatSet<NodeId>& down) {
   const auto cluster = start(setup);
   const ClusterState& state = cluster->node(1).state();
   const bool predicted = forecast_failure(state, down, state.time).feasible;
-  for (const NodeId id : down) cluster->power_cut(id.value);
+  const bool hangs =
+      setup.cause == LimitCause::min_healthy || setup.cause == LimitCause::max_fences_per_hour;
+  for (const NodeId id : down) hangs ? cluster->node(id).freeze() : cluster->power_cut(id.value);
   cluster->run_for(seconds(120));
   REQUIRE_FALSE(cluster->violated());
-  CHECK(cluster->all_run() == predicted);
-  return cluster->all_run();
+  const bool recovered = cluster->all_run() && std::ranges::all_of(down, [&](NodeId id) {
+                           return cluster->vms_of(id.value).empty();
+                         });
+  CHECK(recovered == predicted);
+  return recovered;
 }
 
 void check(const Setup& setup) {
