@@ -5,6 +5,7 @@
 
 #include "clusterd/codec/record.h"
 #include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -259,6 +260,11 @@ Body RandomCluster::death_entry() {
 
 RandomCluster::Submission RandomCluster::plan_entry() {
   const NodeId sender = prng_.chance(900) ? any_synced() : any_node();
+  // Few states permit this entry, so it is drawn often in those that do.
+  if (state_.nodes.contains(sender) && !member_fence_blocker(state_, sender, state_.time) &&
+      prng_.chance(100)) {
+    return submit(sender, AnnounceFenceExit{FenceExitCause::stuck_start});
+  }
   if (prng_.chance(150)) return watchdog_entry(sender);
   if (prng_.chance(50)) return submit(sender, storage_report());
   if (prng_.chance(30)) {

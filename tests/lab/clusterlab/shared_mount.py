@@ -44,6 +44,7 @@ class HangingMount:
 
     def __init__(self, cluster):
         self._cluster = cluster
+        self._servers = {}  # by node, the pid in its namespace
         self.path = os.path.join(cluster.topology.directory, "pool")
         os.mkdir(self.path)
         for name in cluster.nodes:
@@ -54,6 +55,8 @@ class HangingMount:
         self._cluster.node(node).run([
             "bindfs", "--xattr-none", "--multithreaded", "-o", "subtype=glusterfs",
             self._cluster.topology.shared_directory, self.path])
+        found = self._cluster.node(node).run(["pgrep", "--newest", "--exact", "bindfs"])
+        self._servers[node] = int(found.stdout)
 
     def disks(self, names):
         """Returns the argument `hardware` that puts the disks of these VMs below `path`."""
@@ -70,5 +73,4 @@ class HangingMount:
         self._signal(node, "CONT")
 
     def _signal(self, node, name):
-        # Each node has its own PID namespace.
-        self._cluster.node(node).run(["pkill", f"-{name}", "--exact", "bindfs"])
+        self._cluster.node(node).run(["kill", f"-{name}", self._servers[node]])

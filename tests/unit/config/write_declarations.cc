@@ -120,6 +120,9 @@ class Loadable {
     s.utc_offsets = read_time_zone(s.time_zone).value();
     for (auto& [name, path] : s.storage_heartbeats) path = "/" + path;
   }
+  void rules(ConditionSettings& c) {
+    c.storage_loss_timeout = std::max(c.storage_loss_timeout, Duration(30'000));
+  }
   void rules(FenceDevice& d) {
     for (auto& [name, path] : d.secrets) path = "/" + path;
   }
