@@ -42,9 +42,10 @@ def body(scenario):
                   "no watchdog fires", 0.5)
 
     with scenario.witness() as witness, SharedDevice(cluster, "san") as san:
+        # An automatic heartbeat would keep a storage path while the device is blocked.
         initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n4", vms_per_node=1,
                             watchdog=f"{{ lease: {LEASE:g}s, timeout: {TIMEOUT:g}s }}",
-                            storage={"san": san.path})
+                            storage={"san": san.path}, settings="automatic_heartbeats: false")
         wait_paths(cluster, network=True, storage=True)
         resets, before = 0, cluster.qemu_pids()
 
