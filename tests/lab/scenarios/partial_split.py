@@ -51,7 +51,7 @@ def split(scenario, loser, other, fenced):
     scenario.step(f"{loser} and n3 cannot reach each other")
     wait_settled(cluster, other, STEADY)
     since, kept = last_event(cluster, other), vms_on(cluster, other, "n3")
-    moved, boot = vms_on(cluster, other, loser), cluster.node(loser).boot_id()
+    moved, boot = vms_on(cluster, other, loser), cluster.node(loser).init
     network.sever(cluster.topology, loser, "n3")
     scenario.measured("the others have formed a ring after",
                       cluster.wait_formed({other, "n3"}, 30.0))
@@ -60,7 +60,7 @@ def split(scenario, loser, other, fenced):
     if fenced:
         wait_until(lambda: moved <= vms_on(cluster, other, other) | vms_on(cluster, other, "n3"),
                    DEADLINE, f"the VMs of {loser} are recovered", 0.5)
-        wait_until(lambda: cluster.node(loser).powered and cluster.node(loser).boot_id() != boot,
+        wait_until(lambda: cluster.node(loser).init not in (None, boot),
                    DEADLINE, f"{loser} is powered on again", 0.5)
     wait_settled(cluster, other, SETTLED)
     wait_alarm(cluster, loser, "alarm_left_ring")
