@@ -31,8 +31,8 @@ def body(scenario):
     storage = MountedStorage(cluster)
     hardware = {}
     for index, name in enumerate(HOMES):
-        image = os.path.basename(Guest(name, index, cluster.topology.shared_directory).disk)
-        hardware[name] = {"disk_xml": disk_element(os.path.join(storage.path, image))}
+        device = Guest(name, index, storage.path).device
+        hardware[name] = {"disk_xml": disk_element(device, kind="block")}
     with scenario.witness() as witness:
         initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=1,
                             vm_capacity=dict.fromkeys(cluster.nodes, 2), after_fence="power_on",
@@ -95,7 +95,7 @@ def boot(cluster, storage, name):
     def is_ready():
         report = status(cluster, "n2")
         return (all(node["fenceable"] for node in report["nodes"]) and
-                not has(report["alarms"], "alarm_vm_node_not_ready", "alarm_vm_readiness_unknown"))
+                not has(report["alarms"], "alarm_vm_node_not_ready"))
     wait_until(is_ready, DEADLINE, f"{name} can be fenced, and can run the VMs")
 
 

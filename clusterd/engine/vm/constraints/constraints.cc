@@ -255,12 +255,18 @@ bool avoids(const VmState& vm, NodeId node, ClusterTime now) {
 
 namespace {
 
+// Returns whether the node may have gone off since its last report. After a clean shutdown it is
+// not lost, and after a cold start its Corosync may be that of a new boot.
+bool may_have_gone_off(const ClusterState& state, NodeId node) {
+  return member_of(state, node) == nullptr && !state.nodes.at(node).daemon_died;
+}
+
 // Returns whether a live node reports the VM as running, and no operation is in progress.
 bool is_running(const ClusterState& state, const VmState& vm) {
   if (vm.operation) return false;
   return std::any_of(vm.holders.begin(), vm.holders.end(), [&](const auto& holder) {
     return holder.second.state == DomainState::running && !is_dead(state, holder.first) &&
-           !is_lost(state, holder.first);
+           !is_lost(state, holder.first) && !may_have_gone_off(state, holder.first.node);
   });
 }
 
