@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <ctime>
 #include <random>
 
 #include "clusterd/os/free_space.h"
@@ -17,15 +18,28 @@ bool is_out_of_space(int error) {
   return error == ENOSPC || error == EDQUOT;
 }
 
+bool holds_slice(const struct stat& status) {
+  constexpr std::uint64_t kStatBlock = 512;  // the unit of st_blocks, stat(2)
+  return static_cast<std::uint64_t>(status.st_blocks) * kStatBlock >= SpaceReserve::kSlice;
+}
+
+// A copy of the directory, or a power failure, leaves slices without blocks. A new slice may still
+// be in the making, and ZFS reports its blocks only after some seconds.
+bool remove_if_hollow(const std::string& path) {
+  constexpr std::time_t kSettledSeconds = 60;
+  struct stat status {};
+  return ::stat(path.c_str(), &status) == 0 && !holds_slice(status) &&
+         status.st_mtime + kSettledSeconds < std::time(nullptr) && ::unlink(path.c_str()) == 0;
+}
+
 // Returns false and sets errno if it cannot. ZFS allocates nothing in fallocate() and compresses
 // zeros, so it needs random data.
 bool occupy_slice(int fd) {
   constexpr auto kBytes = static_cast<off_t>(SpaceReserve::kSlice);
-  constexpr off_t kStatBlock = 512;  // the unit of st_blocks, stat(2)
   if (::fallocate(fd, 0, 0, kBytes) != 0 && errno != EOPNOTSUPP) return false;
   struct stat status {};
   if (::fstat(fd, &status) != 0) return false;
-  if (status.st_blocks * kStatBlock >= kBytes) return true;
+  if (holds_slice(status)) return true;
   std::minstd_rand random(std::random_device{}());
   std::string noise(SpaceReserve::kSlice, '\0');
   std::ranges::generate(noise, [&] { return static_cast<char>(random() >> 8); });
@@ -43,7 +57,10 @@ Status SpaceReserve::resize(std::uint64_t bytes) const {
   constexpr std::uint64_t kLeftInodes = 1024;
   const auto names = list_directory(folder(), IfMissing::empty);
   if (!names) return names.error();
-  const std::size_t present = names.value().size();
+  std::size_t present = 0;
+  for (const std::string& name : names.value()) {
+    if (!remove_if_hollow(folder() + "/" + name)) ++present;
+  }
   const std::size_t wanted = (bytes + kSlice - 1) / kSlice;
   if (present >= wanted) {
     if (present == wanted || release(present - wanted, 0) > 0) return ok_status();

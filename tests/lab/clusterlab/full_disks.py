@@ -25,6 +25,7 @@ class StateDisk:
             run(["cp", "--archive", path, f"{self._volume.path}/{name}"])
             run(["mount", "--bind", f"{self._volume.path}/{name}", path])
             stack.callback(run, ["umount", "--lazy", path])
+        run(["rm", "-rf", f"{self._state}/reserve"])  # the copy occupies no blocks
         self._flood = f"{self._volume.path}/flood"
 
     def fill(self, spare=0):

@@ -50,6 +50,16 @@ TEST_CASE_METHOD(Reserved, "space reserve: it grows and shrinks to the requested
   CHECK(held() == 0);
 }
 
+TEST_CASE_METHOD(Reserved, "space reserve: an old slice without blocks is replaced") {
+  REQUIRE(reserve.resize(kSlice).ok());
+  const std::string slice = folder.path + "/reserve/0";
+  std::filesystem::resize_file(slice, 0);
+  const auto written = std::filesystem::last_write_time(slice);
+  std::filesystem::last_write_time(slice, written - std::chrono::hours(1));
+  REQUIRE(reserve.resize(kSlice).ok());
+  CHECK(held() == kSlice);
+}
+
 TEST_CASE_METHOD(Reserved, "space reserve: only a write that does not fit draws on it") {
   REQUIRE(reserve.resize(8 * kSlice).ok());
   CHECK(reserve.make_room(kSlice) == 0);
