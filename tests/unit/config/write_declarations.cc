@@ -120,6 +120,7 @@ class Loadable {
     s.utc_offsets = read_time_zone(s.time_zone).value();
     for (auto& [name, path] : s.storage_heartbeats) path = "/" + path;
   }
+  void rules(Timers& t) { t.qemu_hang_timeout = std::max(t.qemu_hang_timeout, Duration(45'000)); }
   void rules(ConditionSettings& c) {
     c.storage_loss_timeout = std::max(c.storage_loss_timeout, Duration(30'000));
   }
