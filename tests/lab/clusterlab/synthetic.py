@@ -15,10 +15,11 @@ CONNECTION = {"name": "connection",
               "after": ["libvirtd"], "notifies": False, "log": "/var/log/connection.log"}
 
 
-def initialize(cluster, deadline, node_settings=""):
+def initialize(cluster, deadline, node_settings="", **declaration):
     """Starts the daemons of a lab with CONNECTION and `hold_clusterd`, and declares its nodes.
 
-    `node_settings` is additional YAML for clusterd.yaml.
+    `node_settings` is additional YAML for clusterd.yaml. `declaration` has further arguments for
+    declarations.write().
     """
     topology = cluster.topology
     for node in cluster.nodes.values():
@@ -28,7 +29,8 @@ def initialize(cluster, deadline, node_settings=""):
     wait_until(lambda: cluster.ctl_result("n1", "init", topology.prefix).returncode == 0,
                deadline, "`clusterctl init` succeeds", 0.5)
     path = declarations.write(topology, os.path.join(topology.directory, "declarations"),
-                              workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 20000))
+                              workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 20000),
+                              **declaration)
     with open(path, encoding="utf-8") as file:
         text = file.read()
     write_file(path, text.replace("vcpus: 16", "vcpus: 20000").removesuffix("vms:\n"))

@@ -25,7 +25,7 @@ STEADY = 5.0  # until the daemons trust links that have just been connected
 
 def body(scenario):
     cluster = scenario.cluster
-    synthetic.initialize(cluster, DEADLINE)
+    synthetic.initialize(cluster, DEADLINE, after_fence="power_on")
     wait_online(cluster)
     declare(cluster, {1: "n3", 2: "n3"})
     split(scenario, loser="n2", other="n1", fenced=False)
