@@ -87,13 +87,27 @@ void check_mirror(const ClusterState& state, const StatusReport& report) {
   }
 }
 
+// The states that the random logs have not reached yet, although they must.
+struct Unreached {
+  std::set<VmStatus> vms{VmStatus::running, VmStatus::unknown,  VmStatus::stopped,
+                         VmStatus::pending, VmStatus::starting, VmStatus::stuck};
+  std::set<NodeStatus> nodes{NodeStatus::online, NodeStatus::lost,        NodeStatus::fencing,
+                             NodeStatus::dead,   NodeStatus::daemon_down, NodeStatus::offline,
+                             NodeStatus::joining};
+  std::set<MirrorCondition> reached_by_mirrors;
+
+  bool has_enough_mirrors() const {
+    return reached_by_mirrors.contains(MirrorCondition::healthy) && reached_by_mirrors.size() >= 4;
+  }
+  bool is_empty() const { return vms.empty() && nodes.empty() && has_enough_mirrors(); }
+};
+
 }  // namespace
 
 TEST_CASE("reports property: the status of any state is complete, accurate and has reasons") {
-  std::set<VmStatus> vm_states;
-  std::set<NodeStatus> node_states;
-  std::set<MirrorCondition> mirror_states;
-  for (std::uint64_t seed = 1; seed <= 30; ++seed) {
+  Unreached unreached;
+  // Some states are rare, and every new kind of entry changes the seeds that reach them.
+  for (std::uint64_t seed = 1; seed <= 30 || (seed <= 300 && !unreached.is_empty()); ++seed) {
     RandomCluster world(seed);
     LocalView local;
     local.active = local.quorate = true;
@@ -110,7 +124,7 @@ TEST_CASE("reports property: the status of any state is complete, accurate and h
       }
       for (const VmReport& vm : report.vms) {
         check_vm(state, vm);
-        vm_states.insert(vm.state);
+        unreached.vms.erase(vm.state);
         const auto explained = explain_vm(state, local, vm.name, state.time);
         REQUIRE(explained);
         REQUIRE(explained->nodes.size() == report.nodes.size());
@@ -119,25 +133,17 @@ TEST_CASE("reports property: the status of any state is complete, accurate and h
       }
       for (const NodeReport& node : report.nodes) {
         check_node(state, node);
-        node_states.insert(node.state);
+        unreached.nodes.erase(node.state);
       }
       REQUIRE_FALSE(to_json(report).empty());
       if (report.mirrors.empty()) continue;
       check_mirror(state, report);
-      mirror_states.insert(report.mirrors.front().state);
+      unreached.reached_by_mirrors.insert(report.mirrors.front().state);
     }
   }
-  CHECK(mirror_states.contains(MirrorCondition::healthy));
-  CHECK(mirror_states.size() >= 4);
-  for (const char* name : {"running", "unknown", "stopped", "pending", "starting", "stuck"}) {
-    CAPTURE(name);
-    CHECK(vm_states.contains(value_named<VmStatus>(name).value()));
-  }
-  for (const char* name :
-       {"online", "lost", "fencing", "dead", "offline", "daemon_down", "joining"}) {
-    CAPTURE(name);
-    CHECK(node_states.contains(value_named<NodeStatus>(name).value()));
-  }
+  CHECK(unreached.has_enough_mirrors());
+  for (const VmStatus state : unreached.vms) FAIL_CHECK("no VM was " << name_of(state));
+  for (const NodeStatus state : unreached.nodes) FAIL_CHECK("no node was " << name_of(state));
 }
 
 }  // namespace reports_test
