@@ -157,16 +157,20 @@ def check_filter(scenario):
 
 
 def check_untracked(cluster):
-    """The filter exempts Corosync from connection tracking, unless a firewall relies on that."""
+    """Corosync is exempt from connection tracking only while that drops its packets."""
     n2 = cluster.node("n2")
-    for state in ("untracked", "established"):
+
+    def require_state(state, hook, rule=""):
         n2.run(["nft", "-f", "-"], stdin_text=(
-            "table inet host { chain input { type filter hook input priority 0;"
-            f" udp dport 5405 ct state {state} counter; }}; }}\n"))
-        admit(cluster, cluster.nodes)
+            f"table inet host {{ chain test {{ type filter hook {hook};"
+            f" udp dport 5405 ct state {state} counter accept; {rule} }}; }}\n"))
         wait_until(lambda: "packets 0 " not in n2.run(["nft", "list table inet host"]).stdout, 10.0,
                    f"Corosync's packets are {state}")
         n2.run(["nft", "delete table inet host"])
+    require_state("established", "input priority filter")
+    # The limit of the table belongs to the whole machine. This rule drops where a full table would,
+    # directly after connection tracking, whose priority is -200.
+    require_state("untracked", "prerouting priority -199", "udp dport 5405 drop;")
 
 
 def check_full_libvirt(scenario):
