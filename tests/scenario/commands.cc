@@ -328,11 +328,15 @@ void Player::add_guests() {
                                                        : storage;
     node_of_vm(w[1]).hypervisor().set_qemu_hang(sim::vm_id(vm_number(w[1])), hang);
   };
-  // block-libvirt vm1 guest|client once|always
+  // block-libvirt vm1 guest|client once|agent|always
   commands_["block-libvirt"] = [this](const Words& w) {
     const BlockingDomain domain{sim::vm_id(vm_number(word(w, 1))),
                                 either(word(w, 2), "guest", "client")};
-    node_of_vm(w[1]).hypervisor().block_libvirt(domain, either(word(w, 3), "always", "once"));
+    using enum sim::SimHypervisor::Blocks;
+    const auto repetition = word(w, 3) == "agent"            ? through_agent
+                            : either(w[3], "always", "once") ? always
+                                                             : once;
+    node_of_vm(w[1]).hypervisor().block_libvirt(domain, repetition);
   };
   // guests n1 hang|unhang: affects all guests of the node.
   commands_["guests"] = [this](const Words& w) {

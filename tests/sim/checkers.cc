@@ -189,6 +189,9 @@ void Checkers::on_unblock(const SimHost& host, const UnblockLibvirt& request, bo
   const DaemonView view = view_of_(host.id);
   if (!view.known) return;
   if (!view.state->is_armed()) fail("R28", name_of(host.id) + " " + what + " while disarmed");
+  if (request.disconnect_agents && !by_guest) {
+    fail("H2", name_of(host.id) + " disconnects the agent of the sound " + name_of(request.vm));
+  }
   if (!request.kill_qemu) return;
   const auto vm = view.state->vms.find(request.vm);
   const bool managed =

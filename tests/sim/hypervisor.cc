@@ -39,12 +39,12 @@ void SimHypervisor::set_available(bool available) {
              HypervisorConnection{available, available ? "" : "libvirtd does not respond"});
 }
 
-void SimHypervisor::block_libvirt(BlockingDomain domain, bool repeats) {
+void SimHypervisor::block_libvirt(BlockingDomain domain, Blocks repetition) {
   if (!available_ || !host_.active(domain.vm)) return;
   available_ = false;
   host_.libvirt_failed_at = env_.queue.now();
   blocker_ = domain;
-  blocks_again_ = repeats;
+  repetition_ = repetition;
   ++blocks_;
   report_blocker(seconds(18));  // the longest time that the real adapter needs
 }
@@ -68,11 +68,12 @@ void SimHypervisor::unblock(const UnblockLibvirt& request) {
     vanish(domain.vm, StopCause::failed);
   }
   set_available(true);
-  if (!blocks_again_) return;
+  if (repetition_ == Blocks::once) return;
+  if (repetition_ == Blocks::through_agent && request.disconnect_agents) return;
   env_.on_host(host_, seconds(5), [this, domain, process, blocks = blocks_] {
     const auto again = host_.domains.find(domain.vm);
     if (blocks != blocks_ || again == host_.domains.end()) return;
-    if (again->second.process == process) block_libvirt(domain, true);
+    if (again->second.process == process) block_libvirt(domain, repetition_);
   });
 }
 

@@ -99,10 +99,11 @@ class SimHypervisor final : public Hypervisor {
   void set_domain_state(VmId vm, DomainState state);
   // Makes the VM's QEMU hang, or continue. Has no effect on a VM that is not active here.
   void set_qemu_hang(VmId vm, SimQemuHang hang);
-  // Lets the domain block libvirt until that is restarted or set_available(true) is called. With
-  // `repeats`, the same QEMU process blocks every new libvirt too. Has no effect unless the VM is
-  // active here and libvirt is available.
-  void block_libvirt(BlockingDomain domain, bool repeats);
+  // Whether the same QEMU process blocks every new libvirt too.
+  enum class Blocks { once, through_agent, always };
+  // Lets the domain block libvirt until that is restarted or set_available(true) is called. Has no
+  // effect unless the VM is active here and libvirt is available.
+  void block_libvirt(BlockingDomain domain, Blocks repetition);
   // Disconnects or reconnects the VMs' disks. Paused guests stay paused until they are resumed.
   void set_storage(bool reached);
   // Runs `virsh start`, or QEMU directly if the hook is bypassed. Returns whether the VM started.
@@ -205,7 +206,7 @@ class SimHypervisor final : public Hypervisor {
   std::uint64_t session_ = 0;
   bool available_ = true;
   std::optional<BlockingDomain> blocker_;
-  bool blocks_again_ = false;
+  Blocks repetition_ = Blocks::once;
   std::uint64_t blocks_ = 0;  // changes with `blocker_`, which cancels the delayed actions
   bool stop_hangs_ = false;
   bool shutdowns_ignored_ = false;

@@ -385,7 +385,8 @@ void Nemesis::qemu_hangs(Prng& prng) {
 void Nemesis::guest_blocks_libvirt(Prng& prng) {
   active_vm(prng, [&](SimNode& node, VmId vm) {
     const bool by_guest = prng.chance(700);
-    node.hypervisor().block_libvirt({vm, by_guest}, prng.chance(500));
+    node.hypervisor().block_libvirt({vm, by_guest},
+                                    static_cast<SimHypervisor::Blocks>(prng.below(3)));
     later(between(prng, seconds(10), seconds(120)),
           [&node] { node.hypervisor().set_available(true); });
   });

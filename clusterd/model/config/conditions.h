@@ -51,7 +51,7 @@ struct ConditionSettings {
   Duration sensor_interval{60000};
   bool leave_ring = true;           // a node whose links stall the ring leaves it
   bool restart_libvirt = true;      // if it hangs
-  bool stop_blocking_guest = true;  // kills a QEMU whose guest blocks libvirt again
+  bool stop_blocking_guest = true;  // disconnects its agent, and kills it after a repetition
   OnStuckStart on_stuck_start = OnStuckStart::fence_if_idle;
   Duration stuck_start_timeout{45000};
   OnStorageLoss on_storage_loss = OnStorageLoss::fence;

@@ -153,8 +153,10 @@ struct HypervisorConnection {
 struct UnblockLibvirt {
   VmId vm;
   bool kill_qemu = false;  // also kills the QEMU process of the domain
+  // Keeps the new libvirt from the agent of every guest that floods it, until that QEMU ends.
+  bool disconnect_agents = false;
 
-  CLUSTERD_FIELDS(s.vm, s.kill_qemu);
+  CLUSTERD_FIELDS(s.vm, s.kill_qemu, s.disconnect_agents);
 };
 
 // Permanently marks the domain as "protected" on this node's disk. The libvirt hook then rejects

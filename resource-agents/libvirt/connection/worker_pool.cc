@@ -56,6 +56,7 @@ std::optional<WorkerPool::Lane> WorkerPool::lane_of(const Work& work) {
     case WorkKind::blocker_search:
       return Lane{8, *work.vm};
     case WorkKind::connection_check:
+    case WorkKind::flood_search:
       break;
   }
   return std::nullopt;

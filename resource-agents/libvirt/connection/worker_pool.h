@@ -54,9 +54,10 @@ enum class WorkKind : std::size_t {
   forced_stop,
   reconfigure,
   snapshots,
-  blocker_search
+  blocker_search,
+  flood_search  // makes no call to libvirt
 };
-inline constexpr std::size_t kWorkKinds = 13;
+inline constexpr std::size_t kWorkKinds = 14;
 
 struct Work {
   WorkKind kind = WorkKind::query;
@@ -69,7 +70,7 @@ struct Work {
 struct WorkerOptions {
   // The thread limit of each WorkKind. A call to a hung agent also occupies one of libvirtd's 20
   // workers (max_workers), so the two agent kinds together leave 8 of them free.
-  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16, 1, 64, 4, 4, 2};
+  std::array<std::size_t, kWorkKinds> threads{24, 64, 32, 6, 6, 4, 1, 16, 1, 64, 4, 4, 2, 1};
   std::chrono::milliseconds idle{10000};             // an idle thread exits after this time
   std::chrono::milliseconds shutdown_timeout{2000};  // how long shut_down() waits for running work
 };

@@ -8,7 +8,7 @@
 // domain that stays locked therefore prevents all starts, although new connections succeed.
 #include <fmt/core.h>
 
-#include <thread>
+#include <algorithm>
 
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
@@ -31,15 +31,13 @@ bool access_all_domains(Session& session) {
   return count >= 0 || virConnectIsAlive(session.connection()) == 1;
 }
 
-// libvirt parses the messages of a guest's agent on a thread that is named after the domain. For
-// ordinary messages, that thread runs only for moments.
-bool is_busy_with_guest(pid_t daemon, const std::string& domain) {
-  constexpr int kSamples = 10;
-  for (int sample = 0; sample < kSamples; ++sample) {
-    if (sample > 0) std::this_thread::sleep_for(Duration(50));
-    if (!has_running_thread(daemon, "vm-" + domain)) return false;
-  }
-  return true;
+bool lists_domain(const std::vector<RecordedDomain>& domains, VmId vm) {
+  return std::ranges::count(domains, vm, &RecordedDomain::vm) != 0;
+}
+
+HypervisorConnection blocked_by_domain(const RecordedDomain& domain, bool by_guest) {
+  return {false, fmt::format("the domain {} blocks it", domain.name),
+          BlockingDomain{domain.vm, by_guest}};
 }
 
 }  // namespace
@@ -55,6 +53,7 @@ void LibvirtHypervisor::Core::set_refusal(const std::optional<std::string>& caus
   if (refusal.has_value() == cause.has_value()) return;
   refusal.reset();
   blocking_qemu.reset();
+  floods = {};
   if (cause) refusal = HypervisorConnection{false, *cause};
   // An event connection that hangs while it opens has reported nothing, so a failure always counts.
   if (cause || receives_events) outbox.post(HypervisorConnection{!cause, cause.value_or("")});
@@ -91,10 +90,29 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
   });
 }
 
+// Guests are found without a call, because together they can occupy all of libvirt's workers.
+void LibvirtHypervisor::Core::search_blocker(const std::string& cause) {
+  const auto daemon = killer.pid();
+  if (!daemon || options.uri != "qemu:///system") return;  // the status files are another's
+  const auto core = shared_from_this();
+  const auto search = [core, cause, daemon](Session&, Ticket& ticket) {
+    const auto domains = recorded_domains();  // look_up_domains() logs a failure
+    const auto found = domains ? find_agent_floods(*daemon, domains.value()) : AgentFloods{};
+    if (!ticket.claim()) return;
+    std::unique_lock lock(core->connection_mutex);
+    core->floods = found;
+    lock.unlock();
+    if (found.certain.empty()) return core->search_by_lookups(cause);
+    const RecordedDomain& domain = found.certain.front();
+    core->set_blocker(blocked_by_domain(domain, true), open_qemu(domain));
+  };
+  pool.submit({WorkKind::flood_search, std::nullopt, Clock::now() + kConnectionCheckTimeout, search,
+               [core, cause] { core->search_by_lookups(cause); }});
+}
+
 // The lane keeps a later search waiting while an earlier one is blocked, so the second thread stays
 // free for the confirmation.
-void LibvirtHypervisor::Core::search_blocker(const std::string& cause) {
-  if (!killer.pid() || options.uri != "qemu:///system") return;  // the status files are another's
+void LibvirtHypervisor::Core::search_by_lookups(const std::string& cause) {
   const auto core = shared_from_this();
   const auto none = [core, cause] { core->set_blocker({false, cause}, std::nullopt); };
   const auto confirm = [core, cause, none] {
@@ -139,31 +157,48 @@ void LibvirtHypervisor::Core::confirm_blocker(Session& session, const std::strin
                            last_error_code() == VIR_ERR_NO_DOMAIN && Clock::now() < deadline;
   std::unique_lock lock(connection_mutex);
   const std::optional<Lookup> blocked = lookup;
+  const bool by_guest = blocked && lists_domain(floods.possible, blocked->domain.vm);
   lock.unlock();
   const auto daemon = killer.pid();
   if (!others_work || !daemon || !blocked || begun - blocked->since < kBlockedLookup) {
     return set_blocker({false, cause}, std::nullopt);
   }
   const RecordedDomain& domain = blocked->domain;
-  const bool by_guest = is_busy_with_guest(*daemon, domain.name);
   if (!by_guest && (waits_for_storage(*daemon) || is_exiting(domain.pid))) {
     return set_blocker(
         {false, fmt::format("it waits for the storage or the exit of the domain {}", domain.name)},
         std::nullopt);
   }
-  set_blocker({false, fmt::format("the domain {} blocks it", domain.name),
-               BlockingDomain{domain.vm, by_guest}},
-              open_qemu(domain));
+  set_blocker(blocked_by_domain(domain, by_guest), open_qemu(domain));
 }
 
 void LibvirtHypervisor::Core::set_blocker(HypervisorConnection state,
                                           std::optional<ProcessHandle> qemu) {
   const std::lock_guard lock(connection_mutex);
   if (!refusal) return;  // a check has passed in the meantime
+  // A restart frees the workers that a lookup needs to distinguish these domains. None of them is
+  // blamed meanwhile.
+  if (!state.blocked_by && !floods.possible.empty()) {
+    const RecordedDomain& domain = floods.possible.front();
+    state = {false, fmt::format("the domain {} or one with a similar name blocks it", domain.name),
+             BlockingDomain{domain.vm, false}};
+  }
   blocking_qemu = std::move(qemu);
   if (refusal->problem == state.problem && refusal->blocked_by == state.blocked_by) return;
   refusal = std::move(state);
   if (receives_events) outbox.post(*refusal);
+}
+
+void LibvirtHypervisor::Core::disconnect_agents(const std::vector<RecordedDomain>& domains) {
+  for (const RecordedDomain& domain : domains) {
+    const Status done = disconnect_agent(domain);
+    log(done ? fmt::format("The guest agent of {} has blocked libvirt, and stays disconnected "
+                           "until the VM is restarted or migrated "
+                           "(cluster.conditions.stop_blocking_guest)",
+                           domain.name)
+             : fmt::format("Cannot disconnect the guest agent of {}, which blocks libvirt: {}",
+                           domain.name, done.error().message));
+  }
 }
 
 // The end of QEMU alone would not help, because libvirt goes on parsing what it has received.
@@ -172,7 +207,16 @@ void LibvirtHypervisor::unblock(const UnblockLibvirt& request) {
   auto& refusal = core_->refusal;
   if (!refusal || !refusal->blocked_by || refusal->blocked_by->vm != request.vm) return;
   refusal->blocked_by.reset();  // so that the next search reports the domain again
-  if (!core_->lookup || core_->lookup->domain.vm != request.vm) return;
+  AgentFloods floods = std::exchange(core_->floods, {});
+  const auto& lookup = core_->lookup;
+  if (lookup && lookup->domain.vm == request.vm) {
+    if (floods.certain.empty()) floods.certain = {lookup->domain};
+  } else if (!lists_domain(floods.certain, request.vm) &&
+             !lists_domain(floods.possible, request.vm)) {
+    return;
+  }
+  // This precedes the restart, because the new daemon connects to all agents at once.
+  if (request.disconnect_agents) core_->disconnect_agents(floods.certain);
   if (const Status killed = core_->killer.kill(); !killed) {
     return core_->log("Cannot restart the libvirt daemon: " + killed.error().message);
   }

@@ -58,9 +58,11 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   void check_connections(Clock::time_point due);
   // These find the domain that has made a check fail with `cause`, and add it to `refusal`.
   void search_blocker(const std::string& cause);
+  void search_by_lookups(const std::string& cause);
   void look_up_domains(Session& session, Clock::time_point deadline);
   void confirm_blocker(Session& session, const std::string& cause, Clock::time_point deadline);
   void set_blocker(HypervisorConnection state, std::optional<ProcessHandle> qemu);
+  void disconnect_agents(const std::vector<RecordedDomain>& domains);  // logs each outcome
   void log(const std::string& line) {
     const std::lock_guard lock(log_mutex);
     if (options.log && !log_closed) options.log(line);
@@ -133,7 +135,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   const LibvirtOptions options;
   std::mutex log_mutex;
   bool log_closed = false;      // an abandoned thread may outlive the log
-  std::mutex connection_mutex;  // for the next four members, and for the order of their events
+  std::mutex connection_mutex;  // for the next five members, and for the order of their events
   bool receives_events = false;
   std::optional<HypervisorConnection> refusal;  // why the checks fail
   struct Lookup {
@@ -142,6 +144,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   };
   std::optional<Lookup> lookup;                // the call that look_up_domains() is making
   std::optional<ProcessHandle> blocking_qemu;  // of `refusal->blocked_by`, if it still runs
+  AgentFloods floods;                          // what the latest search has found
   DaemonKiller killer;
   Outbox outbox;
   CallCounter calls;

@@ -219,11 +219,27 @@ bool waits_for_storage(pid_t pid, const std::string& proc_directory) {
   });
 }
 
-bool has_running_thread(pid_t pid, const std::string& name, const std::string& proc_directory) {
-  const std::string line = name.substr(0, 15) + "\n";
-  return has_thread(pid, proc_directory, [&](const std::string& thread, std::string& problem) {
-    return read_file(thread + "/comm", problem) == line && thread_state(thread, problem) == 'R';
-  });
+// Source of the format: proc_pid_stat(5).
+std::map<pid_t, RunningThread> running_threads(pid_t pid, const std::string& proc_directory) {
+  constexpr int kFieldsBeforeTimes = 10;
+  std::map<pid_t, RunningThread> found;
+  std::string unreadable;
+  const std::string threads = fmt::format("{}/{}/task/", proc_directory, pid);
+  for (const std::string& number : numbers_in(threads, unreadable)) {
+    const std::string stat = read_file(threads + number + "/stat", unreadable);
+    const std::size_t begin = stat.find('(') + 1;
+    const std::size_t end = stat.rfind(')');
+    if (end == std::string::npos) continue;
+    std::istringstream fields(stat.substr(end + 1));
+    std::string word;
+    if (!(fields >> word) || word != "R") continue;
+    for (int field = 0; field < kFieldsBeforeTimes; ++field) fields >> word;
+    std::uint64_t user = 0;
+    std::uint64_t system = 0;
+    fields >> user >> system;
+    found[std::stoi(number)] = {stat.substr(begin, end - begin), user + system};
+  }
+  return found;
 }
 
 }  // namespace clusterd::libvirt

@@ -5,6 +5,7 @@
 
 #include <sys/types.h>
 
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <set>
@@ -38,8 +39,13 @@ using QemuUsers = std::optional<std::set<uid_t>>;
 [[nodiscard]] bool is_exiting(pid_t pid, const std::string& proc_directory = "/proc");
 // Returns whether a thread is in uninterruptible sleep, or waits for a FUSE server.
 [[nodiscard]] bool waits_for_storage(pid_t pid, const std::string& proc_directory = "/proc");
-// Returns whether a thread with this name is running. The kernel keeps only 15 bytes of a name.
-[[nodiscard]] bool has_running_thread(pid_t pid, const std::string& name,
-                                      const std::string& proc_directory = "/proc");
+
+struct RunningThread {
+  std::string name;         // the kernel keeps only its first 15 bytes
+  std::uint64_t ticks = 0;  // its processor time, in the kernel's clock ticks of 10 ms
+};
+// Returns the threads that run or wait for a processor, by their ids.
+[[nodiscard]] std::map<pid_t, RunningThread> running_threads(
+    pid_t pid, const std::string& proc_directory = "/proc");
 
 }  // namespace clusterd::libvirt

@@ -1,7 +1,13 @@
 #include "resource-agents/libvirt/inventory/qemu_process.h"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
 #include <pugixml.hpp>
 #include <string_view>
+#include <thread>
 #include <utility>
 
 #include "clusterd/os/file.h"
@@ -16,7 +22,10 @@ std::optional<RecordedDomain> recorded_domain(const std::string& name,
   const auto status = document.child("domstatus");
   const auto uuid = Uuid::parse(status.child("domain").child_value("uuid"));
   if (!uuid) return std::nullopt;
-  return RecordedDomain{VmId{*uuid}, name, status.attribute("pid").as_int()};
+  const auto socket = status.select_node(
+      "domain/devices/channel[@type='unix'][target/@name='org.qemu.guest_agent.0']/source/@path");
+  return RecordedDomain{VmId{*uuid}, name, status.attribute("pid").as_int(),
+                        socket.attribute().value()};
 }
 
 Result<std::vector<RecordedDomain>> recorded_domains(const std::string& directory) {
@@ -36,6 +45,44 @@ std::optional<ProcessHandle> open_qemu(const RecordedDomain& domain) {
   Result<ProcessHandle> process = ProcessHandle::open(domain.pid);
   if (!process || vm_of_process(domain.pid) != domain.vm) return std::nullopt;
   return std::move(process).value();
+}
+
+AgentFloods find_agent_floods(pid_t daemon, const std::vector<RecordedDomain>& domains) {
+  constexpr int kSamples = 10;
+  constexpr std::uint64_t kMinTicks = 3;  // on a busy host, a thread may only wait for a processor
+  const auto first = running_threads(daemon);
+  auto busy = first;
+  for (int sample = 0; sample < kSamples && !busy.empty(); ++sample) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    const auto before = std::exchange(busy, running_threads(daemon));
+    std::erase_if(busy, [&](const auto& thread) { return !before.contains(thread.first); });
+  }
+  std::map<std::string, std::size_t> busy_names;
+  for (const auto& [id, thread] : busy) {
+    if (thread.ticks >= first.at(id).ticks + kMinTicks) ++busy_names[thread.name];
+  }
+  const auto thread_of = [](const RecordedDomain& domain) {
+    return ("vm-" + domain.name).substr(0, 15);
+  };
+  AgentFloods floods;
+  for (const RecordedDomain& domain : domains) {
+    const auto threads = busy_names.find(thread_of(domain));
+    if (threads == busy_names.end()) continue;
+    const auto namesakes = std::ranges::count(domains, threads->first, thread_of);
+    (std::cmp_less(threads->second, namesakes) ? floods.possible : floods.certain)
+        .push_back(domain);
+  }
+  return floods;
+}
+
+Status disconnect_agent(const RecordedDomain& domain) {
+  const std::string& path = domain.agent_socket;
+  struct stat status {};
+  if (::lstat(path.c_str(), &status) != 0 || !S_ISSOCK(status.st_mode)) {
+    return Error{"it has no socket"};
+  }
+  if (::unlink(path.c_str()) != 0) return system_error("cannot delete " + path, errno);
+  return ok_status();
 }
 
 bool may_qemu_wait_for_storage(const std::string& name) {

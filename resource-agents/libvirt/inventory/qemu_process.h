@@ -17,7 +17,8 @@ namespace clusterd::libvirt {
 struct RecordedDomain {
   VmId vm;
   std::string name;
-  pid_t pid = 0;  // its process may have ended, and the pid may have been reused
+  pid_t pid = 0;               // its process may have ended, and the pid may have been reused
+  std::string agent_socket{};  // on which QEMU offers the guest agent's channel; empty: none
 };
 
 // Returns the domain `name`, or nullopt if it has no valid status file.
@@ -29,6 +30,24 @@ struct RecordedDomain {
 
 // Returns the domain's process, or nullopt unless that pid has the domain's UUID in its arguments.
 [[nodiscard]] std::optional<ProcessHandle> open_qemu(const RecordedDomain& domain);
+
+// The domains whose guests keep the libvirt daemon busy.
+struct AgentFloods {
+  std::vector<RecordedDomain> certain;
+  // Some of these do so, but the names of their threads are equal.
+  std::vector<RecordedDomain> possible;
+};
+
+// Watches the threads of the libvirt daemon for up to a second. libvirt parses the messages of a
+// guest on a thread that is named after the domain, which ordinary messages occupy only for
+// moments. Finds nothing if the daemon has ended.
+[[nodiscard]] AgentFloods find_agent_floods(pid_t daemon,
+                                            const std::vector<RecordedDomain>& domains);
+
+// Deletes the socket of the domain's guest agent, so that no new libvirt daemon can connect to it.
+// The guest keeps running, and its next QEMU process has a new socket. Fails if the domain has no
+// such socket, or if it cannot be deleted.
+[[nodiscard]] Status disconnect_agent(const RecordedDomain& domain);
 
 // Returns whether a thread of the QEMU of the domain `name` waits for a storage in the kernel. Also
 // returns true if the process is not known, because the storage cannot be ruled out then.

@@ -62,7 +62,7 @@ void BlockedLibvirt::reconcile(StepContext& context) {
   const std::string name =
       undeclared != node.facts.undeclared.end() ? undeclared->second.name : vm_name(state, id);
   context.log(kill ? notice::libvirt_unblocking_with_qemu(name) : notice::libvirt_unblocking(name));
-  context.emit(UnblockLibvirt{id, kill});
+  context.emit(UnblockLibvirt{id, kill, blocker_->by_guest && settings.stop_blocking_guest});
   restarts[id] = context.now();
   blocker_.reset();
 }
