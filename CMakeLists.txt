@@ -231,7 +231,8 @@ clusterd_program(clusterd-heartbeat fencing/storage/writer/main.cc
 clusterd_program(clusterd-ocf resource-agents/ocf/runner/main.cc
   DEPENDS base model os agent_ocf LIBS Threads::Threads)
 clusterd_program(clusterd-launcher clusterd/os/helper/launcher/main.cc DEPENDS os_helper)
-clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base LIBS ${RBD} ${RADOS})
+clusterd_program(clusterd-rbd resource-agents/disks/rbd/main.cc DEPENDS base
+  LIBS ${RBD} ${RADOS} nlohmann_json::nlohmann_json)
 clusterd_program(clusterd-mover resource-agents/backup/mover/main.cc ALONE DEPENDS backup_mover)
 clusterd_program(clusterd-receiver resource-agents/site/receiver/main.cc ALONE
   DEPENDS site_receiver)

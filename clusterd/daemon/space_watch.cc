@@ -12,6 +12,7 @@ namespace clusterd::node_daemon {
 namespace {
 
 constexpr Duration kSpaceInterval{5000};
+constexpr Duration kThinPoolInterval{30000};
 
 // A directory that is missing or unreadable has no shortage. Its writer reports such a fault.
 std::map<std::string, std::string> find_shortages(const std::vector<std::string>& directories,
@@ -41,6 +42,7 @@ SpaceWatch::SpaceWatch(Loop& loop, const config::NodeSettings& settings, Hooks h
     : loop_(loop), settings_(settings), hooks_(std::move(hooks)) {
   check_own();
   check_others();
+  check_thin_pools();
 }
 
 void SpaceWatch::check_own() {
@@ -87,9 +89,24 @@ void SpaceWatch::check_others() {
   });
 }
 
+// A pool may also hold a mirror or a file system, so all of them count.
+void SpaceWatch::check_thin_pools() {
+  others_worker_.submit([this] {
+    return [this, status = read_thin_pools()] {
+      loop_.add_timer(kThinPoolInterval, [this] { check_thin_pools(); });
+      if (std::exchange(thin_pools_readable_, status.ok()) && !status) {
+        hooks_.warn("Cannot measure the free space of the thin pools: " + status.error().message);
+      }
+      if (status) thin_pools_ = find_thin_pool_shortages(status.value(), settings_.min_free_space);
+      publish();
+    };
+  });
+}
+
 void SpaceWatch::publish() {
   FaultsObserved observed{ConditionKind::disk_space, own_};
   observed.faults.insert(others_.begin(), others_.end());
+  observed.faults.insert(thin_pools_.begin(), thin_pools_.end());
   if (std::exchange(posted_, observed) != observed) hooks_.post(std::move(observed));
 }
 

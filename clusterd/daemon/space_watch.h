@@ -1,6 +1,6 @@
-// SpaceWatch measures the file systems to which the daemon, libvirt and Corosync write, reports
-// those that are almost full as faults (R36), and maintains the daemon's reserves of disk space.
-// The checker of resources measures the file systems of VM disks (R33).
+// SpaceWatch measures the file systems to which the daemon, libvirt and Corosync write, and the
+// host's LVM thin pools. It reports those that are almost full as faults (R36), and maintains the
+// daemon's reserves of disk space. The checker of resources measures VM disks and journals (R33).
 #pragma once
 
 #include <functional>
@@ -33,10 +33,11 @@ class SpaceWatch {
   [[nodiscard]] const std::optional<Notice>& alarm() const { return alarm_; }
 
  private:
-  using Shortages = std::map<std::string, std::string>;  // maps a mount point to a description
+  using Shortages = std::map<std::string, std::string>;  // maps a subject to a description
 
   void check_own();
   void check_others();
+  void check_thin_pools();
   void publish();
 
   Loop& loop_;
@@ -44,6 +45,8 @@ class SpaceWatch {
   const Hooks hooks_;
   Shortages own_;
   Shortages others_;
+  Shortages thin_pools_;
+  bool thin_pools_readable_ = true;
   FaultsObserved posted_{ConditionKind::disk_space, {}};
   std::optional<Notice> alarm_;
   std::string reserve_problem_;

@@ -13,8 +13,8 @@ CLUSTERD_NOTICE(alarm_condition_widespread, (kind, subject, nodes),
                 "Most nodes have the {kind} condition {subject}, so no VM is moved because of it. "
                 "Find the common cause on {nodes}");
 CLUSTERD_NOTICE(alarm_disk_space_low, (node, subject, detail),
-                "The file system {subject} on {node} is almost full{detail:? (%)}. Free some "
-                "space, or enlarge it");
+                "The file system or pool {subject} on {node} is almost full{detail:? (%)}. Free "
+                "some space, or enlarge it");
 CLUSTERD_NOTICE(alarm_vm_network_down, (vm, node, subject, detail),
                 "{vm} is unreachable through {subject} on {node}{detail:? (%)}");
 

@@ -44,7 +44,8 @@ CLUSTERD_NOTICE(config_heartbeat_path_in_use, (storage),
                 "the path is already used for the heartbeats of {storage}");
 CLUSTERD_NOTICE(config_heartbeat_missing, (vms),
                 "the block or network storage of {vms} has no heartbeat, so a node that loses it "
-                "needs an operator. Declare a heartbeat device of 1 MiB on that storage, and list "
+                "needs an operator, as does a hung QEMU with a network disk. "
+                "Declare a heartbeat device of 1 MiB on that storage, and list "
                 "its name in `provides` and `requires`");
 CLUSTERD_NOTICE(config_heartbeat_unobserved, (storage, nodes),
                 "heartbeats need at least two nodes, but {storage} is provided by {nodes:% node|% "

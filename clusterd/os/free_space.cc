@@ -6,9 +6,13 @@
 #include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <fstream>
+#include <sstream>
 
+#include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/os/file.h"
+#include "clusterd/os/tool.h"
 
 namespace clusterd {
 
@@ -38,6 +42,55 @@ std::optional<std::string> describe_shortage(const FreeSpace& space,
   const std::uint64_t inodes = std::min(space.inodes / 10, kEnoughInodes);
   if (space.lacks(0, inodes)) return "fewer than " + std::to_string(inodes) + " inodes are free";
   return std::nullopt;
+}
+
+Result<std::string> read_thin_pools() {
+  const auto devices = list_directory("/sys/block", IfMissing::empty);
+  if (!devices) return devices.error();
+  const auto is_pool_data = [](const std::string& device) {
+    std::string uuid;
+    std::ifstream("/sys/block/" + device + "/dm/uuid") >> uuid;
+    return uuid.ends_with("-tdata");  // LVM's suffix
+  };
+  if (std::ranges::none_of(devices.value(), is_pool_data)) return std::string();
+  // Without --noflush, the kernel would first write the metadata of each pool.
+  const auto status = run_tool({"dmsetup", "status", "--noflush", "--target", "thin-pool"},
+                               Duration(10000), ToolStderr::captured);
+  if (!status) return status.error();
+  if (!status.value().succeeded) return Error{last_lines(status.value().output, 300)};
+  return status.value().output;
+}
+
+// A line is "NAME: START SECTORS thin-pool TRANSACTION USED/TOTAL USED/TOTAL ...", with the blocks
+// of the metadata first. Source: Linux, admin-guide/device-mapper/thin-provisioning.rst.
+std::map<std::string, std::string> find_thin_pool_shortages(const std::string& status,
+                                                            std::optional<std::uint64_t> min_free) {
+  struct Blocks {
+    std::uint64_t used = 0;
+    std::uint64_t total = 0;
+  };
+  std::map<std::string, std::string> found;
+  std::istringstream lines(status);
+  for (std::string line; std::getline(lines, line);) {
+    std::istringstream words(line);
+    std::string name;
+    std::string skipped;
+    std::uint64_t sectors = 0;
+    Blocks metadata;
+    Blocks data;
+    char slash = 0;
+    std::getline(words, name, ':') >> skipped >> sectors >> skipped >> skipped;
+    words >> metadata.used >> slash >> metadata.total >> data.used >> slash >> data.total;
+    if (!words || data.total == 0) continue;  // a pool that has failed reports no numbers
+    const std::uint64_t size = sectors * 512;
+    const FreeSpace space{size, size / data.total * (data.total - std::min(data.used, data.total))};
+    if (const auto shortage = describe_shortage(space, min_free)) {
+      found[name] = *shortage;
+    } else if (metadata.used * 10 > metadata.total * 9) {
+      found[name] = "less than 10 % of its metadata is free";
+    }
+  }
+  return found;
 }
 
 std::string mount_point_of(const std::string& path) {

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 
@@ -32,6 +33,15 @@ struct FreeSpace {
 // Of the inodes, 10 % or 50,000 must be free.
 [[nodiscard]] std::optional<std::string> describe_shortage(const FreeSpace& space,
                                                            std::optional<std::uint64_t> min_free);
+
+// Returns what `dmsetup status` prints for the active LVM thin pools. Runs no program if there are
+// none. Fails if dmsetup does, or if it takes more than 10 s.
+[[nodiscard]] Result<std::string> read_thin_pools();
+
+// Takes that text, and returns what each almost full pool lacks, by the name of its device. The
+// data has the limit of describe_shortage(), and 10 % of the metadata must be free.
+[[nodiscard]] std::map<std::string, std::string> find_thin_pool_shortages(
+    const std::string& status, std::optional<std::uint64_t> min_free);
 
 // Returns the topmost directory above `path` that belongs to the same file system. Returns `path`
 // itself if that cannot be examined.

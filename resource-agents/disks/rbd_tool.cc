@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "clusterd/base/text.h"
+#include "clusterd/os/free_space.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "resource-agents/libvirt/connection/secrets.h"
 
@@ -59,8 +60,16 @@ DiskStatus identify_client(const Need& disk, const RbdInspection& found, const D
   return status;
 }
 
-ResourceResult parse_open_result(const std::string& line) {
-  if (line == "opened") return {};
+ResourceResult parse_open_result(const std::string& line, std::optional<std::uint64_t> min_free) {
+  std::istringstream words(line);
+  if (std::string first; words >> first && first == "opened") {
+    FreeSpace space;
+    std::string pool;
+    if (!std::getline(words >> space.size >> space.free >> std::ws, pool)) return {};
+    const auto detail = describe_shortage(space, min_free);
+    if (!detail) return {};
+    return {.shortage = SpaceShortage{"rbd:" + pool, *detail}};
+  }
   if (line == "rejected") return {CheckCause::no_access, "Ceph rejects the user or the key"};
   if (line == "denied") return {CheckCause::no_access, "the Ceph user lacks the permission"};
   if (line == "missing") return {CheckCause::missing, "Ceph has no such pool, image or snapshot"};
@@ -134,8 +143,8 @@ std::vector<Result<RbdInspection>> RbdTool::inspect(libvirt::Session& session,
   return results;
 }
 
-std::vector<ResourceResult> RbdTool::open(libvirt::Session& session,
-                                          const std::vector<Need>& disks) const {
+std::vector<ResourceResult> RbdTool::open(libvirt::Session& session, const std::vector<Need>& disks,
+                                          std::optional<std::uint64_t> min_free) const {
   std::vector<std::string> images;
   for (const Need& disk : disks) {
     const std::string snapshot = disk.detail(need_detail::kSnapshot);
@@ -150,7 +159,8 @@ std::vector<ResourceResult> RbdTool::open(libvirt::Session& session,
       // A rejected login prints one line for all images.
       const std::vector<std::string>& text = lines.value();
       const std::size_t at = text[0] == "rejected" ? 0 : i;
-      results.push_back(parse_open_result(at < text.size() ? text[at] : ""));
+      results.push_back(parse_open_result(at < text.size() ? text[at] : "", min_free));
+      if (disks[i].detail(need_detail::kWritable) != "yes") results.back().shortage.reset();
     }
   }
   return results;

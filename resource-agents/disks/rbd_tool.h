@@ -27,7 +27,9 @@ struct RbdInspection {
                                          const DiskStatus& before);
 
 // Returns the meaning of a line that `clusterd-rbd open` has printed. Any other text is unknown.
-[[nodiscard]] ResourceResult parse_open_result(const std::string& line);
+// `min_free` decides whether the pool has a shortage, as in describe_shortage().
+[[nodiscard]] ResourceResult parse_open_result(const std::string& line,
+                                               std::optional<std::uint64_t> min_free);
 
 class RbdTool {
  public:
@@ -40,8 +42,10 @@ class RbdTool {
                                                            const std::vector<Need>& disks) const;
   // Logs in and opens each image read-only. Has the same contract as inspect(). A result is a
   // definite failure only if Ceph has rejected the key, denied the access or lacks the image.
+  // Only a writable disk has a shortage.
   [[nodiscard]] std::vector<ResourceResult> open(libvirt::Session& session,
-                                                 const std::vector<Need>& disks) const;
+                                                 const std::vector<Need>& disks,
+                                                 std::optional<std::uint64_t> min_free) const;
   // Returns true if the client had the lock, which is now removed, and false if it had none.
   [[nodiscard]] Result<bool> release(libvirt::Session& session, const RbdClient& client) const;
 

@@ -79,13 +79,14 @@ Descriptor watch_links() {
   return socket;
 }
 
-RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri) {
+RbdChecks::Open open_with_rbd_tool(const std::string& libvirt_uri,
+                                   std::optional<std::uint64_t> min_free) {
   const disks::DiskWatcherOptions defaults;
   const disks::RbdTool tool(defaults.rbd_program, defaults.secrets);
-  return [tool, libvirt_uri](const std::vector<Need>& images) {
+  return [tool, libvirt_uri, min_free](const std::vector<Need>& images) {
     libvirt::CallCounter calls;
     libvirt::Session session(libvirt_uri, calls);
-    return tool.open(session, images);
+    return tool.open(session, images, min_free);
   };
 }
 
@@ -94,7 +95,7 @@ class Service {
  public:
   Service(const std::string& libvirt_uri, std::optional<std::uint64_t> min_free)
       : libvirt_(libvirt_uri, [this] { announce(libvirt_changed_); }),
-        rbd_(open_with_rbd_tool(libvirt_uri)),
+        rbd_(open_with_rbd_tool(libvirt_uri, min_free)),
         min_free_(min_free) {}
 
   [[noreturn]] void run() {
@@ -210,6 +211,13 @@ class Service {
     return paths_.check(request);
   }
 
+  // It receives a journal, a guest's shared files or the output of a serial port.
+  [[nodiscard]] ResourceResult check_directory(const std::string& path) const {
+    ResourceResult result = check_exists(path + "/");
+    result.shortage = find_shortage({.path = path, .min_free = min_free_});
+    return result;
+  }
+
   // The cheap connection to a monitor reveals a lost network between two logins.
   ResourceResult check_rbd_disk(const Need& need) {
     if (!need.detail(need_detail::kHosts).empty()) {
@@ -229,7 +237,7 @@ class Service {
       case NeedKind::readable_path:
         return check_path(need, need.name);
       case NeedKind::directory:
-        return check_exists(need.name + "/");
+        return check_directory(need.name);
       case NeedKind::network_disk:
         return is_rbd_disk(need) ? check_rbd_disk(need) : check_network_disk(need);
       case NeedKind::bridge:

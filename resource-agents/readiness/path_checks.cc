@@ -184,18 +184,6 @@ Digest local_identity(const std::optional<QemuUser>& user, const std::string& re
       std::string(buffer.data(), has_handle ? buffer.size() : 0));
 }
 
-// A thin image grows, and any image may get a snapshot or an overlay beside it.
-std::optional<SpaceShortage> find_shortage(const PathRequest& request, const std::string& real) {
-  std::optional<SpaceShortage> shortage;
-  call_as_either(request.user, [&] {
-    const auto space = measure_space(real);
-    const auto detail = space ? describe_shortage(space.value(), request.min_free) : std::nullopt;
-    if (detail) shortage = {mount_point_of(real), *detail};
-    return space.ok();
-  });
-  return shortage;
-}
-
 bool is_image(const std::string& real, const struct statx& status) {
   return !real.empty() && (S_ISREG(status.stx_mode) || S_ISBLK(status.stx_mode));
 }
@@ -311,6 +299,18 @@ ResourceResult check_backing_chain(PathRequest image, std::set<Digest>& reads) {
 
 }  // namespace
 
+std::optional<SpaceShortage> find_shortage(const PathRequest& request) {
+  std::optional<SpaceShortage> shortage;
+  if (::access(request.path.c_str(), W_OK) != 0 && errno == EROFS) return shortage;
+  call_as_either(request.user, [&] {
+    const auto space = measure_space(request.path);
+    const auto detail = space ? describe_shortage(space.value(), request.min_free) : std::nullopt;
+    if (detail) shortage = {mount_point_of(request.path), *detail};
+    return space.ok();
+  });
+  return shortage;
+}
+
 ResourceResult path_failure(int error) {
   if (error == ENOENT || error == ENOTDIR) return {CheckCause::missing};
   if (error == EROFS) return {CheckCause::read_only};
@@ -344,7 +344,8 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   result.writes = disk;
   if (S_ISREG(status.stx_mode)) {
     result.file_system = makedev(status.stx_dev_major, status.stx_dev_minor);
-    result.shortage = find_shortage(request, real);
+    // A thin image grows, and any image may get a snapshot or an overlay beside it.
+    result.shortage = find_shortage(request);
   }
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {

@@ -46,6 +46,10 @@ class PathChecks {
   std::set<Digest> renewed_;
 };
 
+// Returns the shortage of the file system that contains `path`. Returns nullopt if it has enough
+// space, is mounted read-only, or cannot be examined.
+[[nodiscard]] std::optional<SpaceShortage> find_shortage(const PathRequest& request);
+
 // Returns the result for a system call on a path that has failed with `error`.
 [[nodiscard]] ResourceResult path_failure(int error);
 

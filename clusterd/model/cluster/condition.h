@@ -27,7 +27,7 @@ enum class ConditionKind : std::uint8_t {
   libvirt,        // affects all VMs
   sensor,         // a sensor of the BMC; affects all VMs
   external,       // set by an alert or an operator; affects all VMs
-  disk_space,     // a file system that is almost full, by its mount point; affects all VMs
+  disk_space,     // a file system or a pool that is almost full; affects all VMs
 };
 constexpr auto yaml_values(ConditionKind) {
   return schema::values_up_to<ConditionKind::disk_space>(

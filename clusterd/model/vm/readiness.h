@@ -200,9 +200,9 @@ struct ReportReadiness {
   CLUSTERD_FIELDS(s.vms, s.completed);
 };
 
-// A file system that is almost full.
+// A file system or a Ceph pool that is almost full.
 struct SpaceShortage {
-  std::string mount_point;
+  std::string mount_point;  // or rbd:POOL
   std::string detail;
 
   CLUSTERD_FIELDS(s.mount_point, s.detail);
@@ -219,7 +219,7 @@ struct ResourceResult {
   std::optional<Digest> writes{};
   std::set<Digest> reads{};
   std::uint64_t file_system = 0;  // the device number (st_dev) of a written file; otherwise 0
-  std::optional<SpaceShortage> shortage{};  // of that file system
+  std::optional<SpaceShortage> shortage{};  // of a written file, an RBD image or a directory
 
   CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
                   s.shortage);

@@ -2,11 +2,13 @@
 
 #include <rbd/librbd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdint>
 #include <cstring>
 #include <map>
+#include <nlohmann/json.hpp>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -91,6 +93,7 @@ class Image {
 
   // Returns the negative error number if the pool or the image could not be opened.
   [[nodiscard]] int open_result() const { return open_result_; }
+  [[nodiscard]] std::int64_t data_pool() { return rbd_get_data_pool_id(image_); }
   [[nodiscard]] bool uses_lock() const { return !header_.empty(); }
 
   // Returns the address of each watcher, by its client id.
@@ -190,13 +193,41 @@ Status CephClient::connect(const Credentials& credentials) {
   return ok_status();
 }
 
-Result<Access> CephClient::try_open(const std::string& image) {
+Result<OpenResult> CephClient::try_open(const std::string& image) {
   Image opened;
   const Status status = opened.open(cluster_, image);
-  if (status) return Access::opened;
-  if (opened.open_result() == -ENOENT) return Access::missing;
-  if (is_denial(opened.open_result())) return Access::denied;
+  if (status) return OpenResult{Access::opened, opened.data_pool()};
+  if (opened.open_result() == -ENOENT) return OpenResult{Access::missing};
+  if (is_denial(opened.open_result())) return OpenResult{Access::denied};
   return status.error();
+}
+
+// `max_avail` is what the pool can take until its first OSD is full.
+Result<std::map<std::int64_t, PoolSpace>> CephClient::pool_space() {
+  const char* command = R"({"prefix":"df","detail":"detail","format":"json"})";
+  char* output = nullptr;
+  std::size_t length = 0;
+  const int result =
+      rados_mon_command(cluster_, &command, 1, "", 0, &output, &length, nullptr, nullptr);
+  const std::string reply(output, output + length);
+  rados_buffer_free(output);
+  if (result < 0) return failure("read the space of the pools", result);
+  std::map<std::int64_t, PoolSpace> pools;
+  try {
+    const auto report = nlohmann::json::parse(reply);
+    for (const auto& pool : report.at("pools")) {
+      const auto& stats = pool.at("stats");
+      const auto stored = stats.at("stored").get<std::uint64_t>();
+      const auto quota = stats.at("quota_bytes").get<std::uint64_t>();
+      std::uint64_t size = stored + stats.at("max_avail").get<std::uint64_t>();
+      if (quota != 0) size = std::min(size, quota);
+      pools[pool.at("id").get<std::int64_t>()] = {pool.at("name").get<std::string>(), size,
+                                                  size - std::min(size, stored)};
+    }
+  } catch (const nlohmann::json::exception& error) {
+    return Error{std::string("cannot read the space of the pools: ") + error.what()};
+  }
+  return pools;
 }
 
 // A monitor checks the permission before it parses the address. This address has the form that

@@ -4,6 +4,8 @@
 
 #include <rados/librados.h>
 
+#include <cstdint>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -22,6 +24,18 @@ struct Credentials {
 
 enum class Access { opened, missing, denied };
 
+struct OpenResult {
+  Access access = Access::opened;
+  std::int64_t data_pool = -1;  // the id of the pool that holds the blocks of an opened image
+};
+
+// The sizes are in bytes of data, without its replicas, and respect the quota of the pool.
+struct PoolSpace {
+  std::string name;
+  std::uint64_t size = 0;
+  std::uint64_t free = 0;
+};
+
 class CephClient {
  public:
   CephClient() = default;
@@ -34,7 +48,10 @@ class CephClient {
   // Returns whether connect() has failed because the monitors rejected the user or the key.
   [[nodiscard]] bool was_rejected() const { return rejected_; }
   // Opens and closes an image, or its snapshot. Fails if Ceph gives no definite answer.
-  [[nodiscard]] Result<Access> try_open(const std::string& image);
+  [[nodiscard]] Result<OpenResult> try_open(const std::string& image);
+  // Returns the space of each pool, by its id. Pools are missing until a Ceph manager has reported
+  // them. Fails if the monitors deny the query, or if their reply is invalid.
+  [[nodiscard]] Result<std::map<std::int64_t, PoolSpace>> pool_space();
   // Returns whether the monitors permit this user to blocklist a client. Changes nothing.
   [[nodiscard]] Result<bool> may_blocklist();
   // Returns the clients that have the image open for writing and that Ceph sees at the IP address

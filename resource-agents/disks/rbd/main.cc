@@ -27,7 +27,8 @@ inspect  Prints "permitted" or "denied", for the permission to blocklist. Then p
          it does not use the exclusive lock, or "error" and a message. Changes nothing.
 open     Prints "rejected" if Ceph rejects the user or the key. Otherwise opens each image
          read-only, and prints one line for it: "opened", "missing", "denied", or "error" and a
-         message. Changes nothing.
+         message. "opened" is followed by the size, the free bytes and the name of the pool, if
+         Ceph reports them. Changes nothing.
 release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
 )";
@@ -56,14 +57,22 @@ const char* word_for(rbd::Access access) {
   return access == rbd::Access::missing ? "missing" : "denied";
 }
 
+// A user who may not read the space of the pools can still open its images.
 Status open_images(rbd::CephClient& ceph, const std::vector<std::string>& images) {
+  const auto pools = ceph.pool_space();
+  if (!pools) std::cerr << pools.error().message << std::endl;
   for (const std::string& image : images) {
-    const auto access = ceph.try_open(image);
-    if (access) {
-      std::cout << word_for(access.value()) << std::endl;
-    } else {
-      std::cout << "error " << access.error().message << std::endl;
+    const auto opened = ceph.try_open(image);
+    if (!opened) {
+      std::cout << "error " << opened.error().message << std::endl;
+      continue;
     }
+    std::cout << word_for(opened.value().access);
+    if (pools && pools.value().contains(opened.value().data_pool)) {
+      const rbd::PoolSpace& pool = pools.value().at(opened.value().data_pool);
+      std::cout << ' ' << pool.size << ' ' << pool.free << ' ' << pool.name;
+    }
+    std::cout << std::endl;
   }
   return ok_status();
 }

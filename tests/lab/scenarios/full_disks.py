@@ -63,6 +63,18 @@ def check_vm_storage(scenario, pool):
     os.unlink(flood)
 
 
+def check_journal(scenario, volume):
+    cluster = scenario.cluster
+    scenario.step("there is a warning about the file system of a journal")
+    path = f"{cluster.topology.directory}/site.yaml"
+    write_file(path, f"sites:\n  far: {{ addresses: [192.0.2.1], journal_dir: {volume.path} }}\n")
+    flood = f"{volume.path}/flood"
+    full_disks.fill(flood, SPARE)
+    cluster.ctl("n1", "apply", "-f", path)
+    wait_health(cluster, "n1", WARNING, "alarm_disk_space_low", subject=volume.path[:63])
+    os.unlink(flood)
+
+
 def check_warning(scenario, disks):
     scenario.step("there is a warning while the file systems still have space")
     for disk in disks.values():
@@ -146,6 +158,8 @@ def body(scenario):
         disks = {name: full_disks.StateDisk(node, stack) for name, node in cluster.nodes.items()}
         pool = power_loss.Volume(f"{cluster.topology.shared_directory}/pool")
         stack.callback(pool.unmount)
+        journal = power_loss.Volume(f"{cluster.topology.shared_directory}/journal")
+        stack.callback(journal.unmount)
         watchdog = partial_failures.start_watchdogs(cluster)
         for node in cluster.nodes.values():
             node.boot()
@@ -161,6 +175,7 @@ def body(scenario):
             check_exhaustion(scenario, disks)
             check_failed_writes(scenario, disks)
             expect(cluster.qemu_pids() == processes, "the guest has kept running")
+            check_journal(scenario, journal)
     scenario.require_no_duplicates(witness)
 
 

@@ -110,7 +110,8 @@ def wrong_key_excludes_a_node(scenario, ceph):
     result = cluster.node("n3").run(
         ["clusterd-rbd", "open", "libvirt", ADDRESS, "", "rbd/absent", "absent/vm1", "rbd/vm1"],
         stdin_text=ceph.key("libvirt"))
-    expect(result.stdout.split() == ["missing", "missing", "opened"], f"the results are {result}")
+    expect([line.split()[0] for line in result.stdout.splitlines()]
+           == ["missing", "missing", "opened"], f"the results are {result}")
 
 
 def recover(scenario, ceph, records, what, fault):

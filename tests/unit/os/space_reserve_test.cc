@@ -90,6 +90,18 @@ TEST_CASE("free space: a setting replaces the threshold for bytes, but not that 
   CHECK_FALSE(describe_shortage({kGigabyte, kGigabyte, 100'000'000, 60'000}, 1).has_value());
 }
 
+TEST_CASE("free space: a thin pool can lack space for its data or for its metadata") {
+  const auto found = find_thin_pool_shortages(
+      "vg-sound-tpool: 0 2097152 thin-pool 1 80/100 14000/16384 - rw queue_if_no_space - 25\n"
+      "vg-data-tpool: 0 2097152 thin-pool 1 10/100 15000/16384 - rw queue_if_no_space - 25\n"
+      "vg-failed-tpool: 0 2097152 thin-pool Fail\n"
+      "vg-metadata-tpool: 0 2097152 thin-pool 1 91/100 0/16384 - rw queue_if_no_space - 25\n",
+      std::nullopt);
+  CHECK(found.size() == 2);
+  CHECK(found.contains("vg-data-tpool"));
+  CHECK(found.contains("vg-metadata-tpool"));
+}
+
 TEST_CASE_METHOD(Reserved, "free space: a file system is named by its mount point") {
   CHECK(mount_point_of(folder.path) == std::filesystem::canonical("/dev/shm").string());
   CHECK_FALSE(measure_space(folder.path + "/missing").ok());

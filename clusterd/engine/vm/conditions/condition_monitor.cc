@@ -37,12 +37,27 @@ void ConditionMonitor::on(const ResourcesChecked& event) {
   }
 }
 
+// A journal is on shared storage, which may hang, so only the checker's process may measure it.
+void ConditionMonitor::watch_journals(StepContext& context) {
+  CheckResources request{{}, std::exchange(journals_, {})};
+  for (const auto& [name, site] : context.state().config.sites) {
+    if (site.journal_dir.empty()) continue;
+    // The detail keeps this need apart from those of VMs, which ReadinessMonitor requests.
+    const Need need{NeedKind::directory, site.journal_dir, {{need_detail::kUsage, "journal"}}};
+    const Digest key = key_of(need);
+    if (journals_.insert(key).second && request.forget.erase(key) == 0) request.check.insert(need);
+  }
+  if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
+}
+
 ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& context,
                                                           const ReadinessMonitor& readiness) {
   const ClusterState& state = context.state();
   const NodeState& node = state.nodes.at(context.self().node);
   Faults faults = observed_;
-  const auto is_unused = [&](const auto& entry) { return !readiness.watches(entry.first); };
+  const auto is_unused = [&](const auto& entry) {
+    return !readiness.watches(entry.first) && !journals_.contains(entry.first);
+  };
   std::erase_if(lost_uplinks_, is_unused);
   std::erase_if(bridges_, is_unused);
   std::erase_if(shortages_, is_unused);
@@ -101,6 +116,7 @@ void ConditionMonitor::reconcile(StepContext& context, const ReadinessMonitor& r
   if (!context.synced()) return;
   const ClusterState& state = context.state();
   const NodeConditions& reported = state.nodes.at(context.self().node).conditions;
+  watch_journals(context);
   const Faults faults = current_faults(context, readiness);
   // A new daemon continues its predecessor's conditions, as if their faults had just ended.
   for (const auto& [key, condition] : reported) {

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -19,7 +20,7 @@ class ConditionMonitor {
   // Proposes ReportConditions while the conditions differ from the state.
   void reconcile(StepContext& context, const ReadinessMonitor& readiness);
 
-  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_);
+  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_, s.journals_);
 
  private:
   using Faults = std::map<ConditionKey, std::string>;
@@ -39,6 +40,7 @@ class ConditionMonitor {
     CLUSTERD_FIELDS(s.present, s.changed, s.onsets, s.raised, s.flapping, s.detail);
   };
 
+  void watch_journals(StepContext& context);
   [[nodiscard]] Faults current_faults(const StepContext& context,
                                       const ReadinessMonitor& readiness);
 
@@ -48,6 +50,7 @@ class ConditionMonitor {
   std::map<Digest, std::string> bridges_;
   std::map<ConditionKey, Track> tracks_;
   std::map<Digest, SpaceShortage> shortages_;  // by need
+  std::set<Digest> journals_;                  // the needs that measure each `journal_dir`
 };
 
 }  // namespace clusterd

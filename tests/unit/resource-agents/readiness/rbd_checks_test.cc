@@ -71,8 +71,17 @@ TEST_CASE_METHOD(Images, "RBD checks: a result from before a change of the key i
   CHECK(first() == CheckCause::no_access);
 }
 
+TEST_CASE("RBD checks: an almost full pool is a shortage, but no failure") {
+  const ResourceResult full = disks::parse_open_result("opened 1000000 99999 fast vms", {});
+  CHECK(full.cause == CheckCause::none);
+  CHECK(full.shortage.value().mount_point == "rbd:fast vms");
+  CHECK_FALSE(disks::parse_open_result("opened 1000000 99999 vms", 1000).shortage.has_value());
+  CHECK(disks::parse_open_result("opened 1000000 100000 vms", {}) == ResourceResult{});
+  CHECK(disks::parse_open_result("opened", {}) == ResourceResult{});
+}
+
 TEST_CASE("RBD checks: only a definite answer of Ceph is a failure") {
-  const auto cause = [](const char* line) { return disks::parse_open_result(line).cause; };
+  const auto cause = [](const char* line) { return disks::parse_open_result(line, {}).cause; };
   CHECK(cause("opened") == CheckCause::none);
   CHECK(cause("rejected") == CheckCause::no_access);
   CHECK(cause("denied") == CheckCause::no_access);

@@ -523,6 +523,25 @@ TEST_CASE_METHOD(Cluster, "readiness: a failed probe of a bridge affects its lib
   CHECK_FALSE(reported.contains({ConditionKind::guest_network, "other"}));
 }
 
+TEST_CASE_METHOD(Cluster, "readiness: the space of a journal is watched while its site exists") {
+  state().config.sites["south"].journal_dir = "/srv/journal";
+  ConditionMonitor conditions;
+  Daemon& daemon = daemons.front();
+  conditions.reconcile(daemon, daemon.monitor);
+  const std::set<Need> checked = daemon.only<CheckResources>().check;
+  REQUIRE(checked.size() == 1);
+  const Digest key = key_of(*checked.begin());
+  conditions.on(ResourcesChecked{{{key, {.shortage = SpaceShortage{"/srv", "full"}}}}});
+  conditions.reconcile(daemon, daemon.monitor);
+  daemon.next_step(state().config.cluster.conditions.raise_after);
+  conditions.reconcile(daemon, daemon.monitor);
+  CHECK(daemon.all<CheckResources>().empty());
+  CHECK(daemon.only<ReportConditions>().conditions.contains({ConditionKind::disk_space, "/srv"}));
+  state().config.sites.clear();
+  conditions.reconcile(daemon, daemon.monitor);
+  CHECK(daemon.only<CheckResources>().forget == std::set{key});
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: no probe is expected from a node that is off the bridge") {
   declare("web", {kBridge, kDisk});
   set(n1, kDisk, {CheckCause::missing});
