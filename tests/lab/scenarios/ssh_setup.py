@@ -64,7 +64,7 @@ def check_rejections(scenario, setup):
     n3, before = cluster.node("n3"), fingerprint(cluster)
     for code, path in (("setup_other_manager", "/var/lib/pacemaker/cib/cib.xml"),
                        ("setup_other_manager", "/etc/pve/corosync.conf"),
-                       ("setup_other_state", "/var/lib/clusterd/snapshot")):
+                       ("setup_other_state", "/var/lib/clusterd/state/snapshot")):
         n3.shell(f"install -D /dev/null {path}")
         rejected(cluster, code, *setup)
         n3.shell(f"rm -r {os.path.dirname(path)}")
@@ -145,6 +145,7 @@ def add_and_remove(scenario):
     cluster.ctl("n1", "node", "remove", "n4", timeout=DEADLINE)
     expect_votes(cluster, 3)
     expect_admitted(cluster, ["n1", "n2", "n3"])
+    cluster.node("n4").shell("test ! -e /var/lib/clusterd/state")
     cluster.node("n4").shell("test ! -e /etc/corosync/authkey; test -z \"$(virsh list --name)\"")
 
 
