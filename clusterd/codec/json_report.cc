@@ -60,6 +60,8 @@ static void describe(JsonObject& out, const ReserveReport& reserve) {
   out("failure_domains", reserve.domains,
       "One entry for each value of each label in reserve.failure_domains.");
   out("remedy", reserve.remedy);
+  out("power_loss", reserve.power_loss,
+      "Nodes whose loss of all power only an operator could confirm. This does not affect ok.");
 }
 
 // Nodes.
@@ -256,7 +258,7 @@ static void describe(JsonObject& out, const VmReport& vm) {
   out("group", or_null(vm.group), "The start/stop group.");
   out("reason", vm.reason);
   out("rto_ms", vm.rto, "The configured recovery time objective.");
-  out("downtime_ms", vm.downtime, "The predicted downtime if the host lost power now, by phase.");
+  out("downtime_ms", vm.downtime, "The predicted downtime if the host crashed now, by phase.");
   out("measured_downtime_ms", vm.measured_downtime,
       "The downtime in the last failover, if that was within a day.");
   out("start_blocked", vm.start_blocked,
@@ -460,6 +462,8 @@ static void describe(JsonObject& out, const ForecastReport& report) {
   out("reserve_before", report.reserve_before);
   out("drain_rejected", report.drain_rejected);
   out("drain_problems", report.drain_problems, "Why the drain would fail.");
+  out("power_loss", report.power_loss,
+      "Failed nodes that only an operator could confirm as dead if they had lost all power.");
 }
 
 static void describe(JsonObject& out, const RebalanceReport::Move& move) {

@@ -24,6 +24,7 @@ struct NodeSettings {
   std::string boot_id_file = "/proc/sys/kernel/random/boot_id";
   std::string machine_id_file = "/etc/machine-id";
   std::string watchdog_device;                    // empty: none
+  bool arm_watchdog = false;                      // applies with on_quorum_loss: auto
   std::string notify;                             // a program to run for each event; empty: none
   std::uint64_t recording_size = 64ULL << 20;     // bytes; 0 disables recording
   std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables guest diagnostics
@@ -43,28 +44,27 @@ struct NodeSettings {
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
   std::string alert_token;        // from `alert_token_file`; empty disables the webhook
 
-  CLUSTERD_KEYS(Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
-                Key("metrics_listen", s.metrics_listen, as::text(limits::kDetail)),
-                Key("state_dir", s.state_dir, as::text(limits::kDetail)),
-                Key("run_dir", s.run_dir, as::text(limits::kDetail)),
-                Key("boot_id_file", s.boot_id_file, as::text(limits::kDetail)),
-                Key("machine_id_file", s.machine_id_file, as::text(limits::kDetail)),
-                Key("watchdog_device", s.watchdog_device, as::text(limits::kDetail)),
-                Key("notify", s.notify, as::text(limits::kDetail)),
-                Key("recording_size", s.recording_size,
-                    as::size(8ULL << 20, 16ULL << 30).or_zero()),
-                Key("diagnostics_size", s.diagnostics_size,
-                    as::size(64ULL << 20, 1ULL << 40).or_zero()),
-                Key("scratch_dir", s.scratch_dir, as::kPath),
-                Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
-                Key("state_reserve", s.state_reserve, as::size(8ULL << 20, 16ULL << 30).or_zero()),
-                Key("min_free_space", s.min_free_space, as::size(1ULL << 20, 1ULL << 50)),
-                Key("detect_hung_io", s.detect_hung_io),
-                Key("site_listen", s.site_listen, as::text(limits::kDetail)),
-                Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),
-                Key("console_port", s.console_port, as::count(1, 65535).or_zero()),
-                Key("web_listen", s.web_listen, as::text(limits::kDetail)),
-                Key("web_actions", s.web_actions), Key("web_names", s.web_names, as::kName));
+  CLUSTERD_KEYS(
+      Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
+      Key("metrics_listen", s.metrics_listen, as::text(limits::kDetail)),
+      Key("state_dir", s.state_dir, as::text(limits::kDetail)),
+      Key("run_dir", s.run_dir, as::text(limits::kDetail)),
+      Key("boot_id_file", s.boot_id_file, as::text(limits::kDetail)),
+      Key("machine_id_file", s.machine_id_file, as::text(limits::kDetail)),
+      Key("watchdog_device", s.watchdog_device, as::text(limits::kDetail)),
+      Key("arm_watchdog", s.arm_watchdog), Key("notify", s.notify, as::text(limits::kDetail)),
+      Key("recording_size", s.recording_size, as::size(8ULL << 20, 16ULL << 30).or_zero()),
+      Key("diagnostics_size", s.diagnostics_size, as::size(64ULL << 20, 1ULL << 40).or_zero()),
+      Key("scratch_dir", s.scratch_dir, as::kPath),
+      Key("scratch_reserve", s.scratch_reserve, as::size(1ULL << 20, 1ULL << 50)),
+      Key("state_reserve", s.state_reserve, as::size(8ULL << 20, 16ULL << 30).or_zero()),
+      Key("min_free_space", s.min_free_space, as::size(1ULL << 20, 1ULL << 50)),
+      Key("detect_hung_io", s.detect_hung_io),
+      Key("site_listen", s.site_listen, as::text(limits::kDetail)),
+      Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),
+      Key("console_port", s.console_port, as::count(1, 65535).or_zero()),
+      Key("web_listen", s.web_listen, as::text(limits::kDetail)), Key("web_actions", s.web_actions),
+      Key("web_names", s.web_names, as::kName));
 };
 
 // Returns the settings, or all errors in the order of the file. A missing file yields the defaults.

@@ -61,6 +61,13 @@ libvirt::FirmwareOptions firmware_options() {
   return options;
 }
 
+WatchdogFacts watchdog_facts(const config::NodeSettings& settings) {
+  const auto corosync = corosync::read_corosync_settings();  // see firmware_options() for a failure
+  return {.has_device = !settings.watchdog_device.empty(),
+          .chosen = settings.arm_watchdog,
+          .single_link = corosync && corosync.value().links < 2};
+}
+
 }  // namespace
 
 NodeAdapters::NodeAdapters(Loop& loop, metrics::MetricsExporter& metrics,
@@ -99,6 +106,7 @@ libvirt::LibvirtOptions NodeAdapters::libvirt_options(bool may_sleep) {
   options.uri = settings_.libvirt_uri;
   options.virt_type = settings_.virt_type;
   options.may_sleep = may_sleep;
+  options.watchdog = watchdog_facts(settings_);
   options.version = CLUSTERD_VERSION;
   options.run_dir = settings_.run_dir;
   options.state_dir = settings_.state_dir;

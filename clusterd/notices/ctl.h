@@ -122,7 +122,7 @@ CLUSTERD_NOTICE(doctor_downtime_phases, (total, detection, membership, fencing, 
                 "{total} (failure detection {detection}, membership change {membership}, fencing "
                 "{fencing}, VM start {start}, disk locks {locks})");
 CLUSTERD_NOTICE(doctor_longest_downtime, (node, vm, downtime),
-                "If {node} loses power, {vm} has the longest predicted downtime: {downtime}");
+                "If {node} crashes, {vm} has the longest predicted downtime: {downtime}");
 CLUSTERD_NOTICE(doctor_rto_at_risk, (vm, rto, downtime),
                 "{vm} has an rto of {rto}, but its predicted downtime is {downtime}");
 CLUSTERD_NOTICE(doctor_rto_missed, (vm, rto, downtime),
@@ -160,6 +160,11 @@ CLUSTERD_NOTICE(doctor_lease_without_network, (node),
                 "{node} cannot renew its watchdog lease over the network without its daemon and "
                 "Corosync. Check that clusterd-heartbeat runs on all nodes, and that the firewalls "
                 "allow the UDP port below link_probe_port (5403)");
+CLUSTERD_NOTICE(doctor_power_loss, (nodes),
+                "A loss of all power on {nodes} needs an operator, because the fence devices would "
+                "fail too and no watchdog would confirm the death. Add a PDU as a second fencing "
+                "level, or arm the watchdogs. To accept this, set cluster.reserve.power_loss to "
+                "false");
 CLUSTERD_NOTICE(doctor_reserve_insufficient, (limit, cause),
                 "The reserve is insufficient (limited by {limit}): {cause}");
 CLUSTERD_NOTICE(doctor_cluster_ok, (), "The cluster is operational and has no alarms");

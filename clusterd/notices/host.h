@@ -105,6 +105,6 @@ CLUSTERD_NOTICE(locks_shareable_disks, (vms),
 CLUSTERD_NOTICE(locks_sanlock_watchdog_off, (),
                 "sanlock's watchdog is disabled (-w 0 or use_watchdog = 0), so a host that loses "
                 "its leases may keep writing. Remove the option, unless clusterd uses this host's "
-                "watchdog (on_quorum_loss: self_fence)");
+                "watchdog for self-fencing");
 
 }  // namespace clusterd::notice

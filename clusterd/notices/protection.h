@@ -39,4 +39,7 @@ CLUSTERD_NOTICE(limit_search_incomplete, (),
                 "there are too many larger sets of nodes to evaluate; use `clusterctl what-if "
                 "--down NODE` for a specific set");
 
+CLUSTERD_NOTICE(power_loss_needs_operator, (nodes),
+                "a loss of all power on {nodes} needs an operator; see `clusterctl doctor`");
+
 }  // namespace clusterd::notice

@@ -13,5 +13,15 @@ CLUSTERD_NOTICE(review_image_not_found, (disk, error),
                 "start the VM, not even in a failover");
 CLUSTERD_NOTICE(review_change_needs_image, (disk, image),
                 "the change of {disk} takes effect only once the VM's node has {image}");
+CLUSTERD_NOTICE(review_watchdog_single_link, (nodes),
+                "this change arms the watchdogs of {nodes}, and Corosync has only one link. If its "
+                "switch fails for longer than the lease, these hosts are reset, unless they reach "
+                "a storage with heartbeats in another way. `freeze` prevents that");
+CLUSTERD_NOTICE(review_watchdog_disarmed, (nodes), "this change disarms the watchdogs of {nodes}");
+CLUSTERD_NOTICE(review_watchdog_unused, (nodes),
+                "the watchdogs of {nodes} stay off, so a loss of power needs an operator. "
+                "`self_fence` arms them, but they reset their hosts if the whole cluster network "
+                "fails and no storage with heartbeats is reached in another way. To keep them off "
+                "without this warning, set `freeze`");
 
 }  // namespace clusterd::notice

@@ -91,6 +91,33 @@ CLUSTERD_NOTICE(setup_secret_exists, (name, node),
                 "The secret {name} has another value on {node}. Use --replace to overwrite it");
 CLUSTERD_NOTICE(setup_nothing_changed, (), "No host was changed");
 
+// ---- Watchdogs (decision 0124) ----
+
+CLUSTERD_NOTICE(setup_watchdog_missing, (node),
+                "{node} has no hardware watchdog; softdog does not count. Enable one in the "
+                "firmware, load its driver through /etc/modules-load.d, and repeat the command");
+CLUSTERD_NOTICE(setup_watchdog_virtual, (node),
+                "{node} is a virtual machine or a container, so no watchdog can reliably reset it");
+CLUSTERD_NOTICE(setup_watchdog_busy, (node, holder),
+                "The watchdog of {node} is in use{holder:? by %}, and only one program can have "
+                "it. Turn off systemd's RuntimeWatchdogSec, or stop sbd, wdmd or the watchdog "
+                "daemon, and repeat the command");
+CLUSTERD_NOTICE(setup_watchdog_few_nodes, (),
+                "The watchdogs stay off until the cluster has three nodes");
+CLUSTERD_NOTICE(setup_watchdog_risk, (),
+                "Corosync has only one link. With armed watchdogs, a switch that fails for longer "
+                "than the lease (20 s by default) resets every host, unless the hosts reach the "
+                "VMs' shared storage in another way. Without them, a host that loses all power "
+                "needs a switched PDU or an operator");
+CLUSTERD_NOTICE(setup_watchdog_undecided, (risk),
+                "The watchdogs stay off. {risk}. To choose, repeat the command with `--watchdog "
+                "yes` or `--watchdog no`");
+CLUSTERD_NOTICE(setup_watchdog_declined, (nodes),
+                "The watchdogs of {nodes} stay off, as chosen. `--watchdog yes` changes that");
+CLUSTERD_NOTICE(setup_watchdog_chosen, (nodes),
+                "The watchdogs of {nodes} are armed while the cluster has VMs, unless you declare "
+                "`on_quorum_loss: freeze`. They reset a host that is cut off from all networks");
+
 // ---- Steps ----
 
 CLUSTERD_NOTICE(setup_step_create_key, (node), "{node}: create the Corosync key");
@@ -103,6 +130,8 @@ CLUSTERD_NOTICE(setup_step_admit_nodes, (node),
                 "{node}: admit only the nodes to libvirt's TLS port");
 CLUSTERD_NOTICE(setup_step_migration, (node),
                 "{node}: install migration certificates and restart libvirt with TLS");
+CLUSTERD_NOTICE(setup_step_watchdog, (node, device),
+                "{node}: enter {device} in clusterd.yaml, and restart clusterd if it is running");
 CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
 CLUSTERD_NOTICE(setup_step_start, (node, service), "{node}: enable and start {service}");
 CLUSTERD_NOTICE(setup_step_init, (node, cluster), "{node}: initialize cluster {cluster}");

@@ -121,7 +121,7 @@ Json forecast_view(const Json& forecast) {
   const auto [code, headline] = forecast_headline(forecast, !steps.empty());
   const bool fails = !forecast.at("feasible") || !forecast.at("drain_rejected").is_null();
   const bool partial = !forecast.at("unplaced").empty() || !forecast.at("staying").empty() ||
-                       !forecast.at("blocked_by").is_null();
+                       !forecast.at("blocked_by").is_null() || !forecast.at("power_loss").empty();
   return {{"tone", css_class(fails     ? Tone::bad
                              : partial ? Tone::warn
                                        : Tone::ok)},
@@ -130,6 +130,7 @@ Json forecast_view(const Json& forecast) {
           {"drain_rejected", forecast.at("drain_rejected")},
           {"drain_problems", forecast.at("drain_problems")},
           {"blocked_by", forecast.at("blocked_by")},
+          {"power_loss", forecast.at("power_loss")},
           {"steps", steps},
           {"unplaced", unplaced_view(forecast.at("unplaced"))},
           {"reserve_after", reserve_view(forecast.at("reserve"))}};

@@ -430,6 +430,9 @@ Json reserve_view(const Json& reserve) {
     blocking.push_back(vm.empty() ? fmt::format("The result without {} is undecided.", down)
                                   : fmt::format("Without {}, {} fits on no node.", down, vm));
   }
+  if (const Json& nodes = reserve.at("power_loss"); !nodes.empty()) {
+    text += fmt::format(" A loss of all power on {} needs an operator.", prose_list(nodes));
+  }
   for (const Json& domain : reserve.at("failure_domains")) {
     const std::string name = text_at(domain, "label") + "=" + text_at(domain, "value");
     if (domain.at("ok")) {

@@ -14,6 +14,7 @@
 # run_dir: /run/clusterd
 # boot_id_file: /proc/sys/kernel/random/boot_id
 # machine_id_file: /etc/machine-id
+# arm_watchdog: false              # whether on_quorum_loss: auto arms watchdog_device
 # detect_hung_io: true             # query QEMU for hung requests, which taints the domain
 # diagnostics_size: 256MiB         # disk space for diagnostics of failed guests; 0MiB disables them
 # recording_size: 64MiB            # disk space for replaying an incident; 0MiB disables recording
@@ -25,7 +26,7 @@
 # web_names: [ha.example.org]      # host names of the web page, besides the node name and addresses
 # notify: /etc/clusterd/notify     # runs for each event; see /usr/share/doc/clusterd/examples/notify
 # min_free_space: 50GiB            # the limit for an alarm; by default it depends on the file system
-# watchdog_device: /dev/watchdog   # required for on_quorum_loss: self_fence
+# watchdog_device: /dev/watchdog   # for self-fencing; `clusterctl cluster setup` adds this key
 
 # TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml

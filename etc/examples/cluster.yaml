@@ -2,9 +2,9 @@
 # clusterctl apply -f cluster.yaml --dry-run
 cluster:
   name: prod
-  reserve: { host_failures: 1 }
+  reserve: { host_failures: 1, power_loss: true }
   admission: enforce
-  on_quorum_loss: freeze
+  on_quorum_loss: auto
   on_daemon_death: alert
   drain_on_shutdown: true
   overcommit: { memory: 1.0, vcpus: 4.0, degraded_memory: 1.0 }
@@ -20,7 +20,7 @@ cluster:
     startup_wait: 3m
     after_fence: power_on
     confirm_power_off: true
-    watchdog: { lease: 20s }        # used with on_quorum_loss: self_fence
+    watchdog: { lease: 20s }        # unused with on_quorum_loss: freeze
     allow_unsafe_watchdog: false
   timers:
     hello_timeout: 1s
@@ -69,6 +69,7 @@ fence_devices:
     secrets: { password: /etc/clusterd/secrets/pdu }
     retries: 4 # the PDU accepts one login at a time
     parallel_calls: 1
+    survives_host: true
   pdu-n1-b:
     agent: fence_apc
     options: { ip: 192.0.2.20, username: admin, plug: 2 }

@@ -79,7 +79,8 @@ void WatchdogClient::post_status(const WatchdogReply& reply) {
   event.lease = Duration(reply.lease_ms);
   event.timeout = std::chrono::seconds(reply.timeout_s);
   event.device = text_of(reply.identity);
-  event.unsafe = options_.unsafe.empty() ? text_of(reply.unsafe) : options_.unsafe;
+  if (unsafe_.empty()) unsafe_ = text_of(reply.unsafe);
+  event.unsafe = unsafe_;
   event.problem = text_of(reply.problem);
   event.last_reset = last_reset_;
   event.ring = ring_;

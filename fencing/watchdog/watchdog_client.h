@@ -41,6 +41,8 @@ class WatchdogClient final : public Watchdog {
   Sink<WatchdogEvent>& events_;
   const WatchdogClientOptions options_;
   std::string last_reset_;
+  // The server exits after a close, and the next one would have to open the device to learn this.
+  std::string unsafe_ = options_.unsafe;
   PacketClient connection_;
   std::uint64_t sent_ = 0;
   std::uint64_t closed_ = 0;                // the number of the last close request

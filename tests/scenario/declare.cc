@@ -212,6 +212,10 @@ const FactSetters& fact_setters() {
   static const FactSetters kSetters = {
       {"machines", [](auto& facts, auto& v) { facts.machines = name_set(v); }},
       {"may_sleep", [](auto& facts, auto& v) { facts.may_sleep = v == "1"; }},
+      {"arm_watchdog",
+       [](auto& facts, auto& v) {
+         facts.watchdog = {true, v == "1", false};
+       }},
       {"cpu_models", [](auto& facts, auto& v) { facts.cpu_models = name_set(v); }},
   };
   return kSetters;

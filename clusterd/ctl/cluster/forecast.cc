@@ -10,6 +10,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/notices/protection.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -56,6 +57,10 @@ std::string format_feasibility(const ForecastReport& forecast, bool colour) {
     text += failure("NOT FEASIBLE") + ": the drain would fail\n";
     for (const Notice& problem : forecast.drain_problems) text += "  " + render(problem) + "\n";
     if (guaranteed == 0) return text;
+  }
+  if (forecast.feasible && !forecast.power_loss.empty()) {
+    return text + colourize("Feasible after a crash", Colour::yellow, colour) + ", but " +
+           render(notice::power_loss_needs_operator(forecast.power_loss)) + "\n";
   }
   if (forecast.feasible) {
     return text + colourize("Feasible", Colour::green, colour) +

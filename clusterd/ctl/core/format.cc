@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "clusterd/base/text.h"
+#include "clusterd/notices/protection.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -42,11 +43,14 @@ std::string format_reserve(std::string_view label, const std::optional<ReserveRe
                            bool colour) {
   if (!reserve) return "";
   const std::string_view limit = names_of(reserve->limit.cause).code;
-  std::string text = fmt::format("{}: {} (tolerates {}, {} required), limited by {}\n", label,
-                                 reserve->ok ? colourize("OK", Colour::green, colour)
-                                             : colourize("INSUFFICIENT", Colour::red, colour),
-                                 format_tolerance(reserve->at_least, reserve->tolerated),
-                                 reserve->required, limit);
+  const Colour ok = reserve->power_loss.empty() ? Colour::green : Colour::yellow;
+  std::string text = fmt::format(
+      "{}: {} (tolerates {}, {} required), limited by {}\n", label,
+      reserve->ok ? colourize("OK", ok, colour) : colourize("INSUFFICIENT", Colour::red, colour),
+      format_tolerance(reserve->at_least, reserve->tolerated), reserve->required, limit);
+  if (!reserve->power_loss.empty()) {
+    text += "  " + render(notice::power_loss_needs_operator(reserve->power_loss)) + "\n";
+  }
   if (reserve->proof != Proof::exact) {
     text += "  the capacity check reached its search limit, so more failures may be tolerated\n";
   }

@@ -5,6 +5,7 @@
 #include "clusterd/ctl/setup/setup.h"
 #include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/setup/setup_qdevice.h"
+#include "clusterd/ctl/setup/setup_watchdog.h"
 #include "clusterd/notices/setup.h"
 
 namespace clusterd::ctl::setup {
@@ -15,6 +16,7 @@ struct ClusterRequest {
   std::set<std::string> hosts;
   std::optional<std::uint64_t> token_ms;
   std::string qdevice;
+  std::string watchdog;
 };
 
 // Returns whether the file describes the requested cluster. Its other settings may have been tuned.
@@ -71,7 +73,7 @@ void add_cluster_steps(Plan& plan, const Targets& hosts, const Target& source,
   plan.note(notice::setup_cluster_done(cluster, names));
 }
 
-Plan plan_cluster(const ClusterRequest& request) {
+Plan plan_cluster(const Options& options, const ClusterRequest& request) {
   Plan plan;
   if (!is_name(request.name)) plan.reject(notice::setup_invalid_name(request.name));
   Targets hosts;
@@ -107,6 +109,7 @@ Plan plan_cluster(const ClusterRequest& request) {
       plan.reject(notice::setup_nodes_differ(source.destination, host.destination));
     }
   }
+  add_watchdogs(plan, options, hosts, conf, request.watchdog);
   if (server) add_qnetd(plan, *server, hosts, source, request.name);
   add_cluster_steps(plan, hosts, source, conf);
   return plan;
@@ -159,8 +162,12 @@ Command cluster_setup_command() {
         .max = 60000},
        {"--qdevice", &request.qdevice,
         "Use HOST or HOST=ADDRESS, which has corosync-qnetd, as a quorum device"},
+       setup::watchdog_option(&request.watchdog),
        {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
-      [](const Options& options) { return setup::plan_cluster(request).run(options, dry_run); }};
+      [](const Options& options) {
+        return setup::plan_cluster(setup::for_planning(options, dry_run), request)
+            .run(options, dry_run);
+      }};
 }
 
 Command set_secret_command() {

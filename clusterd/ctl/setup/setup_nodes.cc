@@ -11,6 +11,7 @@
 #include "clusterd/ctl/setup/setup_keys.h"
 #include "clusterd/ctl/setup/setup_plan.h"
 #include "clusterd/ctl/setup/setup_qdevice.h"
+#include "clusterd/ctl/setup/setup_watchdog.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/keys.h"
@@ -38,7 +39,8 @@ void add_reload(Plan& plan, const Targets& members, const CorosyncConf& conf) {
   }
 }
 
-Plan plan_addition(const Options& options, const std::string& argument) {
+Plan plan_addition(const Options& options, const std::string& argument,
+                   const std::string& watchdog) {
   Plan plan;
   auto host = inspect_argument(plan, argument);
   if (!host) return plan;
@@ -69,6 +71,7 @@ Plan plan_addition(const Options& options, const std::string& argument) {
   const CorosyncConf conf =
       edit_conf(plan, members, [&](const CorosyncConf& old) { return old.with_node(host->node); });
   check_available(plan, *host, conf);
+  add_watchdogs(plan, options, all, conf, watchdog);
   const bool certificates =
       source.features.contains("authority") && !host->features.contains("other-certificates");
   add_libvirt_filter(plan, all, certificates);
@@ -271,6 +274,10 @@ Plan plan_removal(const Options& options, const std::string& name) {
   }
   plan.set_outcome(conf, members);
   plan.note(notice::setup_node_removed(name));
+  const auto arms = [](const Target& member) { return member.watchdog.arm == true; };
+  if (members.size() < 3 && std::ranges::any_of(members, arms)) {
+    plan.inform(notice::setup_watchdog_few_nodes());
+  }
   add_revocation(plan, members, !listed && has_next_key(members));
   if (conf.has_qdevice()) plan.note(notice::keys_known_qdevice(name));
   note_known_secrets(plan, options, status, name);
@@ -284,6 +291,7 @@ namespace clusterd::ctl {
 
 Command node_add_command() {
   static std::string host;
+  static std::string watchdog;
   static bool dry_run = false;
   return {"add",
           "Join a host to this cluster, over SSH",
@@ -291,9 +299,11 @@ Command node_add_command() {
             .target = &host,
             .help = "The host as HOST, or as HOST=ADDRESS,ADDRESS to choose its Corosync links",
             .required = true},
+           setup::watchdog_option(&watchdog),
            {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
           [](const Options& options) {
-            return setup::plan_addition(options, host).run(options, dry_run);
+            return setup::plan_addition(setup::for_planning(options, dry_run), host, watchdog)
+                .run(options, dry_run);
           }};
 }
 

@@ -176,6 +176,7 @@ int Plan::run(const Options& options, bool dry_run) const {
   if (dry_run) {
     ControlReply reply{ReplyCode::done, {}};
     for (const auto& step : steps_) reply.notices.push_back(step.first);
+    reply.notices.insert(reply.notices.end(), findings_.begin(), findings_.end());
     reply.notices.push_back(notice::setup_nothing_changed());
     if (!options.json) print_text(conf_);
     return finish(options, reply, {{"corosync_conf", conf_.empty() ? Json() : Json(conf_)}});
@@ -204,6 +205,7 @@ int Plan::run(const Options& options, bool dry_run) const {
   }
   ControlReply reply{ReplyCode::done, {}};
   examine(examined_, reply);
+  reply.notices.insert(reply.notices.end(), findings_.begin(), findings_.end());
   reply.notices.insert(reply.notices.end(), notes_.begin(), notes_.end());
   return finish(options, reply);
 }
@@ -222,6 +224,10 @@ void read_inspection(Target& host, const std::string& output) {
     if (key == "manager") host.manager = value;
     if (key == "conf") host.conf_digest = value;
     if (key == "key") host.key_digest = value;
+    if (key == "watchdog" || key == "configured-watchdog") host.watchdog.device = value;
+    if (key == "configured-watchdog") host.watchdog.configured = true;
+    if (key == "arm-watchdog") host.watchdog.arm = value == "true";
+    if (key == "watchdog-holder") host.watchdog.holder = sanitize_line(value);
     if (key == "firmware-keys") host.firmware_keys = std::strtoul(value.c_str(), nullptr, 10);
   }
   host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));

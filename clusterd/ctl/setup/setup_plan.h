@@ -27,6 +27,13 @@ struct Target {
   std::string conf_digest;
   std::string key_digest;
   std::size_t firmware_keys = 0;  // the number of keys that the daemon has derived from Corosync's
+  struct Watchdog {
+    std::string device;       // the configured one, or else a free hardware watchdog; or empty
+    bool configured = false;  // clusterd.yaml names the device
+    std::optional<bool> arm;  // `arm_watchdog` in clusterd.yaml
+    std::optional<std::string> holder;  // set if one is in use; empty if the program is unknown
+  };
+  Watchdog watchdog;
   std::vector<std::string> script{"/usr/share/clusterd/setup-host"};  // runs the actions
 };
 using Targets = std::vector<Target>;
@@ -57,6 +64,8 @@ class Plan {
   [[nodiscard]] bool rejected() const { return !rejections_.empty(); }
   // Adds a notice to the result of a successful run.
   void note(Notice result) { notes_.push_back(std::move(result)); }
+  // The same for a notice that a dry run shows too.
+  void inform(Notice finding) { findings_.push_back(std::move(finding)); }
 
   void add(Notice description, std::function<Status()> step);
   void add(Notice description, const Target& host, const std::vector<std::string>& action,
@@ -73,6 +82,7 @@ class Plan {
  private:
   std::vector<Notice> rejections_;
   std::vector<Notice> notes_;
+  std::vector<Notice> findings_;
   std::vector<std::pair<Notice, std::function<Status()>>> steps_;
   std::string conf_;
   Targets locked_;

@@ -536,6 +536,10 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
       if (domain.limit) warn(*domain.limit);
     }
   }
+  if (status.reserve && !status.reserve->power_loss.empty()) {
+    checks.add("fencing", CheckResult::warning,
+               notice::doctor_power_loss(status.reserve->power_loss));
+  }
   if (!status.blocked_by && status.alarms.empty()) {
     checks.add("cluster", CheckResult::ok, notice::doctor_cluster_ok());
   }

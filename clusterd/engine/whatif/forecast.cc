@@ -495,6 +495,10 @@ ForecastReport report_forecast(const ClusterState& state, const Forecast& foreca
   }
   report.reserve =
       report_reserve(forecast.after, forecast.reserve, forecast.after.time, forecast.quorate);
+  if (!forecast.down.empty()) {
+    report.power_loss =
+        power_loss_gaps(state, {forecast.down}, forecast.after.time, forecast.quorate);
+  }
   if (forecast.blocked_by) {
     report.blocked_by = report_limit(state, *forecast.blocked_by, forecast.down);
   }

@@ -271,7 +271,10 @@ class Offline {
         status.armed = true;
         status.nodes = static_cast<std::uint32_t>(state.nodes.size());
       } else if (declaration.fencing.empty() && (out_.fencing_assumed || saved != nullptr)) {
-        declaration.fencing = {{"assumed"}};
+        declaration.fencing = {{"assumed-" + name}};
+        state.config.fence_devices["assumed-" + name].survives_host =
+            saved == nullptr || !saved_->reserve ||
+            std::ranges::count(saved_->reserve->power_loss, name) == 0;
       }
       assume_devices_work(state, id);
     }

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/protection/protection.h"
@@ -164,6 +165,45 @@ void add_migrations(const ClusterState& state, const VmPlan& plan, ClusterTime n
   result.violations = std::move(ahead.violations);
 }
 
+// A watchdog that the change arms counts as working, unless its node has reported a problem.
+void assume_watchdog_follows(ClusterState& state, NodeId id) {
+  NodeState& node = state.nodes.at(id);
+  if (!needs_watchdog(state, id)) {
+    if (node.watchdog) node.watchdog->armed = false;
+  } else if (node.facts.watchdog.has_device && state.view.votes.size() >= 3) {
+    if (!node.watchdog) node.watchdog.emplace();
+    if (node.watchdog->armed || node.watchdog->problem) return;
+    node.watchdog->boot = node.boot;
+    node.watchdog->armed = true;
+    node.watchdog->nodes = static_cast<std::uint32_t>(state.view.votes.size());
+  }
+}
+
+// Both an armed and an unused watchdog have a risk, so neither may go unnoticed (decision 0124).
+void warn_about_watchdogs(const ClusterState& before, const ClusterState& after,
+                          const ReserveReport& reserve, std::vector<Finding>& findings) {
+  const auto warn = [&](const NoticeType<1>& type, const auto& applies) {
+    std::vector<std::string> names;
+    for (const auto& [id, node] : after.nodes) {
+      if (applies(id, node.facts.watchdog)) names.push_back(node_name(after, id));
+    }
+    if (names.empty()) return;
+    findings.push_back({"cluster.on_quorum_loss", type(names), Severity::warning});
+  };
+  warn(notice::review_watchdog_single_link, [&](NodeId id, const WatchdogFacts& facts) {
+    return facts.has_device && facts.single_link && needs_watchdog(after, id) &&
+           !needs_watchdog(before, id);
+  });
+  warn(notice::review_watchdog_disarmed, [&](NodeId id, const WatchdogFacts& facts) {
+    return facts.has_device && self_fences(before, id) && !self_fences(after, id);
+  });
+  if (after.config.cluster.on_quorum_loss != OnQuorumLoss::automatic) return;
+  warn(notice::review_watchdog_unused, [&](NodeId id, const WatchdogFacts& facts) {
+    return facts.has_device && !facts.chosen && after.view.votes.size() >= 3 &&
+           std::ranges::count(reserve.power_loss, node_name(after, id)) != 0;
+  });
+}
+
 // Prepares `state` for the check of which nodes need fencing and can be fenced: planned VMs count
 // as started, and fence devices that were never queried count as working.
 void assume_applied(ClusterState& state, const std::vector<Consequence>& consequences) {
@@ -174,7 +214,9 @@ void assume_applied(ClusterState& state, const std::vector<Consequence>& consequ
     state.vms.at(*vm).holders[{*node, state.nodes.at(*node).boot}];
   }
   for (auto& [id, node] : state.nodes) {
-    if (member_of(state, id) != nullptr) assume_devices_work(state, id);
+    if (member_of(state, id) == nullptr) continue;
+    assume_devices_work(state, id);
+    assume_watchdog_follows(state, id);
   }
 }
 
@@ -200,8 +242,6 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
     findings.push_back(std::move(warning));
   }
   warn_about_scheduled_sizes(state.config, result.validated.next, findings);
-  std::stable_sort(findings.begin(), findings.end(),
-                   [](const Finding& a, const Finding& b) { return a.path < b.path; });
   result.consequences = await_dead_nodes(state, copy);
   const VmPlan plan = plan_vms(copy, now);
   for (Consequence& step : next_steps(copy, plan)) result.consequences.push_back(std::move(step));
@@ -210,6 +250,9 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
   result.blocked_by = start_blocker(copy);
   assume_applied(copy, result.consequences);
   result.reserve = report_reserve(copy, capacity, now);
+  warn_about_watchdogs(state, copy, *result.reserve, findings);
+  std::stable_sort(findings.begin(), findings.end(),
+                   [](const Finding& a, const Finding& b) { return a.path < b.path; });
   return result;
 }
 

@@ -82,8 +82,11 @@ struct ReserveReport {
     CLUSTERD_FIELDS(s.label, s.value, s.nodes, s.limit, s.vm);
   };
   std::vector<Domain> domains = {};
+  // The nodes whose crash would be confirmed, but whose loss of all power needs an operator, alone
+  // or with their failure domain. This does not affect `ok`. Empty if the configuration accepts it.
+  std::vector<std::string> power_loss = {};
   CLUSTERD_FIELDS(s.required, s.tolerated, s.at_least, s.ok, s.proof, s.limit, s.capacity,
-                  s.blocking, s.remedy, s.domains);
+                  s.blocking, s.remedy, s.domains, s.power_loss);
 };
 
 enum class NodeStatus : std::uint8_t {
@@ -174,7 +177,7 @@ struct NodeReport {
                   s.conditions);
 };
 
-// The predicted downtime of a VM if its node lost power now, by phase.
+// The predicted downtime of a VM if its node crashed now, by phase.
 struct DowntimeReport {
   Duration detected{0};  // until Corosync forms a ring without the node
   Duration agreed{0};    // until the survivors install the new view
@@ -495,6 +498,7 @@ struct ForecastReport {
   std::optional<ReserveReport> reserve;     // after all actions
   std::vector<MigrationReport> migrations;  // the live migrations among the actions, in order
   std::vector<ViolationReport> violations;  // that would remain after all actions
+  std::vector<std::string> power_loss{};    // as in ReserveReport, for the failed nodes
 };
 
 // Why a migration is recommended: to follow the VM's node preference, to vacate a backup node, to

@@ -123,11 +123,11 @@ class Checker {
   void check_watchdog() {
     const WatchdogSettings& settings = config_.cluster.watchdog;
     const std::string path = "cluster.fencing.watchdog";
-    if (!self_fences()) {
+    if (config_.cluster.on_quorum_loss == OnQuorumLoss::freeze) {
       if (settings != WatchdogSettings{}) warn(path, notice::config_watchdog_unused());
       return;
     }
-    if (config_.nodes.size() == 2) {
+    if (self_fences() && config_.nodes.size() == 2) {
       error("cluster.on_quorum_loss", notice::config_self_fence_two_nodes());
     }
     const Duration timeout = hardware_timeout(settings);

@@ -35,9 +35,11 @@ enum class Admission : std::uint8_t { enforce, warn };
 constexpr auto yaml_values(Admission) {
   return schema::values_up_to<Admission::warn>("enforce", "warn");
 }
-enum class OnQuorumLoss : std::uint8_t { freeze, self_fence };
+// With `automatic`, the nodes with `arm_watchdog` in their clusterd.yaml self-fence (decision
+// 0124).
+enum class OnQuorumLoss : std::uint8_t { freeze, self_fence, automatic };
 constexpr auto yaml_values(OnQuorumLoss) {
-  return schema::values_up_to<OnQuorumLoss::self_fence>("freeze", "self_fence");
+  return schema::values_up_to<OnQuorumLoss::automatic>("freeze", "self_fence", "auto");
 }
 enum class OnDaemonDeath : std::uint8_t { alert, fence };
 constexpr auto yaml_values(OnDaemonDeath) {
@@ -208,7 +210,7 @@ struct ClusterSettings {
   std::string name;
   std::uint32_t reserve_host_failures = 1;
   Admission admission = Admission::enforce;
-  OnQuorumLoss on_quorum_loss = OnQuorumLoss::freeze;
+  OnQuorumLoss on_quorum_loss = OnQuorumLoss::automatic;
   OnDaemonDeath on_daemon_death = OnDaemonDeath::alert;
   Overcommit overcommit;
   std::optional<std::uint32_t> parallel_starts_per_node = 16;  // nullopt: unlimited
@@ -221,7 +223,7 @@ struct ClusterSettings {
   // When two nodes lose contact, the node with the less important VMs delays fencing by this long.
   Duration priority_delay{5000};
   MigrationSettings migration;
-  WatchdogSettings watchdog;  // used with on_quorum_loss: self_fence
+  WatchdogSettings watchdog;  // unused with on_quorum_loss: freeze
   // Maps a shared storage, by its name in `provides`, to the device or file for its heartbeats.
   std::map<std::string, std::string> storage_heartbeats;
   BalanceSettings balance;
@@ -237,6 +239,7 @@ struct ClusterSettings {
   bool drain_on_shutdown = true;     // the VMs leave a host that has announced its shutdown
   bool confirm_power_off = true;     // queries the power of an absent node that is not fenced (R18)
   bool automatic_heartbeats = true;  // on each shared file system that has disks of VMs
+  bool reserve_power_loss = true;    // false accepts that a loss of power needs an operator
 
   CLUSTERD_KEYS(
       Key("name", s.name, as::kName),
@@ -262,7 +265,8 @@ struct ClusterSettings {
           as::size(1ULL << 20, limits::kMemory)),
       Key("access.groups", s.access_groups), Key("drain_on_shutdown", s.drain_on_shutdown),
       Key("fencing.confirm_power_off", s.confirm_power_off),
-      Key("automatic_heartbeats", s.automatic_heartbeats));
+      Key("automatic_heartbeats", s.automatic_heartbeats),
+      Key("reserve.power_loss", s.reserve_power_loss));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 
@@ -274,13 +278,15 @@ struct FenceDevice {
   std::optional<std::uint32_t> retries;        // after an immediate failure; nullopt: fence_retries
   std::uint32_t parallel_calls = 1;            // to the same endpoint (fence_endpoint.h)
   std::string description{};
+  std::optional<bool> survives_host{};  // nullopt: as outlives_its_host() knows it for the agent
 
   CLUSTERD_KEYS(Key("agent", s.agent, as::kName.required()),
                 Key("options", s.options, as::text(limits::kName)),
                 Key("secrets", s.secrets, as::kPath), Key("timeout", s.timeout, as::kTimeout),
                 Key("retries", s.retries, as::kRetries),
                 Key("parallel_calls", s.parallel_calls, as::count(1, limits::kTries)),
-                Key("description", s.description, as::kDescription));
+                Key("description", s.description, as::kDescription),
+                Key("survives_host", s.survives_host));
   friend bool operator==(const FenceDevice&, const FenceDevice&) = default;
 };
 

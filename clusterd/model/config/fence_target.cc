@@ -31,6 +31,8 @@ constexpr std::string_view kPlugAgents =
     "ibmz ilo_moonshot intelmodular ipdu ironic kubevirt ldom lindypdu lpar netio openstack ovh "
     "powerman pve raritan raritan_px3 rhevm skalar tripplite_snmp vbox virsh vmware vmware_rest "
     "vmware_soap vmware_vcloud wti xenapi zvmip";
+// These take a plug, but usually reach the BMC of the host.
+constexpr std::string_view kBmcProxyAgents = "drac5 ironic powerman";
 // With the agents above, only these options select a target in addition to address and plug.
 constexpr std::string_view kSelectors =
     "auth_url cloud crn instance kubeconfig managed namespace openrc project project_name region "
@@ -264,6 +266,11 @@ bool may_use_node_name(const FenceDevice& device) {
   const Options options = effective_options(device);
   const bool is_one_host = is_in(kBmcAgents, short_name(device)) || options.contains("port_as_ip");
   return !options.contains(is_one_host ? "ip" : "plug");
+}
+
+bool outlives_its_host(const FenceDevice& device) {
+  const std::string agent = short_name(device);
+  return device.survives_host.value_or(is_in(kPlugAgents, agent) && !is_in(kBmcProxyAgents, agent));
 }
 
 std::vector<SharedTarget> shared_power_targets(const Configuration& config,

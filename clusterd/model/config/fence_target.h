@@ -24,6 +24,10 @@ using ResolvedHosts = std::map<std::string, std::set<std::string>>;
 // do if the options name none.
 [[nodiscard]] bool may_use_node_name(const FenceDevice& device);
 
+// Returns whether the device still works when its host has lost all power. Without `survives_host`,
+// that is assumed only for the known agents of PDUs, chassis, hypervisors and clouds.
+[[nodiscard]] bool outlives_its_host(const FenceDevice& device);
+
 struct FenceUse {
   std::string node;
   std::size_t level = 0;

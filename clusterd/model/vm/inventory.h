@@ -44,6 +44,16 @@ struct VoteStatus {
   friend bool operator==(const VoteStatus&, const VoteStatus&) = default;
 };
 
+// What decides whether a node arms its watchdog (decision 0124), as of the start of its daemon.
+struct WatchdogFacts {
+  bool has_device = false;   // clusterd.yaml sets `watchdog_device`
+  bool chosen = false;       // it sets `arm_watchdog`
+  bool single_link = false;  // Corosync has only one link
+
+  CLUSTERD_FIELDS(s.has_device, s.chosen, s.single_link);
+  friend bool operator==(const WatchdogFacts&, const WatchdogFacts&) = default;
+};
+
 // What libvirt reports about the host of a node. These facts are replicated, so keep them small.
 struct HostFacts {
   Resources total;
@@ -67,10 +77,11 @@ struct HostFacts {
   // UUID of the persistent definition. At most kUndeclaredLimit.
   std::map<VmId, VmId> stray_definitions;
   std::set<FirmwareKeyId> firmware_keys;  // with which this node can decrypt firmware state
+  WatchdogFacts watchdog{};
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
-                  s.votes, s.stray_definitions, s.firmware_keys);
+                  s.votes, s.stray_definitions, s.firmware_keys, s.watchdog);
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
 

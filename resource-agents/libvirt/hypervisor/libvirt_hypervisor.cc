@@ -282,6 +282,7 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
     listing.reply.facts.problem = "libvirt: " + ready.error().message;
   }
   listing.reply.facts.may_sleep = options.may_sleep;
+  listing.reply.facts.watchdog = options.watchdog;
   listing.reply.facts.version = options.version;
   if (const auto keys = firmware.keys()) {
     listing.reply.facts.firmware_keys = keys.value().ids();

@@ -34,6 +34,7 @@ struct LibvirtOptions {
   std::string uri = "qemu:///system";
   std::string virt_type = "kvm";  // or qemu; the domain type whose capabilities are reported
   bool may_sleep = false;         // copied to HostFacts
+  WatchdogFacts watchdog{};       // copied to HostFacts
   std::string version;            // of clusterd; copied to HostFacts
   // The hook has these two paths compiled in, and works only with the defaults.
   std::string run_dir = "/run/clusterd";

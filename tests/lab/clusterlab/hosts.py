@@ -25,6 +25,8 @@ from .wait import wait_until
 # /var/tmp, which is private to clusterd.service.
 SHARED = "/srv/shared"
 PACKAGES = f"{SHARED}/packages"
+# While this directory exists, `cluster setup` searches for watchdogs only below it.
+TEST_ROOT = "/var/lib/clusterd-test-root"
 SERIAL_FILES = ("serial.acks", "serial.pulses")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -172,6 +174,7 @@ class Container(Host):
         for folder in ("work", "root"):
             os.makedirs(os.path.join(self.directory, folder))
         _write_common_files(self.topology, self.disk(""))
+        os.makedirs(self.disk(TEST_ROOT))  # hides the machine's watchdogs
         write_file(self.disk("/etc/hostname"), f"{self.name}\n")
         write_file(self.disk("/etc/machine-id"), f"{uuid.uuid4().hex}\n")
 

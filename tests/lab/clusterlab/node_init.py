@@ -6,6 +6,7 @@ IPC namespaces. A power cut kills this process, and the kernel then kills all ot
 """
 
 import ctypes
+import glob
 import os
 import socket
 import sys
@@ -41,12 +42,17 @@ def mount_all(binds):
     if os.path.exists("/dev/ipmi0"):  # the node must read its emulated BMC, not the machine's
         write_file("/run/no-ipmi", "")
         mount("/run/no-ipmi", "/dev/ipmi0", None, MS_BIND)
+    for device in glob.glob("/dev/watchdog*"):  # opening one would arm the machine's watchdog
+        write_file("/run/no-watchdog", "")
+        mount("/run/no-watchdog", device, None, MS_BIND)
     for source, target in binds:
         if os.path.isdir(source):
             os.makedirs(target, exist_ok=True)
         mount(source, target, None, MS_BIND)
     mount("proc", "/proc", "proc")
     mount("sysfs", "/sys", "sysfs")  # hides the machine's network devices
+    if os.path.isdir("/sys/class/watchdog"):
+        mount("tmpfs", "/sys/class/watchdog", "tmpfs")
     for folder in ("/run/lock", "/run/corosync-qdevice"):
         os.makedirs(folder)
 

@@ -14,6 +14,18 @@ def shut_down(cluster, name, drain=True):
     cluster.node(name).shutdown()
 
 
+def pull_cords(cluster, name):
+    """Cuts all power of a host, so that its BMC fails with it. This works in every tier."""
+    cluster.bmc(name).stop()
+    cluster.node(name).power_cut()
+
+
+def plug_cords(cluster, name):
+    """Undoes pull_cords, and boots the host without waiting for it."""
+    cluster.node(name).boot()
+    cluster.bmc(name).start()
+
+
 def close_migration_ports(cluster, name):
     """Makes the node refuse the data connections of migrations until its next boot. Its libvirt
     and its Corosync remain reachable."""

@@ -5,6 +5,7 @@ from .scenario import expect
 from .tutorial import VM
 from .view import events, vms, wait_online
 from .wait import wait_until
+from .watchdog import list_watchdog
 
 DEADLINE = 240.0
 
@@ -75,6 +76,33 @@ def rejected(cluster, code, *words):
     """Checks that the command is rejected with the notice `code`."""
     reply = cluster.ctl_json("n1", *words, timeout=DEADLINE)
     expect(reply.returncode == 1 and has(reply.final, code), f"{words} is rejected: {reply.final}")
+
+
+def planned(cluster, *words):
+    """Returns the Reply of a dry run."""
+    return cluster.ctl_json("n1", *words, "--dry-run", timeout=DEADLINE)
+
+
+def check_watchdog_choices(scenario):
+    """Checks what a setup of n1 to n3 would arm. The hosts need install_watchdog()."""
+    scenario.step("setup arms only free hardware watchdogs, and leaves one link to the operator")
+    cluster = scenario.cluster
+    setup, names = ["cluster", "setup", "prod"], ["n1", "n2", "n3"]
+    links = [linked(cluster, name) for name in names]
+    for words, code in ((names, "setup_watchdog_undecided"),
+                        ([*names, "--watchdog", "yes"], "setup_watchdog_chosen"),
+                        ([*links, "--watchdog", "no"], "setup_watchdog_declined"),
+                        (links[:2], "setup_watchdog_few_nodes")):
+        reply = planned(cluster, *setup, *words)
+        expect(reply.has(code), f"{words} reports {code}: {reply.final}")
+    list_watchdog(cluster.node("n2"), "Software Watchdog")
+    list_watchdog(cluster.node("n3"), "iTCO_wdt", "active")
+    found = planned(cluster, *setup, *links).final
+    expect(has(found, "setup_watchdog_chosen", nodes=["n1"])
+           and has(found, "setup_watchdog_missing", node="n2")
+           and has(found, "setup_watchdog_busy", node="n3"), f"only n1 would be armed: {found}")
+    for name in ("n2", "n3"):
+        list_watchdog(cluster.node(name), "iTCO_wdt")
 
 
 def fail_over(scenario, records, names):

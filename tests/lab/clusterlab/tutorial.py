@@ -11,11 +11,13 @@ import re
 
 from . import document, hosts, network
 from .guests import Guest
+from .outages import plug_cords, pull_cords
 from .scenario import expect
 from .sites import RECOVERY_BRIDGE
 from .topology import Topology
-from .view import wait_vms
+from .view import vms, wait_armed, wait_online, wait_vms
 from .wait import wait_until
+from .watchdog import install_watchdog
 
 VM = "web1"
 SET_SECRET = "clusterctl cluster set-secret bmc"
@@ -97,6 +99,7 @@ class Tutorial:
         self._blocks = document.blocks(self.page)
         self._place = None
         self.typed = []
+        self.watchdogs = {}
         self._watcher = self._failover = None
         # Commands that the lab carries out in another way. Each function receives the host.
         self._stand_ins = {
@@ -106,8 +109,11 @@ class Tutorial:
             "clusterctl failover show ID": self._show_failover,
         }
 
-    def prepare(self, migratable=False, portable=False):
-        """Provides what "Before you begin" lists."""
+    def prepare(self, migratable=False, portable=False, watchdogs=False):
+        """Provides what "Before you begin" lists, but the watchdogs only on request."""
+        if watchdogs:
+            self.watchdogs = {name: install_watchdog(node)
+                              for name, node in self._cluster.nodes.items()}
         start_vm(self._cluster, migratable, portable)
         install(self._cluster.nodes.values(), self._packages)
 
@@ -134,12 +140,17 @@ class Tutorial:
         if "press Ctrl+C" in prose:
             self._cluster.node(self._place).shell("pkill -INT -x clusterctl")
             self._watcher.wait(DEADLINE)
+        if "pull all power cords" in prose:
+            self._pull_cords()
 
     def _run(self, node, block):
         files = re.findall(r"create `(\S+)`", block.prose)
         if files and block.language == "yaml":
             # ipmi_sim rejects the default cipher suite, 17.
             text = block.text.replace("lanplus: 1", "lanplus: 1, cipher: 3")
+            if self.watchdogs:  # they are FIFOs
+                text = text.replace("cluster:\n",
+                                    "cluster:\n  fencing: { allow_unsafe_watchdog: true }\n", 1)
             node.write(os.path.join("/root", files[-1]), self._for_lab(text))
         elif block.language == "text":
             wait_vms(self._cluster, node.name, {VM: "n1"})
@@ -191,6 +202,25 @@ class Tutorial:
                     if failover["done"]]
         wait_until(recovered, DEADLINE, "the failover is complete", 0.2)
         self._failover, = recovered()
+
+    def _pull_cords(self):
+        """Waits for n1, and takes the power from the VM's host until the VM runs elsewhere."""
+        cluster = self._cluster
+        wait_until(lambda: cluster.node("n1").powered, DEADLINE, "n1 is powered on")
+        cluster.node("n1").wait_booted()
+        wait_online(cluster)
+        wait_armed(cluster, "n1")
+        home = vms(cluster, "n1")[VM]["node"]
+        self._scenario.step(f"the power cords of {home} are pulled")
+        pull_cords(cluster, home)
+
+        def recovered():
+            vm = vms(cluster, "n1")[VM]
+            return vm["state"] == "running" and vm["node"] != home
+        wait_until(recovered, 2 * DEADLINE, "the VM runs on another host", 1.0)
+        plug_cords(cluster, home)
+        cluster.node(home).wait_booted()
+        wait_online(cluster)
 
     def _show_failover(self, node):
         return self._type(node, f"clusterctl failover show {self._failover}")

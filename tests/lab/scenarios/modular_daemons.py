@@ -70,7 +70,7 @@ def body(scenario):
         cluster.ctl("n1", "cluster", "replace-certificates", timeout=DEADLINE)
         second.shell("virsh -c qemu+tls://n1/system hostname")
         written = witness.records.wait_write(VM)
-        tutorial.follow()
+        tutorial.follow(until="Pull the power cords")
         witness.records.wait_write(VM, after=written, new_boot=True, deadline=DEADLINE)
     scenario.require_no_duplicates(witness)
     leave(scenario, first)

@@ -19,9 +19,10 @@ from clusterlab.libvirt_tls import TLS_PORT, idle_connections  # noqa: E402
 from clusterlab.notices import select  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.ssh_setup import (  # noqa: E402
-    DEADLINE, declare_nodes, fail_over, fingerprint, interrupt, linked, rejected, wrap_ssh)
+    DEADLINE, check_watchdog_choices, declare_nodes, fail_over, fingerprint, interrupt, linked,
+    rejected, wrap_ssh)
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
-from clusterlab.view import events, node_state, status, wait_online  # noqa: E402
+from clusterlab.view import events, node_state, status, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
@@ -36,7 +37,8 @@ def body(scenario):
     setup = ["cluster", "setup", "prod", *(linked(cluster, name) for name in ("n1", "n2", "n3"))]
     tutorial = Tutorial(scenario)
     with scenario.witness() as witness:
-        tutorial.prepare(migratable=True)
+        tutorial.prepare(migratable=True, watchdogs=True)
+        check_watchdog_choices(scenario)
         check_rejections(scenario, setup)
         before = cluster.qemu_pids()
         interrupt(scenario, *setup, "--token", cluster.topology.token_ms)
@@ -51,6 +53,8 @@ def body(scenario):
         check_secrets(scenario)
         add_and_remove(scenario)
         expect(not select(events(cluster, "n1"), "fence_started", "vm_failed"), "nothing failed")
+        expect(not any(watchdog.resets() for watchdog in tutorial.watchdogs.values()),
+               "no host was reset")
         fail_over(scenario, witness.records, ["n1", "n2", "n3"])
         expect_admitted(cluster, ["n1", "n2", "n3"])
         shrink_to_two(scenario)
@@ -133,6 +137,7 @@ def add_and_remove(scenario):
     scenario.step("n4 is declared, and receives the VM by live migration")
     declare_nodes(cluster, "n4")
     cluster.ctl("n4", "fence-test")
+    wait_armed(cluster, "n1")
     wait_until(lambda: cluster.ctl_result("n1", "vm", "migrate", VM, "--to", "n4").returncode == 0,
                60.0, "the VM migrates to n4", 1.0)
     rejected(cluster, "setup_remove_self", "node", "remove", "n1")

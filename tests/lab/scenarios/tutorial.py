@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 # ctest: timeout=900
-"""The commands of the tutorial "Your first cluster" lead to a failover that loses no data.
+"""The commands of the tutorial "Your first cluster" lead to two failovers that lose no data.
 
 The hosts boot systemd, and receive nothing of clusterd but its packages. The commands are extracted
 from the page, so the test fails if the page, the packages or their dependencies are wrong. An
-orderly reboot follows, which depends on the order of the packaged units.
+orderly reboot between the failovers depends on the order of the packaged units.
 """
 
 import os
@@ -17,7 +17,7 @@ from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.host_steps import reboot  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import VM, Tutorial  # noqa: E402
-from clusterlab.view import kinds, vms, wait_online  # noqa: E402
+from clusterlab.view import kinds, status, vms, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 
@@ -25,7 +25,7 @@ def body(scenario):
     cluster = scenario.cluster
     tutorial = Tutorial(scenario)
     with scenario.witness() as witness:
-        tutorial.prepare()
+        tutorial.prepare(watchdogs=True)
         before = cluster.qemu_pids()
         tutorial.follow(until="Check the cluster")
         expect(len(tutorial.typed) <= 5, f"five commands have protected the VM: {tutorial.typed}")
@@ -35,7 +35,7 @@ def body(scenario):
         expect(completions(cluster, "node", "fence") == ["n1", "n2", "n3"],
                "the shell completes node names")
         written = witness.records.wait_write(VM)
-        tutorial.follow()
+        tutorial.follow(until="Pull the power cords")
         expect("fence_started" in kinds(cluster, "n2"), "n1 was fenced")
         witness.records.wait_write(VM, after=written, new_boot=True)
         witness.records.verify(VM)
@@ -47,6 +47,16 @@ def body(scenario):
         home = vms(cluster, "n1")[VM]["node"]
         expect(home in ("n2", "n3"), "the VM stays on its new node")
         reboot(scenario, cluster.node(home), witness.records)
+
+        wait_armed(cluster, "n1")
+        expect(not status(cluster, "n1")["cluster"]["reserve"]["power_loss"],
+               "the reserve covers a loss of power")
+        written = witness.records.wait_write(VM)
+        tutorial.follow()
+        witness.records.wait_write(VM, after=written, new_boot=True)
+        witness.records.verify(VM)
+        expect(not any(tutorial.watchdogs[name].resets() for name in ("n2", "n3")),
+               "no sound host was reset")
     scenario.require_no_duplicates(witness)
 
 

@@ -177,8 +177,8 @@ TEST_CASE("json: a forecast has the documented shape") {
             R"("failure_domains":[{"label":"rack","value":"a",)"
             R"("nodes":["n1"],"ok":true,"limit":null,"vm":null}],"remedy":)" +
             why +
-            "},"
-            R"("reserve_before":null,"drain_rejected":null,"drain_problems":[]})");
+            R"(,"power_loss":[]},)"
+            R"("reserve_before":null,"drain_rejected":null,"drain_problems":[],"power_loss":[]})");
 }
 
 TEST_CASE("json: a report that was read back has the same JSON") {

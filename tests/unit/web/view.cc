@@ -36,7 +36,8 @@ Json empty_forecast() {
   const Json none = Json::array();
   return {{"drain_problems", none}, {"feasible", true},   {"actions", none},
           {"staying", none},        {"unplaced", none},   {"unrecovered", none},
-          {"blocked_by", nullptr},  {"reserve", nullptr}, {"drain_rejected", nullptr}};
+          {"blocked_by", nullptr},  {"reserve", nullptr}, {"drain_rejected", nullptr},
+          {"power_loss", none}};
 }
 
 // Returns [count, state, reason] for each group of the first node.
@@ -144,7 +145,7 @@ TEST_CASE("web view: the advice of a limit appears only if the reserve is insuff
   const Json limit{{"code", "quorum"}, {"reason", {{"code", "x"}, {"message", "advice"}}}};
   Json reserve = Json::parse(R"({"required": 1, "tolerated": 1, "at_least": false, "ok": true,
     "proof": "exact", "capacity": {"tolerated": 2, "at_least": false, "ok": true},
-    "blocking": [], "failure_domains": [], "remedy": null})");
+    "blocking": [], "failure_domains": [], "remedy": null, "power_loss": []})");
   reserve["limit"] = limit;
   CHECK(reserve_view(reserve).at("limit_text") == "quorum");
   reserve["required"] = 2;

@@ -66,8 +66,17 @@ std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant 
   return last->second.at;
 }
 
+bool self_fences(const ClusterState& state, NodeId node) {
+  const OnQuorumLoss policy = state.config.cluster.on_quorum_loss;
+  if (policy != OnQuorumLoss::automatic) return policy == OnQuorumLoss::self_fence;
+  return state.nodes.at(node).facts.watchdog.chosen && state.view.votes.size() >= 3 &&
+         state.view.votes.contains(node);
+}
+
 bool self_fences(const ClusterState& state) {
-  return state.config.cluster.on_quorum_loss == OnQuorumLoss::self_fence;
+  return state.config.cluster.on_quorum_loss == OnQuorumLoss::self_fence ||
+         std::ranges::any_of(state.nodes,
+                             [&](const auto& node) { return self_fences(state, node.first); });
 }
 
 bool may_be_armed(const NodeState& node) {
@@ -88,7 +97,7 @@ std::optional<Duration> cluster_ping_interval(const ClusterState& state) {
 }
 
 bool needs_watchdog(const ClusterState& state, NodeId node) {
-  if (!self_fences(state) || !state.is_armed() || !state.is_accepted()) return false;
+  if (!self_fences(state, node) || !state.is_armed() || !state.is_accepted()) return false;
   if (node_declaration(state, node) == nullptr || state.vms.empty()) return false;
   if (!state.nodes.at(node).maintenance && !state.shut_down) return true;
   return !state.vms.on(node).empty();

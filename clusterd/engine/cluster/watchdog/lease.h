@@ -61,7 +61,10 @@ struct LeaseTracker {
   [[nodiscard]] std::optional<Instant> silent_since(const NodeBoot& host, Instant started) const;
 };
 
-// Returns whether the cluster is configured with `on_quorum_loss: self_fence`.
+// Returns whether the node is to fence itself: always with `on_quorum_loss: self_fence`, and with
+// `auto` if it has `arm_watchdog` and is one of at least three nodes (decision 0124).
+[[nodiscard]] bool self_fences(const ClusterState& state, NodeId node);
+// Returns whether that is true of any node. All nodes must then acknowledge pings.
 [[nodiscard]] bool self_fences(const ClusterState& state);
 // Returns whether the node's last known boot has an armed watchdog and is not confirmed dead.
 [[nodiscard]] bool may_be_armed(const NodeState& node);

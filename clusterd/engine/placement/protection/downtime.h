@@ -1,4 +1,4 @@
-// Predicts how long a VM would be down if its node lost power now, and reports its last measured
+// Predicts how long a VM would be down if its node crashed now, and reports its last measured
 // downtime. Used only for reports.
 //
 // The prediction is an upper bound for a failover without further faults. It adds Corosync's

@@ -46,7 +46,8 @@ bool is_restricted(ClusterState& state) {
 
 }  // namespace
 
-FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quorate)
+FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quorate,
+                           HostFailure failure)
     : quorate_(quorate) {
   reduced_.time = now;
   reduced_.view = state.view;
@@ -54,7 +55,7 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
   reduced_.disarm = state.disarm;
   reduced_.config.cluster = state.config.cluster;
   for (const auto& [name, declaration] : state.config.nodes) reduced_.config.nodes[name];
-  for (const auto& [id, node] : state.nodes) add_node(state, id);
+  for (const auto& [id, node] : state.nodes) add_node(state, id, failure);
   for (const auto& [host, count] : state.vms.holders()) {
     Node& node = nodes_[host.node];
     node.holds_vms = true;
@@ -65,7 +66,7 @@ FailureModel::FailureModel(const ClusterState& state, ClusterTime now, bool quor
   }
 }
 
-void FailureModel::add_node(const ClusterState& state, NodeId id) {
+void FailureModel::add_node(const ClusterState& state, NodeId id, HostFailure failure) {
   const NodeState& known = state.nodes.at(id);
   NodeState& copy = reduced_.nodes[id];
   copy.boot = known.boot;
@@ -84,11 +85,12 @@ void FailureModel::add_node(const ClusterState& state, NodeId id) {
   if (known.watchdog && known.watchdog->armed && known.watchdog->boot == known.boot) {
     node.lease_nodes = known.watchdog->nodes;
   }
-  node.by_device = !is_fence_stalled(state, id) && can_fence_by_device(state, id, std::nullopt);
+  node.by_device =
+      !is_fence_stalled(state, id) && can_fence_by_device(state, id, std::nullopt, failure);
   if (!node.by_device) return;
   for (const auto& [name, device] : known.device_status) {
     for (const auto& [executor, error] : device.unreachable_from) {
-      if (!can_fence_by_device(state, id, executor)) node.cannot_fence.insert(executor);
+      if (!can_fence_by_device(state, id, executor, failure)) node.cannot_fence.insert(executor);
     }
   }
 }

@@ -10,6 +10,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/model/api/recovery_limit.h"
 #include "clusterd/model/state.h"
 
@@ -33,7 +34,8 @@ class FailureModel {
  public:
   // `quorate`: whether the reporting node has quorum. If it has none, `state` may be outdated and
   // every failure is reported as halted. O(VMs + nodes); keeps no reference to `state`.
-  FailureModel(const ClusterState& state, ClusterTime now, bool quorate = true);
+  FailureModel(const ClusterState& state, ClusterTime now, bool quorate = true,
+               HostFailure failure = HostFailure::crash);
 
   // Returns what follows if `down` fail at the same time. Unknown and dead nodes are ignored.
   // O(nodes * size of `down`). Cannot fail.
@@ -44,6 +46,11 @@ class FailureModel {
   // reserve counts on the capacity of all of them. An empty node must be fenceable if it could
   // receive VMs from another node of the set that fails just before it.
   [[nodiscard]] std::optional<Blocker> blocker(const FlatSet<NodeId>& down) const;
+
+  // Returns whether the node has a VM that should run, or may receive one.
+  [[nodiscard]] bool hosts_vms(NodeId id) const {
+    return nodes_.at(id).protects || nodes_.at(id).takes_vms;
+  }
 
   // Returns the nodes of Corosync's ring, in groups whose members are interchangeable in blocker().
   [[nodiscard]] std::vector<std::vector<NodeId>> equivalent_nodes() const;
@@ -65,7 +72,7 @@ class FailureModel {
     friend bool operator==(const Node&, const Node&) = default;
   };
 
-  void add_node(const ClusterState& state, NodeId id);
+  void add_node(const ClusterState& state, NodeId id, HostFailure failure);
   void remove_nodes(ClusterState& after, const FlatSet<NodeId>& down) const;
   [[nodiscard]] FlatSet<NodeId> quorate_survivors(ClusterState& after,
                                                   FailureOutcome& outcome) const;

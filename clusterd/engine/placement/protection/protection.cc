@@ -7,16 +7,23 @@
 #include "clusterd/engine/placement/protection/failure_model.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/model/config/fence_target.h"
 
 namespace clusterd {
 
-bool can_fence_by_device(const ClusterState& state, NodeId id, std::optional<NodeId> executor) {
+bool can_fence_by_device(const ClusterState& state, NodeId id, std::optional<NodeId> executor,
+                         HostFailure failure) {
   const NodeDeclaration* declaration = node_declaration(state, id);
   const NodeState& node = state.nodes.at(id);
   if (declaration == nullptr || node.facts.may_sleep) return false;
+  const auto responds = [&](const std::string& name) {
+    if (failure == HostFailure::crash) return true;
+    const auto device = state.config.fence_devices.find(name);
+    return device != state.config.fence_devices.end() && outlives_its_host(device->second);
+  };
   const auto usable = [&](const std::vector<std::string>& level) {
     return !level.empty() && std::all_of(level.begin(), level.end(), [&](const auto& device) {
-      return is_device_verified(node, device, node.boot) &&
+      return responds(device) && is_device_verified(node, device, node.boot) &&
              !node.device_status.at(device).failed_fence &&
              !(executor && node.device_status.at(device).unreachable_from.contains(*executor));
     });

@@ -16,10 +16,14 @@ namespace clusterd {
 // a trusted watchdog (R20).
 [[nodiscard]] bool can_be_fenced(const ClusterState& state, NodeId node);
 
+// After a loss of all power, the fence devices that depend on the host's supply do not respond.
+enum class HostFailure : std::uint8_t { crash, power_loss };
+
 // Returns whether the fence devices of `node` alone can confirm its death. With an `executor`, that
 // member must also have reached every device of the level when it last tried.
 [[nodiscard]] bool can_fence_by_device(const ClusterState& state, NodeId node,
-                                       std::optional<NodeId> executor);
+                                       std::optional<NodeId> executor,
+                                       HostFailure failure = HostFailure::crash);
 
 // Marks the declared fence devices of `node` that were never queried as verified. Only for copies
 // of the state that describe a future cluster.

@@ -123,6 +123,27 @@ Tolerance tolerance_of(const FailureModel& model, const Reserve& capacity, std::
   return result;
 }
 
+std::vector<std::string> power_loss_gaps(const ClusterState& state,
+                                         const std::vector<FlatSet<NodeId>>& sets, ClusterTime now,
+                                         bool quorate) {
+  if (!state.config.cluster.reserve_power_loss || state.vms.empty()) return {};
+  const FailureModel crash(state, now, quorate);
+  const FailureModel power_loss(state, now, quorate, HostFailure::power_loss);
+  std::set<std::string> names;
+  for (const FlatSet<NodeId>& down : sets) {
+    const FailureOutcome outcome = power_loss.outcome(down);
+    if (outcome.unconfirmed.empty()) continue;
+    const FailureOutcome crashed = crash.outcome(down);
+    if (crashed.halted) continue;
+    for (const auto& [id, cause] : outcome.unconfirmed) {
+      if (down.contains(id) && crash.hosts_vms(id) && !crashed.unconfirmed.contains(id)) {
+        names.insert(node_name(state, id));
+      }
+    }
+  }
+  return {names.begin(), names.end()};
+}
+
 LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
                          const FlatSet<NodeId>& down) {
   LimitReport report;
@@ -152,10 +173,16 @@ ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity,
     if (vm != state.vms.end()) named.vm = vm->second.name;
     report.blocking.push_back(std::move(named));
   }
+  std::vector<FlatSet<NodeId>> covered;
+  for (const auto& [id, member] : state.view.members) {
+    if (capacity.required > 0) covered.emplace_back().insert(id);
+  }
   for (const DomainReserve& domain : capacity.domains) {
+    covered.emplace_back().insert(domain.down.begin(), domain.down.end());
     report.domains.push_back(report_domain(state, model, domain));
     if (report.domains.back().limit) report.ok = false;
   }
+  report.power_loss = power_loss_gaps(state, covered, now, quorate);
   if (capacity.remedy) report.remedy = capacity.remedy->advice;
   return report;
 }

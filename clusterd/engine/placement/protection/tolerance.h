@@ -32,6 +32,12 @@ inline constexpr std::uint64_t kToleranceSteps = 50'000;
 [[nodiscard]] ReserveReport report_reserve(const ClusterState& state, const Reserve& capacity,
                                            ClusterTime now, bool quorate = true);
 
+// Returns the names of the nodes that need an operator if one of the `sets` loses all power, but
+// not if it crashes. Returns none if the configuration accepts that, or has no VMs. Cannot fail.
+[[nodiscard]] std::vector<std::string> power_loss_gaps(const ClusterState& state,
+                                                       const std::vector<FlatSet<NodeId>>& sets,
+                                                       ClusterTime now, bool quorate);
+
 // Returns `blocker` with the node names of `state` and a message. `down` is the set that failed.
 [[nodiscard]] LimitReport report_limit(const ClusterState& state, const Blocker& blocker,
                                        const FlatSet<NodeId>& down);

@@ -22,6 +22,7 @@ ClusterSettings relevant(ClusterSettings settings) {
   settings.name.clear();
   settings.admission = defaults.admission;
   settings.on_quorum_loss = defaults.on_quorum_loss;
+  settings.reserve_power_loss = defaults.reserve_power_loss;
   settings.on_daemon_death = defaults.on_daemon_death;
   settings.parallel_starts_per_node = defaults.parallel_starts_per_node;
   settings.parallel_migrations_per_node = defaults.parallel_migrations_per_node;

@@ -178,4 +178,34 @@ TEST_CASE("review: a profile can be deleted only when no VM uses it") {
   CHECK(has_error("profiles.large", notice::delete_not_declared("large")));
 }
 
+TEST_CASE("review: it predicts the watchdogs, and warns about each risk") {
+  Applying cluster;
+  cluster.node("n3").settings([](ClusterSettings& s) { s.reserve_host_failures = 1; });
+  for (const std::string name : {"n1", "n2", "n3"}) {
+    FenceDevice& bmc = cluster.state().config.fence_devices["bmc-" + name];
+    bmc.agent = "fence_ipmilan";
+    bmc.options["ip"] = name;
+    cluster.node_declaration(name).fencing = {{"bmc-" + name}};
+    cluster.node_state(name).facts.watchdog = {.has_device = true, .single_link = true};
+  }
+  const auto warns = [&](const NoticeType<1>& type) {
+    return std::ranges::any_of(cluster.reviewed().validated.findings,
+                               [&](const Finding& finding) { return finding.notice == type; });
+  };
+  const auto gaps = [&] { return cluster.reviewed().reserve.value().power_loss.size(); };
+  CHECK(gaps() == 3);
+  CHECK(warns(notice::review_watchdog_unused));
+  ClusterSettings& next = cluster.change.upsert.cluster.emplace(cluster.state().config.cluster);
+  next.on_quorum_loss = OnQuorumLoss::self_fence;
+  CHECK(gaps() == 0);
+  CHECK(warns(notice::review_watchdog_single_link));
+  for (auto& [id, node] : cluster.state().nodes) node.facts.watchdog.chosen = true;
+  next = {};
+  CHECK(gaps() == 0);
+  CHECK_FALSE(warns(notice::review_watchdog_disarmed));
+  next.on_quorum_loss = OnQuorumLoss::freeze;
+  CHECK(gaps() == 3);
+  CHECK(warns(notice::review_watchdog_disarmed));
+}
+
 }  // namespace review_test

@@ -137,4 +137,13 @@ TEST_CASE("lease: a node that cannot have a VM needs no watchdog") {
   CHECK_FALSE(needs_watchdog(cluster.state(), n1));
 }
 
+TEST_CASE("lease: by default, only a chosen node of at least three needs its watchdog") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2").vm("web");
+  cluster.node_state("n1").facts.watchdog.chosen = true;
+  CHECK_FALSE(cluster_ping_interval(cluster.state()));
+  CHECK(needs_watchdog(cluster.node("n3").state(), n1));
+  CHECK_FALSE(needs_watchdog(cluster.state(), n2));
+  CHECK(cluster_ping_interval(cluster.state()));
+}
+
 }  // namespace lease_test

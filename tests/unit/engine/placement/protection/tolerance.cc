@@ -58,6 +58,45 @@ std::pair<std::uint32_t, LimitCause> limited(std::uint32_t tolerated, LimitCause
 
 }  // namespace
 
+TEST_CASE("tolerance: a loss of power needs a fencing level that survives it, or a watchdog") {
+  using Names = std::vector<std::string>;
+  Cluster cluster(3);
+  auto& devices = cluster.state().config.fence_devices;
+  for (const char* name : {"bmc-n1", "bmc-n2", "bmc-n3"}) devices[name].agent = "fence_ipmilan";
+  CHECK(cluster.reserve().ok);
+  CHECK(cluster.reserve().power_loss == Names{"n1", "n2", "n3"});
+  CHECK(cluster.what_if({NodeId(2)}).power_loss == Names{"n2"});
+  SECTION("a PDU counts only in a level without the BMC") {
+    devices["pdu-n1"].agent = devices["pdu-n2"].agent = "fence_apc";
+    cluster.node_declaration("n1").fencing = {{"bmc-n1"}, {"pdu-n1"}};
+    cluster.node_declaration("n2").fencing = {{"bmc-n2", "pdu-n2"}};
+    for (const NodeId id : {NodeId(1), NodeId(2)}) assume_devices_work(cluster.state(), id);
+    CHECK(cluster.reserve().power_loss == Names{"n2", "n3"});
+  }
+  SECTION("the declaration decides for an unknown agent") {
+    devices["bmc-n1"].agent = devices["bmc-n2"].agent = "fence_unknown";
+    devices["bmc-n1"].survives_host = true;
+    CHECK(cluster.reserve().power_loss == Names{"n2", "n3"});
+  }
+  SECTION("watchdogs close the gap") {
+    cluster.arm_watchdogs();
+    CHECK(cluster.reserve().power_loss.empty());
+  }
+  SECTION("the configuration can accept it") {
+    cluster.state().config.cluster.reserve_power_loss = false;
+    CHECK(cluster.reserve().power_loss.empty());
+    CHECK(cluster.what_if({NodeId(2)}).power_loss.empty());
+  }
+}
+
+TEST_CASE("tolerance: watchdogs do not cover a loss of power on half of the nodes") {
+  Cluster cluster(4);
+  cluster.votes({1, 3, 1, true});
+  cluster.arm_watchdogs();
+  CHECK(cluster.what_if({NodeId(1)}).power_loss.empty());
+  CHECK(cluster.what_if({NodeId(1), NodeId(2)}).power_loss.size() == 2);
+}
+
 TEST_CASE("tolerance: three nodes recover one failure, and none after that") {
   Cluster cluster(3);
   CHECK(cluster.result() == limited(1, LimitCause::too_few_votes));

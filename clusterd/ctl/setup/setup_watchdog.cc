@@ -1,0 +1,86 @@
+#include "clusterd/ctl/setup/setup_watchdog.h"
+
+#include <algorithm>
+
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/setup.h"
+
+namespace clusterd::ctl::setup {
+namespace {
+
+Notice why_no_watchdog(const Target& host) {
+  const std::string& name = host.node.name;
+  if (host.watchdog.holder) return notice::setup_watchdog_busy(name, *host.watchdog.holder);
+  if (host.features.contains("virtual")) return notice::setup_watchdog_virtual(name);
+  return notice::setup_watchdog_missing(name);
+}
+
+Arming ask_about_arming(const Options& options) {
+  if (!options.terminal && !options.yes) return Arming::undecided;
+  const std::string question = render(notice::setup_watchdog_risk()) + ".\nArm the watchdogs?";
+  return ask_to_confirm(options, question) ? Arming::yes : Arming::no;
+}
+
+void add_watchdog_steps(Plan& plan, const Target& host, std::optional<bool> arm) {
+  if (host.watchdog.configured && arm == host.watchdog.arm) return;
+  std::vector<std::string> action{"configure_watchdog", host.watchdog.device};
+  if (arm) action.emplace_back(*arm ? "true" : "false");
+  plan.add(notice::setup_step_watchdog(host.node.name, host.watchdog.device), host, action);
+  // Only one daemon at a time may be away.
+  if (!host.features.contains("daemon") || !host.features.contains("state")) return;
+  plan.add(notice::setup_step_join(host.node.name),
+           [=] { return retry([&] { return has_joined(host); }); });
+}
+
+}  // namespace
+
+Arming default_arming(const Targets& hosts, const CorosyncConf& conf) {
+  for (const bool arm : {true, false}) {
+    if (std::ranges::any_of(hosts, [&](const Target& host) { return host.watchdog.arm == arm; })) {
+      return arm ? Arming::yes : Arming::no;
+    }
+  }
+  const auto has_two_links = [](const CorosyncNode& node) { return node.addresses.size() >= 2; };
+  return std::ranges::all_of(conf.nodes(), has_two_links) ? Arming::yes : Arming::undecided;
+}
+
+void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
+                   const CorosyncConf& conf, const std::string& choice) {
+  if (plan.rejected()) return;
+  Targets equipped;
+  for (const Target& host : hosts) {
+    if (host.watchdog.device.empty()) {
+      plan.inform(why_no_watchdog(host));
+    } else {
+      equipped.push_back(host);
+    }
+  }
+  if (equipped.empty()) return;
+  const bool has_enough_nodes = conf.nodes().size() >= 3;  // R20
+  Arming arming = default_arming(equipped, conf);
+  if (!choice.empty()) arming = choice == "yes" ? Arming::yes : Arming::no;
+  if (arming == Arming::undecided && has_enough_nodes) arming = ask_about_arming(options);
+  std::vector<std::string> chosen;
+  std::vector<std::string> declined;
+  for (const Target& host : equipped) {
+    std::optional<bool> arm = host.watchdog.arm;
+    if (arming != Arming::undecided && (!arm || !choice.empty())) arm = arming == Arming::yes;
+    add_watchdog_steps(plan, host, arm);
+    if (arm) (*arm ? chosen : declined).push_back(host.node.name);
+  }
+  if (!has_enough_nodes) return plan.inform(notice::setup_watchdog_few_nodes());
+  if (arming == Arming::undecided) {
+    plan.inform(notice::setup_watchdog_undecided(notice::setup_watchdog_risk()));
+  }
+  if (!chosen.empty()) plan.inform(notice::setup_watchdog_chosen(chosen));
+  if (!declined.empty()) plan.inform(notice::setup_watchdog_declined(declined));
+}
+
+Argument watchdog_option(std::string* choice) {
+  return {.name = "--watchdog",
+          .target = choice,
+          .help = "Whether all nodes arm their watchdogs (default: yes with two links, else ask)",
+          .choices = {"yes", "no"}};
+}
+
+}  // namespace clusterd::ctl::setup
