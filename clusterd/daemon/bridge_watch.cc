@@ -4,6 +4,7 @@
 
 #include "clusterd/adapters/corosync/knet_links.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::node_daemon {
@@ -91,6 +92,7 @@ void BridgeWatch::run_round(const std::string& name, Bridge& bridge, const Local
       bridge.probe.is_quiet(round.now) ? nodes_off_bridge(state, name) : std::set<NodeId>{};
   for (const auto& [node, member] : state.view.members) {
     if (node == controller_.self().node || member.phase != MemberPhase::synced) continue;
+    if (is_quorum_node(state, node)) continue;
     round.peers.insert(member.incarnation);
     if (excused.contains(node)) round.excused.insert(member.incarnation);
   }

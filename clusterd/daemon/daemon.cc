@@ -2,8 +2,10 @@
 
 #include <syslog.h>
 #include <systemd/sd-daemon.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cmath>
 #include <csignal>
 #include <map>
@@ -43,13 +45,16 @@
 #include "clusterd/daemon/stopwatch.h"
 #include "clusterd/daemon/web_frontend.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/lifecycle/fence_exit.h"
 #include "clusterd/model/cluster/node_name.h"
+#include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/pairing.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/web.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/program_queue.h"
 #include "clusterd/os/space_reserve.h"
 #include "clusterd/os/worker.h"
@@ -105,6 +110,7 @@ class Daemon {
   void make_metrics();
   void make_audit(const std::string& name);
   void keep_configuration(const ClusterState& state);
+  void publish_split_rank(const ClusterState& state);
   void make_ports();
   void make_recorder();
   void make_control();
@@ -123,6 +129,7 @@ class Daemon {
   bool unwritable_ = false;
   Duration detection_{0};  // the time that Corosync needs to detect a dead node; 0 if unknown
   std::vector<Notice> link_alarms_;
+  std::optional<bool> yields_split_;  // as last published
   struct WatchedHost {
     const bool can_sleep = host::may_sleep();  // as reported to the other nodes
     bool runs_pacemaker = false;
@@ -414,6 +421,22 @@ void Daemon::keep_configuration(const ClusterState& state) {
   if (versions_->update(state)) audit_->set_configuration(state.config);
 }
 
+// The heuristic of a quorum device tests this file when the ring splits (decision 0125).
+void Daemon::publish_split_rank(const ClusterState& state) {
+  const bool yields = yields_split(state, driver_->controller().self().node);
+  if (std::exchange(yields_split_, yields) == yields) return;
+  const std::string path = settings_.run_dir + "/" + corosync::kYieldFile;
+  Status done = ok_status();
+  if (yields) {
+    done = publish_file(path, path + ".new", "");
+  } else if (::unlink(path.c_str()) != 0 && errno != ENOENT) {
+    done = Error{"cannot remove " + path};
+  }
+  if (done) return;
+  log(qb::LogLevel::warning,
+      "A quorum device may favor the stale copy of a mirror: " + done.error().message);
+}
+
 void Daemon::make_ports() {
   NodeAdapters::Hooks hooks;
   hooks.consume = [this](Event event) { consume(std::move(event)); };
@@ -478,6 +501,7 @@ DriverCallbacks Daemon::callbacks() {
   };
   callbacks.applied = [this](const ClusterState& state) {
     keep_configuration(state);
+    publish_split_rank(state);
     if (!notify_) return;
     for (auto& event : notifier_.collect(state, driver_->controller().self().node)) {
       notify_->run(std::move(event));
@@ -507,13 +531,15 @@ Status Daemon::make_driver(const NodeIdentity& self) {
       group_,        node.store(),    node.hypervisor(), node.fencer(),     *control_,
       node.prober(), recorder_.get(), &node.watchdog(),  &node.heartbeat(), &node.resources()};
   ports.disks = &node.disks();
-  ports.load = &node.load_sampler();
   ports.checker = &node.checker();
-  ports.backups = &node.backups();
   ports.site_link = &node.site_link();
   ports.replication = &node.replication();
   ports.mirrors = &node.mirrors();
-  if (Status started = node.backups().start(); !started) return started;
+  if (settings_.libvirt_uri != kNoLibvirt) {
+    ports.load = &node.load_sampler();
+    ports.backups = &node.backups();
+    if (Status started = node.backups().start(); !started) return started;
+  }
   driver_ = std::make_unique<Driver>(self, std::move(loaded).value(), ports, callbacks(),
                                      watchdog::boottime());
   host_queries_ =

@@ -57,6 +57,8 @@ CLUSTERD_NOTICE(config_fence_device_repeated, (device),
 CLUSTERD_NOTICE(config_no_fence_device, (node),
                 "{node} has no fence device. If it fails, its VMs are not recovered until an "
                 "operator confirms that it is dead");
+CLUSTERD_NOTICE(config_quorum_node_mirrors, (node),
+                "{node} is a quorum node, which cannot have a copy of a mirror");
 CLUSTERD_NOTICE(config_no_capacity_left, (), "the reservation leaves no capacity for VMs");
 CLUSTERD_NOTICE(config_exclusive_node_unused, (node),
                 "no VM can run on {node}, because no VM lists it in placement.allow");

@@ -53,6 +53,8 @@ CLUSTERD_NOTICE(fence_rate_limit_reached, (fenced, limit),
 CLUSTERD_NOTICE(fence_below_min_healthy, (healthy, nodes, percent),
                 "clusterd has suspended fencing: only {healthy} of {nodes} nodes are healthy, "
                 "and cluster.fencing.min_healthy is {percent}%");
+CLUSTERD_NOTICE(node_lacks_hypervisor, (),
+                "its clusterd.yaml has `libvirt_uri: none`. Declare it with `role: quorum`");
 CLUSTERD_NOTICE(node_lacks_quorum, (),
                 "this node has no quorum although other nodes do. Check its connection to the "
                 "quorum device with `corosync-qdevice-tool -s`. If it is connected, it is waiting "

@@ -36,6 +36,9 @@ CLUSTERD_NOTICE(fence_result_ambiguous, (node),
                 "{node}`");
 CLUSTERD_NOTICE(fence_cancelled_by_operator, (node),
                 "an operator cancelled fencing; to continue, run `clusterctl node fence {node}`");
+CLUSTERD_NOTICE(fence_spares_quorum_node, (node),
+                "{node} is a quorum node, so it needs no fence; repair it, because its vote is "
+                "missing");
 CLUSTERD_NOTICE(fence_not_needed, (node),
                 "{node} has no VMs, so it is not fenced automatically; repair it, or run "
                 "`clusterctl node fence {node}`");

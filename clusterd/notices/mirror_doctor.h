@@ -6,6 +6,10 @@
 namespace clusterd::notice {
 
 CLUSTERD_NOTICE(doctor_mirroring_ok, (), "DRBD and LVM are ready for mirrored disks");
+CLUSTERD_NOTICE(doctor_split_ignores_mirrors, (setting),
+                "The quorum device may vote for the node with the stale copy of a mirror, which "
+                "then powers off the node with the only current one. Add `heuristics` with `mode: "
+                "sync` and `{setting}` to the section `device` of corosync.conf");
 CLUSTERD_NOTICE(doctor_mirroring_unchecked, (),
                 "DRBD and LVM were not checked. Run doctor as root");
 CLUSTERD_NOTICE(doctor_drbd_module_unusable, (cause),

@@ -35,6 +35,7 @@ CLUSTERD_NOTICE(excluded_io_errors, (), "another VM on the node is paused on an 
 CLUSTERD_NOTICE(excluded_allow, (nodes), "placement.allow permits only {nodes}");
 CLUSTERD_NOTICE(excluded_avoid, (), "the node is listed in placement.avoid");
 CLUSTERD_NOTICE(excluded_exclusive, (), "the node is exclusive and not listed in placement.allow");
+CLUSTERD_NOTICE(excluded_quorum_node, (), "the node is a quorum node, which runs no VMs");
 CLUSTERD_NOTICE(excluded_machine_type, (machine, newest),
                 "the node does not support machine type {machine}{newest:? (newest available: %)}");
 CLUSTERD_NOTICE(excluded_cpu_vendor, (required, actual),

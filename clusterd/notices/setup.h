@@ -47,6 +47,12 @@ CLUSTERD_NOTICE(setup_custom_quorum, (setting),
 CLUSTERD_NOTICE(setup_invalid_qdevice, (argument),
                 "Invalid quorum device \"{argument}\": expected HOST, or HOST=ADDRESS with the IP "
                 "address at which the nodes reach it");
+CLUSTERD_NOTICE(setup_libvirt_missing, (host),
+                "{host} has no libvirt, or its clusterd.yaml has `libvirt_uri: none`. Install the "
+                "package libvirt-daemon-system there, or name it with --quorum-node");
+CLUSTERD_NOTICE(setup_quorum_node_has_libvirt, (host),
+                "{host} cannot be a quorum node, because it could run VMs. Remove the package "
+                "libvirt-daemon there");
 CLUSTERD_NOTICE(setup_qdevice_odd_nodes, (nodes),
                 "A quorum device needs an even number of nodes, not {nodes}. Omit --qdevice");
 CLUSTERD_NOTICE(setup_qdevice_missing, (host),
@@ -103,7 +109,8 @@ CLUSTERD_NOTICE(setup_watchdog_busy, (node, holder),
                 "it. Turn off systemd's RuntimeWatchdogSec, or stop sbd, wdmd or the watchdog "
                 "daemon, and repeat the command");
 CLUSTERD_NOTICE(setup_watchdog_few_nodes, (),
-                "The watchdogs stay off until the cluster has three nodes");
+                "The watchdogs stay off until the cluster has three nodes. A small machine "
+                "suffices: run `clusterctl node add HOST --quorum-node`");
 CLUSTERD_NOTICE(setup_watchdog_risk, (),
                 "Corosync has only one link. With armed watchdogs, a switch that fails for longer "
                 "than the lease (20 s by default) resets every host, unless the hosts reach the "
@@ -132,6 +139,7 @@ CLUSTERD_NOTICE(setup_step_migration, (node),
                 "{node}: install migration certificates and restart libvirt with TLS");
 CLUSTERD_NOTICE(setup_step_watchdog, (node, device),
                 "{node}: enter {device} in clusterd.yaml, and restart clusterd if it is running");
+CLUSTERD_NOTICE(setup_step_quorum_node, (node), "{node}: configure clusterd without libvirt");
 CLUSTERD_NOTICE(setup_step_write_conf, (node), "{node}: write corosync.conf");
 CLUSTERD_NOTICE(setup_step_start, (node, service), "{node}: enable and start {service}");
 CLUSTERD_NOTICE(setup_step_init, (node, cluster), "{node}: initialize cluster {cluster}");
@@ -157,6 +165,8 @@ CLUSTERD_NOTICE(setup_doctor_failed, (node, error), "Cannot run doctor on {node}
 CLUSTERD_NOTICE(setup_cluster_done, (cluster, nodes),
                 "Cluster {cluster} is running on {nodes}. A failover also requires that you "
                 "declare the nodes, their fence devices and the VMs with `clusterctl apply`");
+CLUSTERD_NOTICE(setup_quorum_node_role, (node),
+                "Declare {node} with `role: quorum`. It needs no fence device");
 CLUSTERD_NOTICE(setup_node_added, (node),
                 "{node} is a member of the cluster. It receives VMs once it is declared with its "
                 "fence device");

@@ -340,9 +340,11 @@ Json nodes_view(const Json& status) {
     node["tone"] = css_class(doubtful && state == NodeStatus::online ? Tone::warn : tone_of(state));
     std::string label(name_of(state));
     std::replace(label.begin(), label.end(), '_', ' ');
-    node["label"] = label + (enum_at<NodeRole>(node, "role") == NodeRole::backup ? ", backup" : "");
+    const auto role = enum_at<NodeRole>(node, "role");
+    node["label"] = role == NodeRole::worker ? label : fmt::format("{}, {}", label, name_of(role));
     node["memory_percent"] = total == 0 ? 0 : std::min<std::uint64_t>(100, used * 100 / total);
-    node["memory_text"] = total == 0
+    node["memory_text"] = role == NodeRole::quorum ? "runs no VMs"
+                          : total == 0
                               ? "memory size unknown"
                               : fmt::format("{} of {}", format_size(used), format_size(total));
     node["measured"] = measured_view(status, node.at("name"));

@@ -2,7 +2,7 @@
 # Changes take effect after `systemctl restart clusterd`, which leaves the VMs running.
 
 # These are the defaults.
-# libvirt_uri: qemu:///system
+# libvirt_uri: qemu:///system      # none on a quorum node
 # virt_type: kvm                   # use qemu on a host without KVM
 # metrics_listen: 127.0.0.1:9465
 # web_listen: 127.0.0.1:9466       # the web page; none disables it

@@ -184,10 +184,7 @@ using NodeSetters =
 const NodeSetters& node_setters() {
   static const NodeSetters kSetters = {
       {"provides", [](auto& node, auto& v) { node.provides = name_set(v); }},
-      {"role",
-       [](auto& node, auto& v) {
-         node.role = either(v, "backup", "worker") ? NodeRole::backup : NodeRole::worker;
-       }},
+      {"role", [](auto& node, auto& v) { node.role = value_of<NodeRole>(v); }},
       {"memory",
        [](auto& node, auto& v) {
          node.capacity = Resources{gibibytes(v), 32};
@@ -216,6 +213,7 @@ const FactSetters& fact_setters() {
        [](auto& facts, auto& v) {
          facts.watchdog = {true, v == "1", false};
        }},
+      {"libvirt", [](auto& facts, auto& v) { facts.no_hypervisor = either(v, "no", "yes"); }},
       {"cpu_models", [](auto& facts, auto& v) { facts.cpu_models = name_set(v); }},
   };
   return kSetters;

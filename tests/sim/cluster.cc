@@ -28,6 +28,7 @@ std::string forbidden_because(const VmDeclaration& vm, const std::string& host,
                               const NodeDeclaration& node, const HostFacts& facts) {
   const PlacementRules rules = vm.policy.placement.value_or(PlacementRules{});
   const bool named = rules.allow.contains(host);
+  if (facts.no_hypervisor) return "has no hypervisor";
   if (!named && !rules.allow.empty()) return "is not in its allow list";
   if (!named && node.exclusive) return "is exclusive";
   if (rules.avoid.contains(host)) return "is in its avoid list";
@@ -128,6 +129,9 @@ SimCluster::SimCluster(SimOptions options)
     if (options_.old.contains(number)) nodes_[host.id]->install(1);
     if (options_.facts) options_.facts(number, nodes_[host.id]->hypervisor().facts());
   }
+  network_.fails_heuristic = [this](NodeId id) {
+    return node(id).running() && yields_split(node(id).state(), id);
+  };
   waits_.start();
 }
 

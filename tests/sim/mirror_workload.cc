@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirrors.h"
 #include "tests/sim/describe.h"
@@ -332,7 +333,8 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
   ApplyConfiguration change{.base = state.config.version};
   ApplyConfiguration undo;
   const auto& nodes = state.config.mirrors.at(target.name).nodes;
-  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 && prng.chance(700);
+  const bool moves = std::ranges::count(nodes, name_of(target.via)) == 0 &&
+                     !is_quorum_node(state, target.via) && prng.chance(700);
   for (const auto& [name, declared] : state.config.mirrors) {
     if (moves ? declared.nodes != nodes : name != target.name) continue;
     MirrorDeclaration& mirror = change.upsert.mirrors[name] = declared;

@@ -530,7 +530,7 @@ void Nemesis::manual_start(Prng& prng) {
   SimNode& node = any_node(prng);
   if (node.host().frozen) return;
   const auto vm = static_cast<std::uint32_t>(prng.below(cluster_.options().vms) + 1);
-  node.hypervisor().manual_start(vm_id(vm));
+  if (!node.hypervisor().facts().no_hypervisor) node.hypervisor().manual_start(vm_id(vm));
 }
 
 void Nemesis::faults_end_later(Prng& prng) {

@@ -225,13 +225,14 @@ void SimNetwork::recover(const FlatSet<NodeId>& hosts) {
 void SimNetwork::assign_device() {
   if (options_.device_votes == 0) return;
   FlatSet<NodeId> best;
-  std::ptrdiff_t best_count = 0;
+  std::pair<std::ptrdiff_t, std::ptrdiff_t> best_score{0, 0};
   for (const auto& part : components()) {
     const auto asking = std::count_if(
         part.begin(), part.end(), [&](NodeId node) { return endpoints_.at(node).reaches_qdevice; });
-    if (asking <= best_count) continue;  // the first partition wins a tie
+    const std::pair score(asking, -std::count_if(part.begin(), part.end(), fails_heuristic));
+    if (score <= best_score) continue;  // the first partition wins a tie
     best = part;
-    best_count = asking;
+    best_score = score;
   }
   std::set<Ring*> seen;
   std::vector<std::pair<NodeId, std::uint32_t>> changes;

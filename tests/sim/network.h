@@ -55,6 +55,9 @@ class SimNetwork {
   // Sets whether the quorum device is reachable, for all nodes or for one.
   void set_qdevice_reachable(bool up);
   void set_qdevice_reachable(NodeId node, bool up);
+  // The heuristic of the quorum device. Of two equal partitions, it favors the one in which this
+  // holds for fewer nodes.
+  std::function<bool(NodeId)> fails_heuristic = [](NodeId) { return false; };
   // Adds the node to corosync.conf, or removes it, on all hosts.
   void set_listed(NodeId node, bool named);
   // Changes this option in corosync.conf on all hosts.

@@ -248,6 +248,32 @@ void draw_quorum_device(SiteDraft& site) {
   sim.network.wait_for_all = true;
 }
 
+// Adds a quorum node to the hosts that were drawn, mostly to two of them, which then get watchdogs.
+// It is no row of the table, because it replaces a quorum device, and comes after all other draws.
+void draw_quorum_node(SimOptions& sim) {
+  Prng prng(sim.seed ^ 0x7468697264);
+  if (!prng.chance(sim.nodes == 2 ? 400 : 60)) return;
+  sim.backups = std::min(sim.backups, sim.nodes - 1) + 1;  // so that no VM prefers it
+  const std::uint32_t last = ++sim.nodes;
+  sim.network.device_votes = 0;
+  sim.network.two_node = false;
+  sim.network.wait_for_all = prng.chance(300);
+  if (last == 3 && prng.chance(800)) draw_watchdogs(sim, prng);
+  sim.facts = [before = std::move(sim.facts), last](std::uint32_t number, HostFacts& facts) {
+    if (before) before(number, facts);
+    if (number != last) return;
+    facts.total = {};
+    facts.no_hypervisor = true;
+  };
+  add_adjustment(sim, [last](Declarations& all) {
+    NodeDeclaration& node = all.nodes.at(name_of(NodeId(last)));
+    node.role = NodeRole::quorum;
+    node.fencing.clear();
+    node.provides.clear();
+    node.mirroring.reset();
+  });
+}
+
 // Both sites draw the same repositories, which the plans map to each other.
 void draw_repositories(SiteDraft& site) {
   const bool has_two_sites = site.is_recovery || site.recovery != nullptr;
@@ -459,6 +485,7 @@ std::vector<SimOptions> draw_sites(const RunOptions& run) {
       if (kind.draw != nullptr) kind.draw(site);
     }
   }
+  if (!has_two_sites && !is_sized) draw_quorum_node(drafts.front().sim);
   std::vector<SimOptions> sites;
   for (SiteDraft& site : drafts) sites.push_back(std::move(site.sim));
   return sites;

@@ -14,6 +14,9 @@
 
 namespace clusterd::corosync {
 
+// This file exists in the daemon's run_dir while the node should lose an even split.
+inline constexpr const char* kYieldFile = "yields-split";
+
 // Returns how long corosync-qnetd considers an unreachable node alive, given the `timeout` in the
 // `device` section.
 [[nodiscard]] inline Duration qdevice_detection_time(Duration timeout) {

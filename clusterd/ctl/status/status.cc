@@ -87,7 +87,9 @@ std::string format_nodes(const StatusReport& status, bool with_cpu) {
   Table table(header);
   for (const NodeReport& node : status.nodes) {
     const std::string memory =
-        format_size(node.memory_used) + " of " + format_size(node.memory_total);
+        node.role == NodeRole::quorum
+            ? "-"
+            : format_size(node.memory_used) + " of " + format_size(node.memory_total);
     std::vector<std::string> row{
         node.name, text_of(node.state),       text_of(node.role), std::to_string(node.vms),
         memory,    format_fence_methods(node)};

@@ -102,6 +102,17 @@ const NodeDeclaration* node_declaration(const ClusterState& state, NodeId node) 
   return found == state.config.nodes.end() ? nullptr : &found->second;
 }
 
+bool is_quorum_node(const ClusterState& state, NodeId node) {
+  const NodeDeclaration* declaration = node_declaration(state, node);
+  return declaration != nullptr && declaration->role == NodeRole::quorum;
+}
+
+bool cannot_run_vms(const ClusterState& state, NodeId node) {
+  if (!is_quorum_node(state, node)) return false;
+  const HostFacts& facts = state.nodes.at(node).facts;
+  return facts.no_hypervisor && facts.problem.empty();
+}
+
 const VmDeclaration* vm_declaration(const ClusterState& state, const VmState& vm) {
   if (vm.tombstone) return nullptr;
   const auto found = state.config.vms.find(vm.name);
@@ -218,8 +229,9 @@ std::optional<Notice> node_problem(const ClusterState& state, NodeId id) {
   // A missing quorum is this node's problem only if the coordinator, and so another member, has it.
   const auto planner = facts.no_quorum ? coordinator(state) : std::nullopt;
   if (planner && !state.nodes.at(*planner).facts.no_quorum) return notice::node_lacks_quorum();
-  if (facts.problem.empty()) return std::nullopt;
-  return notice::external_message(facts.problem);
+  if (!facts.problem.empty()) return notice::external_message(facts.problem);
+  if (facts.no_hypervisor && !is_quorum_node(state, id)) return notice::node_lacks_hypervisor();
+  return std::nullopt;
 }
 
 bool may_start(const ClusterState& state) {
@@ -383,6 +395,17 @@ std::uint64_t weight_of(const ClusterState& state, NodeId node) {
 
 }  // namespace
 
+bool yields_split(const ClusterState& state, NodeId node) {
+  const auto is_current = [](const auto& copy) { return copy.second.state == CopyState::current; };
+  bool yields = false;
+  for (const auto& [name, mirror] : state.mirrors) {
+    if (!mirror.vm || std::ranges::count_if(mirror.copies, is_current) != 1) continue;
+    if (std::ranges::find_if(mirror.copies, is_current)->first == node) return false;
+    yields = true;
+  }
+  return yields;
+}
+
 Duration fence_delay(const ClusterState& state, NodeId target) {
   const bool has_quorum_device = state.view.device_votes > 0;
   if (state.view.votes.size() != 2 || state.view.members.size() != 1 || has_quorum_device) {
@@ -392,7 +415,7 @@ Duration fence_delay(const ClusterState& state, NodeId target) {
   const std::uint64_t ours = weight_of(state, self);
   const std::uint64_t theirs = weight_of(state, target);
   const bool better = ours != theirs ? ours > theirs : self < target;
-  if (better) return Duration(0);
+  if (yields_split(state, target) || (better && !yields_split(state, self))) return Duration(0);
   // With outdated knowledge of each other's VMs, both nodes may wait. The lower id fences first.
   const Duration delay = state.config.cluster.priority_delay;
   return self < target ? delay : delay + delay / 2;
@@ -451,6 +474,7 @@ std::vector<Undeclared> undeclared_domains(const ClusterState& state) {
 }
 
 bool may_run_unreported_vms(const ClusterState& state, NodeId id) {
+  if (cannot_run_vms(state, id)) return false;
   if (member_of(state, id) != nullptr || state.view.daemon_down.contains(id)) return true;
   const auto found = state.nodes.find(id);
   if (found == state.nodes.end()) return false;
@@ -463,6 +487,7 @@ namespace {
 
 // Returns true if the node cannot be running the new VM, so that its report is not needed.
 bool cannot_be_running(const ClusterState& state, NodeId id, const VmId& vm) {
+  if (cannot_run_vms(state, id)) return true;
   if (member_of(state, id) != nullptr || state.view.daemon_down.contains(id)) return false;
   const auto node = state.nodes.find(id);
   if (node == state.nodes.end() || node->second.boot == BootId{}) return true;

@@ -32,6 +32,11 @@ namespace clusterd {
 [[nodiscard]] Notice unknown_node_notice(const ClusterState& state, const std::string& name);
 // Returns nullptr if the node is unknown or not declared.
 [[nodiscard]] const NodeDeclaration* node_declaration(const ClusterState& state, NodeId node);
+// Returns true if the node is declared with `role: quorum`, so that it receives no VM and no job.
+[[nodiscard]] bool is_quorum_node(const ClusterState& state, NodeId node);
+// Returns true if the node is a quorum node, and the last daemon that joined from it has verified
+// that the machine has no hypervisor. Only then does no VM wait for it (R5).
+[[nodiscard]] bool cannot_run_vms(const ClusterState& state, NodeId node);
 
 // Returns why the node cannot run VMs now, or nullopt if it can.
 [[nodiscard]] std::optional<Notice> node_problem(const ClusterState& state, NodeId node);
@@ -84,8 +89,12 @@ namespace clusterd {
 // device may have powered off `id` instead, so the other node may be alive until both are confirmed
 // dead (R17).
 [[nodiscard]] bool may_be_off_instead(const ClusterState& state, NodeId id, const Loss& other);
+// Returns true if the node should lose an even split: another node has the only current copy of a
+// VM's mirror, and this one has no such copy. The result cannot change while a view is restricted.
+[[nodiscard]] bool yields_split(const ClusterState& state, NodeId node);
 // Returns how long after the loss of `target` its fence must wait. The delay is zero except in a
-// split two-node cluster, where the side with the lower VM priority waits (priority_delay).
+// split two-node cluster, where the side that yields, or else the one with the lower VM priority,
+// waits (priority_delay).
 [[nodiscard]] Duration fence_delay(const ClusterState& state, NodeId target);
 // Checks `fencing.max_per_hour`. Fences in progress count too.
 [[nodiscard]] std::optional<Notice> fence_rate_blocker(const ClusterState& state, ClusterTime now);
@@ -138,7 +147,7 @@ namespace clusterd {
 [[nodiscard]] bool takes_part(const VmOperation& operation, const NodeBoot& host);
 
 // Returns true if a newly declared VM may already run on the node: the node is in the Corosync
-// ring, or it left without a clean shutdown and is not confirmed dead.
+// ring, or it left without a clean shutdown and is not confirmed dead. See also cannot_run_vms().
 [[nodiscard]] bool may_run_unreported_vms(const ClusterState& state, NodeId node);
 // Returns a notice that names a node which may already run the VM and has not yet reported whether
 // it does, or nullopt. The VM must not be started before that report (R5).

@@ -171,7 +171,8 @@ class Offline {
     }
     const auto declared = state.config.nodes.find(name);
     if (declared == state.config.nodes.end()) return;
-    const bool takes_vms = state.view.members.contains(id);
+    const bool takes_vms =
+        state.view.members.contains(id) && declared->second.role != NodeRole::quorum;
     if (takes_vms && !declared->second.capacity && node.facts.total.memory == 0) {
       add_finding(Severity::error, "nodes." + name, notice::plan_capacity_unknown());
     }

@@ -106,7 +106,8 @@ class Checker {
       warn(path, notice::config_single_failure_domain(label));
     }
     const std::size_t failures = config_.cluster.reserve_host_failures;
-    const std::size_t nodes = config_.nodes.size();
+    const auto nodes = static_cast<std::size_t>(std::ranges::count_if(
+        config_.nodes, [](const auto& node) { return node.second.role != NodeRole::quorum; }));
     if (nodes > 0 && failures >= nodes) {
       warn("cluster.reserve.host_failures", notice::config_reserve_impossible(failures, nodes));
     }
@@ -193,6 +194,10 @@ class Checker {
             error(use, notice::config_fence_device_repeated(device));
           }
         }
+      }
+      if (node.role == NodeRole::quorum) {
+        if (node.mirroring) error(path + ".mirroring", notice::config_quorum_node_mirrors(name));
+        continue;
       }
       const bool unfenced = node.fencing.empty() && config_.nodes.size() > 1 && !self_fences();
       if (unfenced && purpose_ != Purpose::plan) warn(path, notice::config_no_fence_device(name));

@@ -35,6 +35,7 @@ struct Vm {
 bool allows(const ResolvedVm& vm, const Node& node) {
   const PlacementRules& rules = vm.placement;
   const bool named = rules.allow.contains(*node.name);
+  if (node.declared->role == NodeRole::quorum) return false;
   if (node.declared->exclusive && !named) return false;
   if (unmatched_label(rules, node.declared) != nullptr) return false;
   return !rules.avoid.contains(*node.name) && (rules.allow.empty() || named);

@@ -49,9 +49,9 @@ enum class AfterFence : std::uint8_t { power_on, stay_off };
 constexpr auto yaml_values(AfterFence) {
   return schema::values_up_to<AfterFence::stay_off>("power_on", "stay_off");
 }
-enum class NodeRole : std::uint8_t { worker, backup };
+enum class NodeRole : std::uint8_t { worker, backup, quorum };
 constexpr auto yaml_values(NodeRole) {
-  return schema::values_up_to<NodeRole::backup>("worker", "backup");
+  return schema::values_up_to<NodeRole::quorum>("worker", "backup", "quorum");
 }
 enum class DesiredState : std::uint8_t { running, stopped, unmanaged };
 constexpr auto yaml_values(DesiredState) {

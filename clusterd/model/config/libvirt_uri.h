@@ -1,4 +1,4 @@
-// Builds the URI that a migration uses to connect to libvirt on the target node.
+// The URIs of libvirt.
 #pragma once
 
 #include <string>
@@ -7,6 +7,10 @@
 
 namespace clusterd {
 
+// The value of `libvirt_uri` in clusterd.yaml on a quorum node.
+inline constexpr const char* kNoLibvirt = "none";
+
+// Returns the URI that a migration uses to connect to libvirt on the target node.
 [[nodiscard]] inline std::string libvirt_uri(MigrationTransport transport,
                                              const std::string& address) {
   switch (transport) {

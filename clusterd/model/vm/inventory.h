@@ -78,10 +78,12 @@ struct HostFacts {
   std::map<VmId, VmId> stray_definitions;
   std::set<FirmwareKeyId> firmware_keys;  // with which this node can decrypt firmware state
   WatchdogFacts watchdog{};
+  // The daemon runs without libvirt, and has found neither its socket nor a QEMU process.
+  bool no_hypervisor = false;
 
   CLUSTERD_FIELDS(s.total, s.cpu_model, s.problem, s.cpu_vendor, s.cpu_features, s.cpu_models,
                   s.machines, s.virt_type, s.may_sleep, s.undeclared, s.version, s.no_quorum,
-                  s.votes, s.stray_definitions, s.firmware_keys, s.watchdog);
+                  s.votes, s.stray_definitions, s.firmware_keys, s.watchdog, s.no_hypervisor);
   friend bool operator==(const HostFacts&, const HostFacts&) = default;
 };
 

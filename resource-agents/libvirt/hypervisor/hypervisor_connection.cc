@@ -7,9 +7,13 @@
 // Every lookup of a domain holds the read lock while it waits for that domain's own lock. One
 // domain that stays locked therefore prevents all starts, although new connections succeed.
 #include <fmt/core.h>
+#include <pwd.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <array>
 
+#include "clusterd/model/config/libvirt_uri.h"
 #include "resource-agents/libvirt/hypervisor/hypervisor_core.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
 
@@ -87,6 +91,50 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
     core->pool.submit({WorkKind::connection_check, std::nullopt, deadline, run, [fail] {
                          fail("the libvirt daemon accepts no new connection or request");
                        }});
+  });
+}
+
+bool LibvirtHypervisor::Core::has_libvirt() const {
+  return options.uri != kNoLibvirt;
+}
+
+Status LibvirtHypervisor::Core::verify_absence() {
+  const auto fail = [](const std::string& cause) {
+    return Error{"clusterd.yaml has `libvirt_uri: none`, but " + cause};
+  };
+  for (const char* socket : {"/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"}) {
+    if (::access(socket, F_OK) == 0) return fail(fmt::format("{} exists", socket));
+  }
+  // Guests outlive the removal of libvirt. These are QEMU's users on Debian and on Red Hat.
+  std::set<uid_t> users;
+  for (const char* name : {"libvirt-qemu", "qemu"}) {
+    passwd entry{};
+    passwd* found = nullptr;
+    std::array<char, 4096> buffer{};
+    ::getpwnam_r(name, &entry, buffer.data(), buffer.size(), &found);
+    if (found != nullptr) users.insert(entry.pw_uid);
+  }
+  const auto guests = processes_by_uuid(users);
+  if (!guests) return fail(guests.error().message);
+  if (guests.value().empty()) return ok_status();
+  return fail(fmt::format("the process {} runs a VM", guests.value().begin()->second));
+}
+
+void LibvirtHypervisor::Core::watch_absence(Clock::time_point due,
+                                            const std::optional<std::string>& last) {
+  const auto core = shared_from_this();
+  const auto report = [core, last](const std::string& problem) {
+    if (problem != last) core->set_event_connection({problem.empty(), problem});
+    core->watch_absence(Clock::now() + kConnectionCheckInterval, problem);
+  };
+  pool.call_at(due, [core, report] {
+    core->pool.submit({WorkKind::connection_check, std::nullopt,
+                       Clock::now() + kConnectionCheckTimeout,
+                       [report](Session&, Ticket& ticket) {
+                         const Status absent = verify_absence();
+                         if (ticket.claim()) report(absent ? "" : absent.error().message);
+                       },
+                       [report] { report("the search for QEMU processes has timed out"); }});
   });
 }
 

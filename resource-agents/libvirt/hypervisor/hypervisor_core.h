@@ -56,6 +56,13 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   // Checks from `due` on, at intervals, that libvirt accepts a new connection and can access all
   // domains, and requests a listing if the hook has to be checked again.
   void check_connections(Clock::time_point due);
+  // Returns false on a quorum node, where verify_absence() replaces every query and listing.
+  [[nodiscard]] bool has_libvirt() const;
+  // Fails if libvirt has a socket or a QEMU runs on this machine. Call it on a worker thread.
+  [[nodiscard]] static Status verify_absence();
+  // Calls verify_absence() from `due` on, at intervals, and posts HypervisorConnection if the
+  // problem, which is empty after a success, differs from `last`.
+  void watch_absence(Clock::time_point due, const std::optional<std::string>& last);
   // These find the domain that has made a check fail with `cause`, and add it to `refusal`.
   void search_blocker(const std::string& cause);
   void search_by_lookups(const std::string& cause);

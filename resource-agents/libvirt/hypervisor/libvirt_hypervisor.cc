@@ -34,6 +34,7 @@ std::string cannot_cancel(VmId vm, const std::string& cause) {
 }  // namespace
 
 void LibvirtHypervisor::Core::connect() {
+  if (!has_libvirt()) return watch_absence(Clock::now(), std::nullopt);
   status_files = std::make_unique<StatusFileWatcher>(kStatusDirectory, [this](VmId vm) {
     if (protection.contains(vm)) outbox.post(DomainChanged{vm, StopCause::none});
   });
@@ -235,6 +236,12 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
                                         Clock::time_point deadline) {
   const auto& [vm, query_id, describe] = request;
   Status ready = protection.write();
+  if (!has_libvirt()) {
+    DomainQueried reply{vm, query_id, std::nullopt};
+    if (ready && verify_absence()) reply.found.emplace().vm = vm;
+    if (ticket.claim()) outbox.post(std::move(reply));
+    return;
+  }
   if (ready) ready = session.ensure(deadline);
   if (ready && end != JobToEnd::nothing) {
     ready = end_migration(session, vm, end == JobToEnd::outgoing_migration, deadline);
@@ -270,8 +277,11 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
                                           const ListDomains& request, Clock::time_point deadline) {
   Listing listing;
   Status ready = protection.write();
-  if (ready) ready = session.ensure(deadline);
-  if (ready) {
+  if (ready) ready = has_libvirt() ? session.ensure(deadline) : verify_absence();
+  if (ready && !has_libvirt()) {
+    listing.reply.query_id = request.query_id;
+    listing.reply.ok = listing.reply.facts.no_hypervisor = true;
+  } else if (ready) {
     // This comes first, so that a lost connection fails the listing and raises no false alarm.
     const Status hooked = hook.run(session);
     listing = list_domains(session, agents, {request, protection.all(), options.virt_type});

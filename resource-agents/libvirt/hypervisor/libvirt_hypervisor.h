@@ -31,6 +31,7 @@
 namespace clusterd::libvirt {
 
 struct LibvirtOptions {
+  // With kNoLibvirt, every domain is absent for as long as the machine has no hypervisor.
   std::string uri = "qemu:///system";
   std::string virt_type = "kvm";  // or qemu; the domain type whose capabilities are reported
   bool may_sleep = false;         // copied to HostFacts

@@ -44,8 +44,15 @@ void add_integrity_alarms(const StatusReport& report, Alarms& alarms) {
   }
 }
 
+// A quorum node needs fencing only if it has libvirt after all.
+bool needs_fencing(const ClusterState& state, const NodeReport& node) {
+  if (node.role != NodeRole::quorum) return node.declared;
+  const NodeState& known = state.nodes.at(node.id);
+  return is_reporting(state, {node.id, known.boot}) && !known.facts.no_hypervisor;
+}
+
 bool lacks_fence_device(const NodeReport& node) {
-  return node.declared && node.fence_devices.empty() && !(node.watchdog && node.watchdog->trusted);
+  return node.fence_devices.empty() && !(node.watchdog && node.watchdog->trusted);
 }
 
 void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterTime now,
@@ -70,7 +77,9 @@ void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterT
   if (watchdog && !watchdog->armed) {
     alarms.push_back(notice::alarm_watchdog_not_armed(node.name, watchdog->problem));
   }
-  if (lacks_fence_device(node)) alarms.push_back(notice::alarm_no_fence_device(node.name));
+  if (needs_fencing(state, node) && lacks_fence_device(node)) {
+    alarms.push_back(notice::alarm_no_fence_device(node.name));
+  }
 }
 
 void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
@@ -177,7 +186,7 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
   for (const NodeReport& node : report.nodes) {
     if (node.state == NodeStatus::dead) alarms.push_back(notice::alarm_node_dead(node.name));
     const bool up = node.state == NodeStatus::online || node.state == NodeStatus::maintenance;
-    if (up && node.declared && !node.fenceable && !lacks_fence_device(node)) {
+    if (up && needs_fencing(state, node) && !node.fenceable && !lacks_fence_device(node)) {
       alarms.push_back(notice::alarm_node_unfenceable(node.name));
     }
   }

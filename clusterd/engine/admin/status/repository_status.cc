@@ -17,7 +17,7 @@ void report_repository_nodes(const ClusterState& state, const RepositoryState& r
   std::optional<Notice> space;
   std::optional<Notice> sharing;
   for (const auto& [id, node] : state.nodes) {
-    if (synced_member(state, id) == nullptr) continue;
+    if (synced_member(state, id) == nullptr || is_quorum_node(state, id)) continue;
     const auto found = record.nodes.find(id);
     if (found == record.nodes.end()) {
       report.nodes.push_back({node.name});

@@ -255,6 +255,9 @@ Notice describe_next_attempt(const ClusterState& state, NodeId id, ClusterTime n
 Notice describe_device_wait(const ClusterState& state, NodeId id, ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
   const Loss& loss = *node.loss;
+  if (cannot_run_vms(state, id) && !needs_confirmation(state, id)) {
+    return notice::fence_spares_quorum_node(node_name(state, id));
+  }
   if (auto blocker = power_blocker(state, id, now)) return *blocker;
   if (node.power && node.power->kind == PowerOpKind::fence) {
     return notice::fence_in_progress(node_name(state, node.power->executor.node),

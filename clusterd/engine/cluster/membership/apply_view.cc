@@ -79,6 +79,8 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
                           member.phase == MemberPhase::synced;
   // The member clears no_quorum only with its next InventoryDone, which libvirt may delay forever.
   if (!member.inventory_done) node.facts.no_quorum = false;
+  // A new daemon may use libvirt, and be lost before it has reported that.
+  if (!member.inventory_done) node.facts.no_hypervisor = false;
   if (member.boot == BootId{}) return;  // it has sent no Hello yet
 
   const bool other_machine = node.machine != MachineId{} && node.machine != member.machine;
@@ -272,6 +274,9 @@ std::optional<Notice> on(ApplyContext& entry, const InstallView& body) {
   const FlatSet<NodeId> booted = booted_since(state, before, state.view);
   for (auto& [id, member] : state.view.members) {
     admit_member(entry, id, member, before, body.cold_start);
+  }
+  for (auto& [id, node] : state.nodes) {
+    if (booted.contains(id)) node.facts.no_hypervisor = false;  // also if its daemon is down
   }
   await_reports_from(state, booted);
   entry.observer.view_installed(state,

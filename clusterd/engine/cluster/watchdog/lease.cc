@@ -34,6 +34,15 @@ bool is_staying(const ClusterState& state, NodeId id) {
   return synced_member(state, id) != nullptr && !is_leaving(state.nodes.at(id));
 }
 
+// Returns whether the cluster has a quorum node, and one more loss would end the leases of all
+// other nodes. Two hosts must not depend on a small machine to stay up (decision 0125).
+bool would_reset_survivors(const ClusterState& state) {
+  const std::size_t ring = state.view.members.size() + state.view.daemon_down.size();
+  return 2 * ring < std::max(state.view.votes.size(), state.config.nodes.size()) + 2 &&
+         std::ranges::any_of(state.config.nodes,
+                             [](const auto& node) { return node.second.role == NodeRole::quorum; });
+}
+
 }  // namespace
 
 void LeaseTracker::receive(NodeId sender, const Ping& ping, const NodeBoot& self, Instant now) {
@@ -99,8 +108,10 @@ std::optional<Duration> cluster_ping_interval(const ClusterState& state) {
 bool needs_watchdog(const ClusterState& state, NodeId node) {
   if (!self_fences(state, node) || !state.is_armed() || !state.is_accepted()) return false;
   if (node_declaration(state, node) == nullptr || state.vms.empty()) return false;
-  if (!state.nodes.at(node).maintenance && !state.shut_down) return true;
-  return !state.vms.on(node).empty();
+  if (would_reset_survivors(state)) return false;
+  const bool takes_vms =
+      !state.nodes.at(node).maintenance && !state.shut_down && !is_quorum_node(state, node);
+  return takes_vms || !state.vms.on(node).empty();
 }
 
 bool has_staying_majority(const ClusterState& state) {

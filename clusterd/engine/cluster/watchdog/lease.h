@@ -71,6 +71,7 @@ struct LeaseTracker {
 // Returns the ping interval for the shortest lease in use, or nullopt if no node needs pings.
 [[nodiscard]] std::optional<Duration> cluster_ping_interval(const ClusterState& state);
 // Returns whether the node must arm its watchdog, because it holds a VM or could receive one.
+// In a cluster with a quorum node, no node is armed while one more loss would reset it.
 [[nodiscard]] bool needs_watchdog(const ClusterState& state, NodeId node);
 // Returns whether more than half of the nodes are synced and have not announced a shutdown.
 // Fewer nodes can neither disarm their watchdogs nor confirm a death by one.

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
 namespace {
@@ -87,7 +88,8 @@ void RepositoryMonitor::reconcile(StepContext& context) {
 }
 
 void RepositoryMonitor::follow_declarations(const ClusterState& state, NodeId self) {
-  const auto& declared = state.config.repositories;
+  const decltype(state.config.repositories) none;
+  const auto& declared = is_quorum_node(state, self) ? none : state.config.repositories;
   std::erase_if(watched_, [&](const auto& one) {
     return !declared.contains(one.first) && !one.second.running;
   });

@@ -30,7 +30,7 @@ const VmState* replica_of(const ClusterState& state, const PlanState& plan, cons
 // Returns whether this is a synced member whose boot has completed an inventory. R22 relies on that
 // to fence it as idle. A boot that has the role has done so, even if its daemon has restarted.
 bool may_receive(const ClusterState& state, const NodeBoot& host) {
-  if (synced_member(state, host.node) == nullptr) return false;
+  if (synced_member(state, host.node) == nullptr || is_quorum_node(state, host.node)) return false;
   return is_reporting(state, host) || std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
            return plan.second.receiving_node == host;
          });

@@ -51,7 +51,7 @@ std::size_t recovery_targets(const ClusterState& state, NodeId lost) {
   for (const auto& [id, member] : state.view.members) {
     const NodeDeclaration* declared = node_declaration(state, id);
     if (id == lost || declared == nullptr || member.phase != MemberPhase::synced) continue;
-    if (state.nodes.at(id).maintenance) continue;
+    if (state.nodes.at(id).maintenance || declared->role == NodeRole::quorum) continue;
     if (declared->role == NodeRole::backup) return 1;
     ++workers;
   }

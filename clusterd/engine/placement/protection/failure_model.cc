@@ -80,7 +80,8 @@ void FailureModel::add_node(const ClusterState& state, NodeId id, HostFailure fa
   node.votes = votes_of(state, id);
   node.in_ring = member_of(state, id) != nullptr || state.view.daemon_down.contains(id);
   node.acts = synced_member(state, id) != nullptr && !known.facts.no_quorum;
-  node.takes_vms = node.acts && !known.maintenance && node_declaration(state, id) != nullptr;
+  node.takes_vms = node.acts && !known.maintenance && node_declaration(state, id) != nullptr &&
+                   !is_quorum_node(state, id);
   node.by_watchdog = !known.facts.may_sleep && has_trusted_watchdog(state, known);
   if (known.watchdog && known.watchdog->armed && known.watchdog->boot == known.boot) {
     node.lease_nodes = known.watchdog->nodes;

@@ -131,6 +131,7 @@ std::optional<Notice> check_delay(const ClusterState& state, const VmState& vm, 
   if (vm.next_cause != Cause::desired || end <= now) return std::nullopt;
   for (const auto& [id, member] : state.view.members) {
     if (member.phase != MemberPhase::synced || !is_check_pending(vm, id)) continue;
+    if (is_quorum_node(state, id)) continue;
     keep_earliest(next, end);
     return notice::start_waits_for_checks(node_name(state, id));
   }
@@ -144,7 +145,7 @@ bool lags_in_readiness(const ClusterState& state, const VmState& vm, NodeId home
   return own != Readiness::different_storage &&
          std::ranges::any_of(state.view.members, [&](const auto& member) {
            return member.second.phase == MemberPhase::synced &&
-                  readiness_on(vm, member.first) < own;
+                  !is_quorum_node(state, member.first) && readiness_on(vm, member.first) < own;
          });
 }
 

@@ -60,6 +60,7 @@ bool is_widespread(const ClusterState& state, const ConditionKey& key) {
   for (const auto& [id, node] : state.nodes) {
     // The restart of a daemon must not change the result.
     if (member_of(state, id) == nullptr && !state.view.daemon_down.contains(id)) continue;
+    if (is_quorum_node(state, id)) continue;
     ++members;
     affected += node.conditions.count(key);
   }

@@ -43,6 +43,9 @@ std::optional<Exclusion> node_exclusion(const ClusterState& state, NodeId id, Cl
     return Exclusion{id, ExclusionKind::not_a_member, notice::excluded_never_joined()};
   }
   const NodeState& node = found->second;
+  if (is_quorum_node(state, id)) {
+    return Exclusion{id, ExclusionKind::exclusive, notice::excluded_quorum_node()};
+  }
   const auto member = state.view.members.find(id);
   if (member == state.view.members.end()) return non_member_exclusion(state, id, node);
   if (node.dead.count(member->second.boot) != 0) {

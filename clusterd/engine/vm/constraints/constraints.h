@@ -36,7 +36,7 @@ enum class ExclusionKind : std::uint8_t {
   requires_,   // lacks a storage or a network
   allow,
   avoid,
-  exclusive,  // accepts only VMs that list it in `allow`
+  exclusive,  // accepts only VMs that list it in `allow`, or none because it is a quorum node
   node_selector,
   machine,  // lacks the machine type
   cpu,      // cannot provide the domain's CPU

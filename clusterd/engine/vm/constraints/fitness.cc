@@ -98,6 +98,8 @@ constexpr Fit X = Fit::excluded;
 constexpr Row kRows[] = {
     {"The node accepts no VMs", node_checks::accepts_vms, kByRules,
      X, X, X, X, X, X, X, o, o, X, o},
+    {"The node is a quorum node", node_checks::has_hypervisor, kByRules,
+     X, X, X, X, X, X, X, X, X, X, X},
     {"The placement rules forbid the node", node_checks::declared_rules, kByRules,
      X, X, X, X, X, X, o, o, o, X, o},
     // Only the primary can read a mirror, whatever the rules are.

@@ -116,6 +116,11 @@ bool is_requested_target(const PlacementVm& vm, const PlacementNode& node) {
 
 // ---- The node ----
 
+std::optional<Exclusion> has_hypervisor(const PlacementVm&, const PlacementNode& node, Detail) {
+  const bool is_quorum = node.declaration != nullptr && node.declaration->role == NodeRole::quorum;
+  return is_quorum ? node.excluded : std::nullopt;
+}
+
 std::optional<Exclusion> accepts_vms(const PlacementVm&, const PlacementNode& node, Detail) {
   return node.excluded;
 }
@@ -132,6 +137,9 @@ std::optional<Exclusion> check_declarations(const std::set<std::string>& needs,
                                             const PlacementRules& rules, NodeId node,
                                             const std::string& name,
                                             const NodeDeclaration* declaration, Detail detail) {
+  if (declaration != nullptr && declaration->role == NodeRole::quorum) {
+    return exclude(node, ExclusionKind::exclusive, detail, notice::excluded_quorum_node);
+  }
   const std::set<std::string> nothing;
   const std::set<std::string>& provides = declaration ? declaration->provides : nothing;
   if (!std::includes(provides.begin(), provides.end(), needs.begin(), needs.end())) {

@@ -14,7 +14,7 @@ namespace clusterd::node_checks {
 using Check = std::optional<Exclusion>(const PlacementVm& vm, const PlacementNode& node,
                                        Detail detail);
 
-Check accepts_vms, works_on_disks;
+Check has_hypervisor, accepts_vms, works_on_disks;
 
 // These read only the attributes in a RuleKey. Facts that the node has not reported exclude
 // nothing.

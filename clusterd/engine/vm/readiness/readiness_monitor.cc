@@ -155,7 +155,9 @@ void ReadinessMonitor::recheck_waiting_vms(StepContext& context) {
 void ReadinessMonitor::follow_changes(StepContext& context) {
   const ClusterState& state = context.state();
   const std::uint32_t requested = state.nodes.at(context.self().node).checks.requested;
-  const bool check_all = std::exchange(requested_, requested) != requested;
+  const bool is_quorum = is_quorum_node(state, context.self().node);
+  const bool has_new_role = std::exchange(is_quorum_node_, is_quorum) != is_quorum;
+  const bool check_all = std::exchange(requested_, requested) != requested || has_new_role;
   if (check_all) changed_ = VmScope::all();
   const VmScope scope = changed_.take();
   for (const VmId& id : scope.deleted(state.vms, vms_)) queued_[id] = false;
@@ -201,7 +203,8 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
   const ClusterState& state = context.state();
   const NodeBoot self = context.self_boot();
   const auto found = state.vms.find(id);
-  const bool has_needs = found != state.vms.end() && found->second.readiness.needs != Digest{};
+  const bool has_needs =
+      !is_quorum_node_ && found != state.vms.end() && found->second.readiness.needs != Digest{};
   const Needs needs = has_needs ? needs_of(state, found->second) : Needs{};
   const Watched before = std::exchange(vms_[id], {});
   waiting_.erase(id);

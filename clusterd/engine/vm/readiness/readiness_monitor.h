@@ -40,7 +40,7 @@ class ReadinessMonitor {
   CLUSTERD_FIELDS(s.vms_, s.users_, s.results_, s.awaited_, s.changed_, s.queued_, s.doubted_,
                   s.unreported_, s.resend_at_, s.requested_, s.first_results_due_,
                   s.has_first_results_, s.blocked_, s.deferred_, s.defer_until_, s.disk_users_,
-                  s.waiting_, s.recheck_at_);
+                  s.waiting_, s.recheck_at_, s.is_quorum_node_);
 
  private:
   // The facts about a VM whose change calls for a new check.
@@ -89,6 +89,7 @@ class ReadinessMonitor {
   bool has_first_results_ = false;
   std::set<VmId> waiting_;             // those of vms_ that wait for a node
   std::optional<Instant> recheck_at_;  // set while there are any
+  bool is_quorum_node_ = false;        // such a node checks nothing
 };
 
 }  // namespace clusterd

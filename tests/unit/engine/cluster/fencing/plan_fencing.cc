@@ -142,4 +142,29 @@ TEST_CASE("fencing plan: the lower-priority node of a pair delays fencing only w
   CHECK(fence_delay(pair.lose("n2").state(), n2) > Duration(0));
 }
 
+TEST_CASE("quorum node: its exemption needs the role and a report of its latest daemon") {
+  LoggedCluster lab;
+  lab.node_declaration("n3").role = NodeRole::quorum;
+  lab.node_state("n3").facts.no_hypervisor = true;
+  CHECK_FALSE(may_run_unreported_vms(lab.state(), n3));
+  const NodeState before = lab.node_state("n3");
+  SECTION("it has another role") {
+    lab.node_declaration("n3").role = NodeRole::worker;
+    CHECK(node_problem(lab.state(), n3) == notice::node_lacks_hypervisor());
+  }
+  SECTION("libvirt has appeared") {
+    lab.node_state("n3").facts.problem = "a socket exists";
+  }
+  SECTION("its daemon has restarted") {
+    lab.joins(n3, before.boot, before.machine);
+  }
+  SECTION("it has rebooted, and its daemon has not joined") {
+    lab.leaves_ring(n3);
+    CHECK_FALSE(may_run_unreported_vms(lab.state(), n3));
+    lab.in_ring_without_daemon(n3);
+  }
+  lab.leaves_ring(n3);
+  CHECK(may_run_unreported_vms(lab.state(), n3));
+}
+
 }  // namespace plan_fencing_test
