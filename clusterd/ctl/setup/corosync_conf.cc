@@ -7,6 +7,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/base/text.h"
 
 namespace clusterd::ctl {
@@ -75,9 +76,10 @@ CorosyncConf CorosyncConf::create(const std::string& cluster,
         token + kTokenCoefficientMs * (std::max<std::size_t>(nodes.size(), 2) - 2);
     device = fmt::format(
         "    device {{\n        model: net\n        votes: 1\n        timeout: {}\n"
+        "        heuristics {{\n            mode: sync\n            {}\n        }}\n"
         "        net {{\n            host: {}\n            algorithm: ffsplit\n"
         "            tls: required\n        }}\n    }}\n",
-        effective * 3 / 2, qnetd);
+        effective * 3 / 2, mirror_heuristic(), qnetd);
   }
   const std::string text = fmt::format(
       "# Written by `clusterctl cluster setup`. Keep this file identical on all nodes.\n"
@@ -126,6 +128,16 @@ std::optional<CorosyncNode> CorosyncConf::node(const std::string& name) const {
     if (listed.name == name) return listed;
   }
   return std::nullopt;
+}
+
+std::string CorosyncConf::mirror_heuristic() {
+  return fmt::format("exec_mirrors: /usr/bin/test ! -e /run/clusterd/{}", corosync::kYieldFile);
+}
+
+bool CorosyncConf::tests_mirrors() const {
+  const std::string mode = value("quorum.device.heuristics.mode");
+  return (mode == "sync" || mode == "on") &&
+         value("quorum.device.heuristics.exec_mirrors").ends_with(corosync::kYieldFile);
 }
 
 bool CorosyncConf::is_unconfigured() const {

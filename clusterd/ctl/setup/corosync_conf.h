@@ -35,6 +35,10 @@ class CorosyncConf {
   [[nodiscard]] std::vector<CorosyncNode> nodes() const;
   [[nodiscard]] std::optional<CorosyncNode> node(const std::string& name) const;
   [[nodiscard]] bool has_qdevice() const { return !value("quorum.device.model").empty(); }
+  // Returns the line that makes a quorum device favor the only current copy of a mirror.
+  [[nodiscard]] static std::string mirror_heuristic();
+  // Returns whether the quorum device runs that heuristic.
+  [[nodiscard]] bool tests_mirrors() const;
   // Returns whether the file is empty, or is the one-node example that Debian installs.
   [[nodiscard]] bool is_unconfigured() const;
   // Returns whether there are nodes, and each has a name, an id and an address.

@@ -17,6 +17,7 @@ struct ClusterRequest {
   std::optional<std::uint64_t> token_ms;
   std::string qdevice;
   std::string watchdog;
+  std::string quorum_node;
 };
 
 // Returns whether the file describes the requested cluster. Its other settings may have been tuned.
@@ -78,7 +79,12 @@ Plan plan_cluster(const Options& options, const ClusterRequest& request) {
   if (!is_name(request.name)) plan.reject(notice::setup_invalid_name(request.name));
   Targets hosts;
   for (const std::string& argument : request.hosts) {
-    if (auto host = inspect_argument(plan, argument)) hosts.push_back(std::move(*host));
+    if (auto host = inspect_argument(plan, argument, false)) hosts.push_back(std::move(*host));
+  }
+  // It comes last, because the highest node id is the first to leave the ring in a tie (R37).
+  if (!request.quorum_node.empty()) {
+    auto host = inspect_argument(plan, request.quorum_node, true);
+    if (host) hosts.push_back(std::move(*host));
   }
   std::optional<Target> server;
   if (!request.qdevice.empty()) server = inspect_qnetd(plan, request.qdevice, request.name);
@@ -160,6 +166,8 @@ Command cluster_setup_command() {
         .target = &request.token_ms,
         .help = "Corosync's token setting in milliseconds",
         .max = 60000},
+       {"--quorum-node", &request.quorum_node,
+        "Add HOST or HOST=ADDRESS,ADDRESS, which has no libvirt, as a node that only votes"},
        {"--qdevice", &request.qdevice,
         "Use HOST or HOST=ADDRESS, which has corosync-qnetd, as a quorum device"},
        setup::watchdog_option(&request.watchdog),

@@ -141,7 +141,8 @@ std::optional<Notice> key_obstacle(const Targets& members) {
 }
 
 std::optional<Notice> certificate_obstacle(const Targets& members) {
-  for (const Target& host : members) {
+  if (vm_hosts(members).empty()) return notice::keys_other_authority(members.front().node.name);
+  for (const Target& host : vm_hosts(members)) {
     if (!host.features.contains("certificates"))
       return notice::keys_other_authority(host.node.name);
   }
@@ -168,7 +169,9 @@ void add_key_replacement(Plan& plan, const Targets& members, bool may_resume) {
 }
 
 // After every step, each host trusts the certificates of all others.
-void add_certificate_replacement(Plan& plan, const Targets& members) {
+void add_certificate_replacement(Plan& plan, const Targets& nodes) {
+  const Targets members = vm_hosts(nodes);
+  if (members.empty()) return;
   const Target* begun = host_with(members, "next-authority");
   const Target& source = begun == nullptr ? members.front() : *begun;
   const auto archive = add_fetch(plan, notice::setup_step_create_authority(source.node.name),

@@ -23,7 +23,7 @@ namespace clusterd::ctl::setup {
 // `members` must include every host that runs Corosync by then. With `may_resume` false, earlier
 // steps of the plan have completed any unfinished replacement.
 void add_key_replacement(Plan& plan, const Targets& members, bool may_resume = true);
-void add_certificate_replacement(Plan& plan, const Targets& members);
+void add_certificate_replacement(Plan& plan, const Targets& nodes);
 
 // Maps each secret file of the configuration to the keys that name it, such as
 // "repositories.vault.secrets.password".

@@ -39,10 +39,10 @@ void add_reload(Plan& plan, const Targets& members, const CorosyncConf& conf) {
   }
 }
 
-Plan plan_addition(const Options& options, const std::string& argument,
+Plan plan_addition(const Options& options, const std::string& argument, bool is_quorum_node,
                    const std::string& watchdog) {
   Plan plan;
-  auto host = inspect_argument(plan, argument);
+  auto host = inspect_argument(plan, argument, is_quorum_node);
   if (!host) return plan;
   const std::string name = host->node.name;
   const Targets members = inspect_members(plan, name);
@@ -51,7 +51,8 @@ Plan plan_addition(const Options& options, const std::string& argument,
   check_members(plan, options, members);
   if (has_next_key(members)) plan.reject(notice::keys_unfinished("replace-key"));
   if (has_next_authority(members)) plan.reject(notice::keys_unfinished("replace-certificates"));
-  const Target& source = members.front();
+  // A quorum node has no migration certificates to pass on.
+  const Target& source = *std::ranges::min_element(members, {}, &Target::is_quorum_node);
   if (host->addresses.contains(source.conf.value("quorum.device.net.host"))) {
     plan.reject(notice::setup_qdevice_as_node(name));
   }
@@ -292,6 +293,7 @@ namespace clusterd::ctl {
 Command node_add_command() {
   static std::string host;
   static std::string watchdog;
+  static bool is_quorum_node = false;
   static bool dry_run = false;
   return {"add",
           "Join a host to this cluster, over SSH",
@@ -299,10 +301,12 @@ Command node_add_command() {
             .target = &host,
             .help = "The host as HOST, or as HOST=ADDRESS,ADDRESS to choose its Corosync links",
             .required = true},
+           {"--quorum-node", &is_quorum_node, "The host has no libvirt, and only votes"},
            setup::watchdog_option(&watchdog),
            {"--dry-run", &dry_run, "Only check the hosts, and show corosync.conf and the steps"}},
           [](const Options& options) {
-            return setup::plan_addition(setup::for_planning(options, dry_run), host, watchdog)
+            return setup::plan_addition(setup::for_planning(options, dry_run), host, is_quorum_node,
+                                        watchdog)
                 .run(options, dry_run);
           }};
 }

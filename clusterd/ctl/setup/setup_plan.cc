@@ -230,6 +230,7 @@ void read_inspection(Target& host, const std::string& output) {
     if (key == "watchdog-holder") host.watchdog.holder = sanitize_line(value);
     if (key == "firmware-keys") host.firmware_keys = std::strtoul(value.c_str(), nullptr, 10);
   }
+  host.is_quorum_node = host.features.contains("quorum-node");
   host.conf = CorosyncConf(std::string(std::istreambuf_iterator<char>(lines), {}));
 }
 
@@ -253,7 +254,8 @@ std::optional<Target> parse_argument(const std::string& argument) {
   return host;
 }
 
-std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) {
+std::optional<Target> inspect_argument(Plan& plan, const std::string& argument,
+                                       bool is_quorum_node) {
   const auto named = parse_argument(argument);
   if (!named) {
     plan.reject(notice::setup_invalid_host(argument));
@@ -266,7 +268,19 @@ std::optional<Target> inspect_argument(Plan& plan, const std::string& argument) 
   }
   Target host = std::move(inspected).value();
   host.node.addresses = named->node.addresses;
+  const bool has_libvirt = !host.features.contains("no-libvirt");
+  if (is_quorum_node && has_libvirt) {
+    plan.reject(notice::setup_quorum_node_has_libvirt(host.destination));
+  } else if (!is_quorum_node && (!has_libvirt || host.is_quorum_node)) {
+    plan.reject(notice::setup_libvirt_missing(host.destination));
+  }
+  host.is_quorum_node = is_quorum_node;
   return host;
+}
+
+Targets vm_hosts(Targets nodes) {
+  std::erase_if(nodes, [](const Target& node) { return node.is_quorum_node; });
+  return nodes;
 }
 
 std::variant<Target, Notice> inspect_node(const CorosyncNode& node) {
@@ -413,7 +427,7 @@ void add_libvirt_filter(Plan& plan, const Targets& nodes, bool certificates) {
       clients += fmt::format("{} {}\n", host.node.name, address);
     }
   }
-  for (const Target& host : nodes) {
+  for (const Target& host : vm_hosts(nodes)) {
     const bool opens_port = certificates && host.conf.is_unconfigured();
     if (!opens_port && !host.features.contains("libvirt-port")) continue;
     plan.add(notice::setup_step_admit_nodes(host.node.name), host, {"admit_nodes"}, clients);
@@ -433,7 +447,12 @@ void add_configuration(Plan& plan, const Target& host, const Target& source,
       return run_step(host, {"import_keys"}, archive.value());
     });
   }
-  if (certificates) plan.add(notice::setup_step_migration(name), host, {"enable_migration", name});
+  if (host.is_quorum_node) {
+    plan.add(notice::setup_step_quorum_node(name), host, {"disable_libvirt"});
+    plan.note(notice::setup_quorum_node_role(name));
+  } else if (certificates) {
+    plan.add(notice::setup_step_migration(name), host, {"enable_migration", name});
+  }
   plan.add(notice::setup_step_write_conf(name), host, {"write_conf", host.conf_digest, "stop"},
            conf.text());
 }

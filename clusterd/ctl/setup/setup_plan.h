@@ -35,6 +35,7 @@ struct Target {
   };
   Watchdog watchdog;
   std::vector<std::string> script{"/usr/share/clusterd/setup-host"};  // runs the actions
+  bool is_quorum_node = false;  // it is configured as one, or the user has named it as one
 };
 using Targets = std::vector<Target>;
 
@@ -96,8 +97,13 @@ class Plan {
 void read_inspection(Target& host, const std::string& output);
 
 // Inspects the host that the user has named as HOST or HOST=ADDRESS,... Adds a rejection and
-// returns nullopt if the argument is invalid or the host cannot be inspected.
-[[nodiscard]] std::optional<Target> inspect_argument(Plan& plan, const std::string& argument);
+// returns nullopt if the argument is invalid or the host cannot be inspected. Also adds one if a
+// quorum node has libvirt, or another node lacks it.
+[[nodiscard]] std::optional<Target> inspect_argument(Plan& plan, const std::string& argument,
+                                                     bool is_quorum_node);
+
+// Returns the nodes that are not quorum nodes.
+[[nodiscard]] Targets vm_hosts(Targets nodes);
 
 // Inspects a node of corosync.conf, which it reaches by its name or else by its first address.
 // Returns a rejection if that fails or reaches another host.

@@ -48,7 +48,7 @@ void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
                    const CorosyncConf& conf, const std::string& choice) {
   if (plan.rejected()) return;
   Targets equipped;
-  for (const Target& host : hosts) {
+  for (const Target& host : vm_hosts(hosts)) {
     if (host.watchdog.device.empty()) {
       plan.inform(why_no_watchdog(host));
     } else {

@@ -29,6 +29,7 @@
 #include "clusterd/model/cluster/cut_off.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/model/config/heartbeat_gap.h"
+#include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/backup_server.h"
 #include "clusterd/notices/backup_status.h"
@@ -134,6 +135,13 @@ bool has_permission_bit(const char* path, mode_t bits) {
   return ::stat(path, &info) == 0 && (info.st_mode & bits) != 0;
 }
 
+// Returns false on a quorum node. examine_programs() reports a file that cannot be read.
+bool uses_libvirt() {
+  const auto loaded = config::load_node_settings(config::kNodeSettingsFile);
+  const auto* settings = std::get_if<config::NodeSettings>(&loaded);
+  return settings == nullptr || settings->libvirt_uri != kNoLibvirt;
+}
+
 void examine_hook(Checks& checks) {
   if (::access(libvirt::kHookPath, X_OK) != 0) {
     return checks.add("host", CheckResult::problem,
@@ -168,7 +176,7 @@ void examine_host(Checks& checks) {
   } else if (host::unit_starts_at_boot("pacemaker.service")) {
     checks.add("host", CheckResult::warning, notice::doctor_pacemaker_enabled());
   }
-  examine_hook(checks);
+  if (uses_libvirt()) examine_hook(checks);
   if (host::may_sleep()) {
     checks.add("host", CheckResult::problem, notice::doctor_suspend_enabled());
   } else {
@@ -340,7 +348,8 @@ void examine_migration(const StatusReport& status, const Configuration& config, 
   if (!used || ::geteuid() != 0) return;
   std::set<std::string> others;
   for (const NodeReport& node : status.nodes) {
-    if (node.id != self && node.state == NodeStatus::online) others.insert(node.name);
+    if (node.id == self || node.role == NodeRole::quorum) continue;
+    if (node.state == NodeStatus::online) others.insert(node.name);
   }
   const host::MigrationPaths paths = host::check_migration_paths(config, others);
   if (!paths.reachable.empty()) {
@@ -453,6 +462,10 @@ void examine_mirroring(const Configuration& config, const std::string& self, Che
   const auto& mirroring = node->second.mirroring;
   const auto is_adopted = [&](const auto& mirror) { return mirror.second.existing.contains(self); };
   if (!mirroring && std::ranges::none_of(config.mirrors, is_adopted)) return;
+  if (const auto conf = CorosyncConf::of_this_host(); conf.has_qdevice() && !conf.tests_mirrors()) {
+    checks.add("disks", CheckResult::warning,
+               notice::doctor_split_ignores_mirrors(CorosyncConf::mirror_heuristic()));
+  }
   if (::geteuid() != 0) {
     return checks.add("disks", CheckResult::warning, notice::doctor_mirroring_unchecked());
   }
@@ -473,9 +486,12 @@ void examine_configuration(const Options& options, const StatusReport& status,
                       notice::doctor_configuration_unchecked(failed->notices));
   }
   const auto& config = std::get<Configuration>(stored);
-  examine_isolation(status, corosync, config.cluster.watchdog, checks);
-  examine_disk_locks(options, status.vms, config, checks);
-  examine_migration(status, config, corosync.self, checks);
+  const bool runs_vms = uses_libvirt();
+  if (runs_vms) {
+    examine_isolation(status, corosync, config.cluster.watchdog, checks);
+    examine_disk_locks(options, status.vms, config, checks);
+    examine_migration(status, config, corosync.self, checks);
+  }
   for (const SharedTarget& shared : resolve_shared_targets(config)) {
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
@@ -488,7 +504,7 @@ void examine_configuration(const Options& options, const StatusReport& status,
     checks.add("host", CheckResult::warning,
                notice::doctor_receiver_user_missing(helper::kReceiverUser.name));
   }
-  examine_backups(status.backups.vms, config, checks);
+  if (runs_vms) examine_backups(status.backups.vms, config, checks);
   for (const RepositoryReport& repository : status.backups.repositories) {
     for (const Notice& warning : repository.warnings)
       checks.add("backup", CheckResult::warning, warning);

@@ -70,6 +70,14 @@ LATE_VOTE = """        heuristics {
 """
 
 
+# As `cluster setup` writes it.
+FAVOR_CURRENT_COPY = """        heuristics {
+            mode: sync
+            exec_mirrors: /usr/bin/test ! -e /run/clusterd/yields-split
+        }
+"""
+
+
 def _quorum_device(topology):
     # qnetd votes only when it has the state of every member, and it detects a silent node after 1.2
     # x timeout. The default timeout of 10 s would delay quorum by 12 s. lms requires the default
@@ -77,7 +85,7 @@ def _quorum_device(topology):
     votes, algorithm = ("", "lms") if topology.last_host else ("        votes: 1\n", "ffsplit")
     # The last survivor must not mistake a late vote for a stall of its own Corosync (R10).
     # Heuristics delay the vote in every ring change.
-    heuristics = LATE_VOTE if topology.last_host else ""
+    heuristics = LATE_VOTE if topology.last_host else FAVOR_CURRENT_COPY
     return f"""    device {{
         model: net
         timeout: {2 * topology.token_ms}

@@ -28,7 +28,8 @@ def plan_guests(topology, workers, vms_per_node, migratable=False):
 def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fence="stay_off",
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
-          pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None):
+          pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None,
+          quorum_node=None):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -39,6 +40,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     fence_timeout  The timeout of one fence agent call.
     fence_options  Additional fence agent options, as ", KEY: VALUE".
     pdus           Whether each node has its PDU as a second fencing level.
+    quorum_node    The node that has `role: quorum`, and nothing else.
     watchdog       The YAML of fencing.watchdog. Nodes then self-fence and have no fence devices.
     vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
     preemptible    The names of VMs that may be stopped to make room.
@@ -65,13 +67,14 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     write_file(path,
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
-                     storage or {}, pdus, fence_options, min_healthy, migration_link) + sections)
+                     storage or {}, pdus, fence_options, min_healthy, migration_link,
+                     quorum_node) + sections)
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
           keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy,
-          migration_link):
+          migration_link, quorum_node):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -105,6 +108,9 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
     for node in topology.nodes:
         levels = [] if watchdog else [f"[bmc-{node.name}]"] + [f"[pdu-{node.name}]"] * pdus
         lines.append(f"  {node.name}:")
+        if node.name == quorum_node:
+            lines.append("    role: quorum")
+            continue
         if node.name == backup:
             lines.append("    role: backup")
         if migration_link:

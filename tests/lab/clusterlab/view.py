@@ -99,9 +99,10 @@ def wait_online(cluster, names=None, deadline=DEADLINE):
 
 
 def wait_armed(cluster, via, deadline=DEADLINE):
-    """Waits until every node has an armed and trusted watchdog. Returns the status of each."""
+    """Waits until every host has an armed and trusted watchdog. Returns the status of each."""
     def armed():
-        watchdogs = [node["watchdog"] for node in status(cluster, via)["nodes"]]
+        watchdogs = [node["watchdog"] for node in status(cluster, via)["nodes"]
+                     if node["role"] != "quorum"]
         return all(watchdog and watchdog["trusted"] for watchdog in watchdogs) and watchdogs
     wait_until(armed, deadline, "all watchdogs are armed")
     return armed()

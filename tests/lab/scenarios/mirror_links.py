@@ -183,6 +183,22 @@ def all_links(lab):
     isolate(lab, LINKS)
 
 
+def split_with_a_stale_copy(lab):
+    """The hosts lose each other while only the higher node id has a current copy, which wins."""
+    stale, current = lab.cluster.nodes.values()
+    lab.migrate(current)
+    boots = lab.records.boots()
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=stale)
+    lab.cut(*LINKS)
+    lab.wait(lambda: not (stale.powered and current.powered), "a host is fenced")
+    expect(current.powered, "the only current copy keeps its power")
+    lab.wait_write()
+    expect(lab.records.boots() == boots, "the guest has kept running")
+    lab.cluster.heal()
+    lab.boot(stale)
+
+
 def declare_second(lab):
     lab.declare_mirror(SECOND, MINOR + 1, size=4 << 20)
     lab.wait_state("healthy", SECOND)
@@ -223,4 +239,5 @@ def isolate(lab, links):
 
 if __name__ == "__main__":
     run_cases(storage_link, held_writes, local_disk, hung_disk, link_and_disk, returned_disk,
-              stale_generation, replaced_disk, former_disk, cluster_links, all_links)
+              stale_generation, replaced_disk, former_disk, cluster_links, all_links,
+              split_with_a_stale_copy)

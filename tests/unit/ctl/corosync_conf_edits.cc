@@ -43,6 +43,8 @@ TEST_CASE("corosync.conf: a quorum device takes the place of two_node") {
   REQUIRE(two.lists_nodes());
   CHECK(two.value("quorum.device.net.host") == "192.0.2.9");
   CHECK(two.value("quorum.device.timeout") == "4500");
+  CHECK(two.tests_mirrors());
+  CHECK_FALSE(CorosyncConf::create("prod", {kFirst, kSecond}, {}).tests_mirrors());
   CHECK(two.value("quorum.two_node").empty());
   const auto again = two.with_node(kThird).without_node("n1");
   CHECK(again.has_qdevice());
