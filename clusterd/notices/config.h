@@ -79,6 +79,9 @@ CLUSTERD_NOTICE(config_secret_also_option, (option), "{option} is also set under
 CLUSTERD_NOTICE(fence_option_reserved, (), "is set by clusterd and must be omitted");
 CLUSTERD_NOTICE(fence_option_missing_as_off, (),
                 "is not allowed, because an unknown plug would confirm a running node as dead");
+CLUSTERD_NOTICE(fence_option_read_only, (),
+                "must be operator or administrator, because a lower IPMI privilege level cannot "
+                "switch the power. Give the BMC account that level too");
 CLUSTERD_NOTICE(fence_option_multiline, (), "has more than one line");
 CLUSTERD_NOTICE(fence_option_trailing_space, (),
                 "ends with white space, which the agent would remove");

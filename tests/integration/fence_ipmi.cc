@@ -95,7 +95,8 @@ class Bmc {
               folder +
               "/switch 0x20\"\n"
               "user 1 false \"\" \"test\" user 10 none md2 md5 straight\n"
-              "user 2 true \"admin\" \"s3cret-of-bmc\" admin 10 none md2 md5 straight\n");
+              "user 2 true \"admin\" \"s3cret-of-bmc\" admin 10 none md2 md5 straight\n"
+              "user 3 true \"viewer\" \"s3cret-of-bmc\" user 10 none md2 md5 straight\n");
     write("emu.cmds",
           "mc_setbmc 0x20\n"
           "mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\n"
@@ -276,4 +277,18 @@ TEST_CASE_METHOD(Fixture, "ipmi: a wrong password is unknown, and is not disclos
   CHECK_FALSE(ended.ok);
   CHECK(ended.json.find("s3cret") == std::string::npos);
   CHECK(bmc.read("commands").empty());
+}
+
+TEST_CASE_METHOD(Fixture, "ipmi: an account that cannot switch the power fails the status query") {
+  wait_until_it_answers();
+  NamedDevice device = bmc.device();
+  // ipmi_sim enforces the privilege limit of an account only in IPMI 1.5 sessions.
+  device.device.options["lanplus"] = "0";
+  CHECK(run(PowerOpKind::power_status, device).outcome == Outcome::done);
+  device.device.options["username"] = "viewer";
+  for (const char* level : {"administrator", "operator", "user"}) {
+    INFO(level);
+    device.device.options["privlvl"] = level;
+    CHECK(run(PowerOpKind::power_status, device).statuses.at("bmc-n3") == Power::unknown);
+  }
 }

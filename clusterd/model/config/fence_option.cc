@@ -57,6 +57,12 @@ std::optional<Notice> check_fence_option(std::string name, std::string_view valu
     return notice::fence_option_reserved();
   }
   if (name == "missing_as_off") return notice::fence_option_missing_as_off();
+  // Get Chassis Status needs the level User, and Chassis Control needs Operator (IPMI 2.0, appendix
+  // G). Every query would succeed, and only a fence would reveal the fault.
+  const std::string level = lower_ascii(trimmed(value));
+  if (name == "privlvl" && (level == "user" || level == "callback")) {
+    return notice::fence_option_read_only();
+  }
   return check_fence_value(value);
 }
 

@@ -290,6 +290,8 @@ void record_device_status(ClusterState& state, NodeState& node, const PowerOpera
   // "On" does not restore trust: it does not show that the device can power the node off.
   if (is_device_untrusted(node, device, target.boot)) return;
   const bool was_trusted = is_off_trusted(node, device, target.boot);
+  // No other member has tried a new or changed device.
+  if (!node.device_status.contains(device)) node.devices_polled_at.clear();
   DeviceStatus& known = node.device_status[device];
   if (known.boot != target.boot) {
     known = DeviceStatus{target.boot, Power::unknown,        {}, {}, known.query_duration,

@@ -9,28 +9,42 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kUnverifiedInterval{60000};  // for a device that did not report "on"
-// The longest interval while some member has not yet queried a device successfully.
-constexpr Duration kRotationInterval{300000};
+// The interval while some member has not queried a device since it joined. The reserve
+// counts on that member in the meantime.
+constexpr Duration kUntestedInterval{5000};
+constexpr Duration kRotationInterval{300000};  // at most, while some member cannot reach it
 
 struct DueQuery {
   ClusterTime last;  // when the devices of `target` were last queried
   NodeId target;
 };
 
-// Returns when the device must be queried again. `executors` members are able to query it.
-ClusterTime next_query_time(const ClusterState& state, const NodeState& node,
-                            const DeviceStatus& device, std::size_t executors) {
+bool can_execute(const ClusterState& state, NodeId id, const Member& member) {
+  return member.phase == MemberPhase::synced && !state.nodes.at(id).facts.no_quorum;
+}
+
+// Returns whether a member that may have to fence `target` has not queried its devices yet.
+bool has_untested_executor(const ClusterState& state, NodeId target) {
+  const auto& polled = state.nodes.at(target).devices_polled_at;
+  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+    const NodeId id = member.first;
+    return id != target && !polled.contains(id) && can_execute(state, id, member.second);
+  });
+}
+
+// Returns when a device of `target` must be queried again.
+ClusterTime next_query_time(const ClusterState& state, NodeId target, const DeviceStatus& device) {
   if (device.power != Power::on || device.failed_fence == Power::unknown)
     return device.at + kUnverifiedInterval;
+  if (has_untested_executor(state, target)) return device.at + kUntestedInterval;
   const Duration interval = state.config.cluster.timers.fence_monitor_interval;
-  const bool all_reach_it =
-      device.unreachable_from.empty() && node.devices_polled_at.size() >= executors;
+  const bool all_reach_it = device.unreachable_from.empty();
   return device.at + (all_reach_it ? interval : std::min(interval, kRotationInterval));
 }
 
 // Returns the query if any device of the node is due, and lowers `next` to the next due time.
 std::optional<DueQuery> due_query(const ClusterState& state, NodeId id, ClusterTime now, bool busy,
-                                  std::size_t executors, std::optional<ClusterTime>& next) {
+                                  std::optional<ClusterTime>& next) {
   const NodeState& node = state.nodes.at(id);
   const NodeDeclaration* declaration = node_declaration(state, id);
   const Member* member = member_of(state, id);
@@ -48,7 +62,7 @@ std::optional<DueQuery> due_query(const ClusterState& state, NodeId id, ClusterT
       }
       if (found->second.history == DeviceHistory::untrusted) continue;
       if (busy && is_off_trusted(node, device, member->boot)) continue;
-      const ClusterTime at = next_query_time(state, node, found->second, executors);
+      const ClusterTime at = next_query_time(state, id, found->second);
       due = due || at <= now;
       if (at > now) keep_earliest(next, at);
     }
@@ -132,8 +146,7 @@ bool has_free_calls(const ClusterState& state, NodeId id, const Calls& running) 
 std::vector<NodeId> fence_executors(const ClusterState& state, NodeId target) {
   std::vector<NodeId> able;
   for (const auto& [id, member] : state.view.members) {
-    const bool acts = member.phase == MemberPhase::synced && !state.nodes.at(id).facts.no_quorum;
-    if (id != target && acts) able.push_back(id);
+    if (id != target && can_execute(state, id, member)) able.push_back(id);
   }
   const auto reaches_all = [&devices = state.nodes.at(target).device_status](NodeId id) {
     return std::none_of(devices.begin(), devices.end(), [&](const auto& device) {
@@ -155,14 +168,9 @@ void record_fence_statuses(NodeState& node, const std::map<std::string, Power>& 
 
 void plan_device_monitoring(const ClusterState& state, ClusterTime now, bool busy,
                             PowerPlan& plan) {
-  const auto synced =
-      std::count_if(state.view.members.begin(), state.view.members.end(),
-                    [](const auto& member) { return member.second.phase == MemberPhase::synced; });
   std::vector<DueQuery> due;
   for (const auto& [id, node] : state.nodes) {
-    const std::size_t executors =
-        static_cast<std::size_t>(synced) - (synced_member(state, id) == nullptr ? 0U : 1U);
-    const auto query = due_query(state, id, now, busy, executors, plan.next);
+    const auto query = due_query(state, id, now, busy, plan.next);
     if (query) due.push_back(*query);
   }
   if (due.empty()) return;

@@ -1,6 +1,7 @@
 // Fence device monitoring (R17). An "off" status confirms a fence only if the device reported "on"
 // during the node's current boot, so devices are queried when a node joins and then periodically.
-// The members take turns, because any of them may have to execute a fence.
+// The members take turns, because any of them may have to execute a fence. A query needs the same
+// agent, helper programs, secrets and route as a fence, so a member's first turn comes promptly.
 #pragma once
 
 #include <vector>

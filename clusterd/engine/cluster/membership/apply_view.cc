@@ -113,7 +113,11 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   if (node.machine != member.machine) release_name(state, id);
   node.machine = member.machine;
   node.replaced = false;
-  if (node.boot != member.boot) entry.observer.boot_joined(state, id);
+  if (node.boot != member.boot) {
+    entry.observer.boot_joined(state, id);
+    // A route or a mount that a fence needs may not have survived the reboot.
+    for (auto& [other, target] : state.nodes) target.devices_polled_at.erase(id);
+  }
   node.boot = member.boot;
   if (node.drained_boot && node.drained_boot != member.boot) end_maintenance(state, id);
   if (node.clean_shutdown && !known) {

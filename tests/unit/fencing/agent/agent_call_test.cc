@@ -112,6 +112,8 @@ TEST_CASE("fence agent call: an option cannot inject a line or override a reserv
   mentions(with("action", "reboot"), render(notice::fence_option_reserved()));
   mentions(with("nodename", "n2"), render(notice::fence_option_reserved()));
   mentions(with("missing-as-off", "1"), render(notice::fence_option_missing_as_off()));
+  mentions(with("privlvl", "USER"), render(notice::fence_option_read_only()));
+  mentions(with("privlvl", "callback"), render(notice::fence_option_read_only()));
   mentions(with("a=b", "c"), "invalid option name");
   mentions(with("#ip", "c"), "invalid option name");
   mentions(with("ip", std::string(50000, 'x')), "48 KiB");
