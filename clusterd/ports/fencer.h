@@ -17,7 +17,10 @@ class Fencer {
   // - fence: tries each level in order. It switches off every device of the level and then queries
   //   them all. The result is `done` only if all report "off".
   // - power_on: the same with "on".
-  // - power_status: queries the first level. The result is `done` if every reply is unambiguous.
+  // - power_status: queries the levels in order, until all devices of one report "off". Otherwise
+  // the
+  //   first level whose devices all respond gives the result. It is `done` if there is such a
+  //   level.
   // A timeout, a crash or unreadable output gives `unknown`, never "off".
   virtual void operate(const DispatchPower& request) = 0;
   // Kills the processes of an operation, whose result is then `unknown`. Has no effect if the

@@ -125,6 +125,13 @@ void PowerRun::on_status(const std::vector<CallResult>& results) {
                         fmt::format("{} still reports \"{}\"", device.name, power_label(power)));
     }
   }
+  const auto is_on = [](const CallResult& result) { return power_of(result) == Power::on; };
+  if (good && is_query && std::ranges::any_of(results, is_on)) {
+    // An outlet stays on when its host is shut down, so another level may still report "off".
+    if (!powered_) powered_.emplace(names_, statuses_);
+    give_up_level();
+    return;
+  }
   if (good) {
     if (!is_query) problems_.clear();
     finish(Outcome::done);
@@ -139,9 +146,15 @@ void PowerRun::on_status(const std::vector<CallResult>& results) {
 }
 
 void PowerRun::give_up_level() {
-  if (request_.kind != PowerOpKind::power_status && level_ + 1 < request_.levels.size()) {
+  if (level_ + 1 < request_.levels.size()) {
     ++level_;
     begin_level();
+    return;
+  }
+  if (powered_) {
+    names_ = powered_->first;
+    statuses_ = powered_->second;
+    finish(Outcome::done);
     return;
   }
   const bool without_effect = request_.kind != PowerOpKind::power_status && !may_have_acted_;

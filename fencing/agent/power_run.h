@@ -11,6 +11,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "fencing/agent/round.h"
@@ -51,6 +52,8 @@ class PowerRun {
   std::map<std::string, Power> statuses_;
   std::map<std::string, std::string> problems_;  // the first error of each device
   std::vector<std::string> names_;               // the devices of the level that was tried last
+  // `names_` and `statuses_` after the first level at which a query has found power.
+  std::optional<std::pair<std::vector<std::string>, std::map<std::string, Power>>> powered_;
   std::unique_ptr<Round> round_;
 };
 

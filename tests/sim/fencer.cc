@@ -167,25 +167,30 @@ void SimFencer::level_read(const RunPtr& run) {
     all_on = all_on && reading == Power::on;
     clear = clear && reading != Power::unknown;
   }
-  const bool done = (run->request.kind == PowerOpKind::fence && all_off) ||
-                    (run->request.kind == PowerOpKind::power_on && all_on) ||
-                    (run->request.kind == PowerOpKind::power_status && clear);
-  if (done) {
+  if (run->request.kind == PowerOpKind::power_on ? all_on : all_off) {
     end(run, Outcome::done, std::move(names));
     return;
   }
-  run->problem = "not every device of the level reported the expected status";
+  if (run->request.kind != PowerOpKind::power_status || !clear) {
+    run->problem = "not every device of the level reported the expected status";
+  } else if (run->powered.empty()) {
+    run->powered = std::move(names);
+    run->powered_statuses = run->statuses;
+  }
   level_failed(run);
 }
 
 void SimFencer::level_failed(const RunPtr& run) {
   run->device = 0;
   run->status_pass = run->request.kind == PowerOpKind::power_status;
-  const bool more_levels =
-      run->request.kind != PowerOpKind::power_status && run->level + 1 < run->request.levels.size();
-  if (more_levels) {
+  if (run->level + 1 < run->request.levels.size()) {
     ++run->level;
     next(run);
+    return;
+  }
+  if (!run->powered.empty()) {
+    run->statuses = run->powered_statuses;
+    end(run, Outcome::done, run->powered);
     return;
   }
   run->level = 0;

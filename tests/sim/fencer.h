@@ -93,6 +93,8 @@ class SimFencer final : public Fencer {
     bool over = false;
     std::map<std::string, Power> statuses;
     std::string problem;
+    std::vector<std::string> powered;  // the first level at which a query has found power
+    std::map<std::string, Power> powered_statuses;
   };
   using RunPtr = std::shared_ptr<Run>;
 

@@ -76,10 +76,12 @@ bool WaitChecker::is_evidently_off(const ClusterState& state, NodeId id) const {
   if (member_of(state, id) != nullptr || state.view.daemon_down.contains(id)) return false;
   const NodeState& node = state.nodes.at(id);
   SimDevices& devices = cluster_.devices();
-  return std::ranges::all_of(declaration->fencing.front(), [&](const std::string& name) {
+  const auto is_off = [&](const std::string& name) {
     return devices.knows(name) && is_device_sound(devices.device(name), id) &&
            devices.read(name) == Power::off && is_off_trusted(node, name, node.boot);
-  });
+  };
+  return std::ranges::any_of(declaration->fencing,
+                             [&](const auto& level) { return std::ranges::all_of(level, is_off); });
 }
 
 // The time of a power operation does not count, because a slow agent is no fault of the cluster.

@@ -147,8 +147,9 @@ struct PowerWatch {
   std::vector<std::string> level;  // the devices that reported it
   ClusterTime at;
   std::uint32_t queries = 0;  // finished since the node left
+  NodeId executor{};
 
-  CLUSTERD_FIELDS(s.status, s.level, s.at, s.queries);
+  CLUSTERD_FIELDS(s.status, s.level, s.at, s.queries, s.executor);
   friend bool operator==(const PowerWatch&, const PowerWatch&) = default;
 };
 

@@ -363,7 +363,8 @@ void watch_power(ApplyContext& entry, const PowerOperationResult& body, Power st
   const NodeBoot& target = operation.target;
   NodeState& node = state.nodes.at(target.node);
   const PowerWatch before = node.power_watch.value_or(PowerWatch{});
-  node.power_watch = PowerWatch{status, body.level, state.time, before.queries + 1};
+  node.power_watch =
+      PowerWatch{status, body.level, state.time, before.queries + 1, operation.executor.node};
   const Duration interval = operation.since - before.at;
   const bool twice_off = status == Power::off && before.status == Power::off &&
                          before.level == body.level && interval >= kOffInterval &&

@@ -22,10 +22,19 @@ FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const
   if (operation.kind == PowerOpKind::power_on) return levels;
   // Fencing levels are tried until one succeeds. A level whose "off" confirms nothing (R17) comes
   // last, or its success would keep a trusted level from being tried.
-  std::stable_partition(levels.begin(), levels.end(), [&](const std::vector<NamedDevice>& level) {
+  const auto is_trusted = [&](const std::vector<NamedDevice>& level) {
     return std::all_of(level.begin(), level.end(), [&](const NamedDevice& device) {
       return is_off_trusted(node, device.name, operation.target.boot);
     });
+  };
+  const auto untrusted = std::stable_partition(levels.begin(), levels.end(), is_trusted);
+  if (operation.kind == PowerOpKind::fence) return levels;
+  // In a query, such an "off" would hide the "on" of a trusted level.
+  if (untrusted != levels.begin()) levels.erase(untrusted, levels.end());
+  if (!node.power_watch || node.power_watch->status != Power::off) return levels;
+  // The second "off" must come from the same level (R18), and need not wait for a dead BMC again.
+  std::stable_partition(levels.begin(), levels.end(), [&](const std::vector<NamedDevice>& level) {
+    return std::ranges::equal(level, node.power_watch->level, {}, &NamedDevice::name);
   });
   return levels;
 }

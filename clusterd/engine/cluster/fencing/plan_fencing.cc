@@ -149,7 +149,10 @@ void plan_power_watch(const ClusterState& state, NodeId id, ClusterTime now, Pow
       node.power_watch ? last.at + (hurries ? kOffInterval : kPowerQueryInterval) : now;
   if (node.loss) due = std::max(due, node.loss->next_attempt);
   if (now < due) return keep_earliest(plan.next, due);
-  if (const auto by = executor_for(state, id, last.queries)) {
+  // The next member in turn may be unable to reach the level that has reported "off".
+  const bool repeats =
+      hurries && std::ranges::count(fence_executors(state, id), last.executor) != 0;
+  if (const auto by = repeats ? last.executor : executor_for(state, id, last.queries)) {
     plan.intents.push_back(OperatePower{PowerOpKind::power_status, {id, node.boot}, *by});
   }
 }

@@ -172,7 +172,8 @@ TEST_CASE_METHOD(Fixture, "fencer: a fence fails without effect if no agent can 
   CHECK(agents.calls().empty());
 }
 
-TEST_CASE_METHOD(Fixture, "fencer: a status query uses only the first level and changes nothing") {
+TEST_CASE_METHOD(Fixture,
+                 "fencer: a status query changes nothing, and reports the first level with power") {
   agents.agent("fence_good", "good");
   agents.agent("fence_dead", "exit 1");
   agents.state("b", "off");
@@ -182,7 +183,7 @@ TEST_CASE_METHOD(Fixture, "fencer: a status query uses only the first level and 
   CHECK(ended.outcome == Outcome::done);
   CHECK(ended.level == Calls{"a", "b"});
   CHECK(ended.statuses == std::map<std::string, Power>{{"a", Power::on}, {"b", Power::off}});
-  CHECK(agents.calls().size() == 4);
+  CHECK(agents.calls().size() == 6);
 
   ended = run(request(PowerOpKind::power_status,
                       {{device("a", "fence_good"), device("d", "fence_dead")}}, 2, 1));
@@ -192,6 +193,20 @@ TEST_CASE_METHOD(Fixture, "fencer: a status query uses only the first level and 
   CHECK(agents.count("status a") == 2);  // once per operation; only d was retried
   CHECK(agents.count("status d") == 2);
   CHECK(ended.detail == "d: status ended with exit code 1");
+}
+
+TEST_CASE_METHOD(Fixture, "fencer: a status query ends at the first level that is off") {
+  agents.agent("fence_good", "good");
+  agents.agent("fence_dead", "exit 1");
+  agents.state("c", "off");
+  const auto ended = run(request(PowerOpKind::power_status, {{device("a", "fence_dead")},
+                                                             {device("b", "fence_good")},
+                                                             {device("c", "fence_good")},
+                                                             {device("d", "fence_good")}}));
+  CHECK(ended.outcome == Outcome::done);
+  CHECK(ended.level == Calls{"c"});
+  CHECK(ended.statuses.at("c") == Power::off);
+  CHECK(agents.count("status d") == 0);
 }
 
 TEST_CASE_METHOD(Fixture, "fencer: two outlets of one PDU are switched one at a time") {
