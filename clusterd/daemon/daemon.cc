@@ -88,6 +88,8 @@ class Daemon {
 
   // `name` is this node's name in Corosync's nodelist.
   [[nodiscard]] Result<int> run(const NodeIdentity& self, const std::string& name);
+  // Precondition: run() has returned.
+  [[nodiscard]] const ClusterState& state() const { return driver_->controller().state(); }
 
  private:
   using LogFunction = std::function<void(const std::string&)>;
@@ -631,7 +633,8 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   return exit_code_;
 }
 
-Result<int> run_until_exit(const config::NodeSettings& settings) {
+// Sets `pause` if the daemon must stay out of the group after its exit.
+Result<int> run_until_exit(const config::NodeSettings& settings, Duration& pause) {
   configure_heap();
   if (auto safe = host::secure_directory(settings.run_dir, 0755); !safe) return safe.error();
   if (auto safe = host::secure_directory(settings.state_dir, 0700); !safe) return safe.error();
@@ -647,18 +650,22 @@ Result<int> run_until_exit(const config::NodeSettings& settings) {
   qb::Log log(qb::LogOptions{});
   Daemon daemon(*loop.value(), log, settings);
   const NodeId here = nodelist.value().self;
-  return daemon.run(self.value(), nodelist.value().nodes.at(here).name);
+  Result<int> ended = daemon.run(self.value(), nodelist.value().nodes.at(here).name);
+  if (ended && ended.value() == kExitForFence)
+    pause = pause_for_fence(daemon.state().nodes.at(here));
+  return ended;
 }
 
 }  // namespace
 
 Result<int> run_daemon(const config::NodeSettings& settings) {
-  const Result<int> ended = run_until_exit(settings);
-  if (!ended || ended.value() != kExitForFence) return ended;
+  Duration pause{0};
+  const Result<int> ended = run_until_exit(settings, pause);
+  if (pause == Duration(0)) return ended;
   // systemd would start a new daemon within a second, and its return would cancel the fence.
   for (const int signal : {SIGTERM, SIGINT}) std::signal(signal, SIG_DFL);
   constexpr Duration kStep{1000};
-  for (Duration left = kPauseForFence; left > Duration(0); left -= kStep) {
+  for (Duration left = pause; left > Duration(0); left -= kStep) {
     ::sd_notify(0, "WATCHDOG=1");
     std::this_thread::sleep_for(kStep);
   }

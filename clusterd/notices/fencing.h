@@ -139,6 +139,9 @@ CLUSTERD_NOTICE(daemon_down_fence_due, (outlook, remaining),
                 "(cluster.on_daemon_death)");
 CLUSTERD_NOTICE(daemon_down_fence_blocked, (outlook, reason),
                 "{outlook}; the node is not fenced: {reason}");
+CLUSTERD_NOTICE(daemon_left_for_reset, (),
+                "it has left because of a stuck start or a lost storage; the watchdog will reset "
+                "the node unless it is fenced first");
 CLUSTERD_NOTICE(daemon_down_no_fence_device, (), "it has no fence device");
 CLUSTERD_NOTICE(daemon_down_on_other_node, (other), "the daemon on {other} is also unavailable");
 CLUSTERD_NOTICE(daemon_down_needed_for_quorum, (other), "{other} would lose quorum");

@@ -32,13 +32,22 @@ CLUSTERD_NOTICE(
     "Leaving the cluster for {pause}, so that the other nodes can fence this one, because "
     "a start is stuck here (cluster.conditions.on_stuck_start)");
 
+// How an operator frees the VMs of such a member.
+CLUSTERD_NOTICE(
+    member_fence_by_command, (node),
+    "to end the wait and all VMs on {node}, run `clusterctl node fence {node} --force`");
+CLUSTERD_NOTICE(member_fence_by_hand, (node),
+                "to end the wait and all VMs on {node}, cut its power, verify that it is off, and "
+                "run `clusterctl node confirm-dead {node}`");
+
 // Why such a member is not fenced.
 CLUSTERD_NOTICE(stuck_start_domains_unknown, (), "it has not reported its domains");
 CLUSTERD_NOTICE(stuck_start_other_domain, (domain), "it also has the domain {domain}");
 CLUSTERD_NOTICE(stuck_start_backup_job, (), "it runs a backup job");
 CLUSTERD_NOTICE(stuck_start_receives_plan, (plan), "it receives the replicas of the plan {plan}");
 CLUSTERD_NOTICE(stuck_start_maintenance, (), "it is drained or shutting down");
-CLUSTERD_NOTICE(member_fence_no_trusted_device, (), "no fence device could confirm its death");
+CLUSTERD_NOTICE(member_fence_no_trusted_device, (),
+                "neither a fence device nor a watchdog could confirm its death");
 CLUSTERD_NOTICE(member_fence_needed_for_quorum, (), "the other nodes would lack a majority");
 CLUSTERD_NOTICE(stuck_start_on_other_node, (other), "a start is also stuck on {other}");
 CLUSTERD_NOTICE(stuck_start_recent_deaths, (),

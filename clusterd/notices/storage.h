@@ -29,9 +29,7 @@ CLUSTERD_NOTICE(storage_loss_unconfirmed, (storage),
 CLUSTERD_NOTICE(storage_loss_fence_due, (node, remaining),
                 "{node} will be fenced in {remaining} unless the storage returns "
                 "(cluster.conditions.on_storage_loss)");
-CLUSTERD_NOTICE(storage_loss_fence_blocked, (node, reason),
-                "{node} is not fenced: {reason}. To fence it anyway, run `clusterctl node fence "
-                "{node} --force`");
+CLUSTERD_NOTICE(storage_loss_fence_blocked, (node, reason), "{node} is not fenced: {reason}");
 CLUSTERD_NOTICE(fence_started_storage_loss, (node, executor),
                 "{executor} is fencing {node} because its guests hang on a storage that it has "
                 "lost (cluster.conditions.on_storage_loss)");

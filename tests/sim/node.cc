@@ -121,7 +121,8 @@ DriverCallbacks SimNode::callbacks() {
     });
     hooks_.exited();
     if (code == 0 || code == kExitForFence) process_.supervised = false;
-    if (code == kExitForFence) env_.on_host(host_, kPauseForFence, [this] { start_daemon(); });
+    if (code != kExitForFence) return;
+    env_.on_host(host_, pause_for_fence(state().nodes.at(id())), [this] { start_daemon(); });
   };
   // A node with a slow disk is also slow to encode and decode snapshots.
   calls.background = [this](BackgroundJob job) {

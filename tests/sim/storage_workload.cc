@@ -4,6 +4,7 @@
 #include <map>
 #include <vector>
 
+#include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/vm/disks/storage_health.h"
@@ -27,9 +28,10 @@ bool may_give_up_node(const SimNode& authority, NodeId id) {
   if (state.view.members.size() < 3 || !may_start(state) || !state.mirrors.empty()) return false;
   if (state.config.cluster.min_healthy_percent != ClusterSettings().min_healthy_percent)
     return false;
-  if (declared == nullptr || declared->fencing.empty() || !node.facts.undeclared.empty())
-    return false;
-  if (!is_off_trusted(node, declared->fencing.front().front(), node.boot)) return false;
+  if (declared == nullptr || !node.facts.undeclared.empty()) return false;
+  const bool by_device = !declared->fencing.empty() &&
+                         is_off_trusted(node, declared->fencing.front().front(), node.boot);
+  if (!by_device && !can_confirm_by_watchdog(state, id)) return false;
   if (!synced_vote_majority(state, id)) return false;
   return std::ranges::all_of(state.vms.on(id), [&](const auto& vm) {
     return should_run(vm.second) && active_on(vm.second) &&

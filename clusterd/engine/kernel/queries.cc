@@ -375,7 +375,8 @@ std::optional<Notice> fence_rate_blocker(const ClusterState& state, ClusterTime 
   for (const auto& [id, node] : state.nodes) {
     if (node.power && node.power->kind == PowerOpKind::fence) ++fences;
     for (const auto& [boot, death] : node.dead) {
-      if (death.cause == DeathCause::fenced && now - death.at < kHour) ++fences;
+      if ((death.cause == DeathCause::fenced || death.announced) && now - death.at < kHour)
+        ++fences;
     }
   }
   if (fences < *limit) return std::nullopt;

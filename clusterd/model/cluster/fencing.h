@@ -34,8 +34,11 @@ struct Death {
   ClusterTime at;
   Notice detail;  // how the death was confirmed
   Epoch epoch;    // the epoch of the confirmation
+  // The boot had announced an exit for its fence. It counts against the limits on fences, even if
+  // its watchdog has ended it.
+  bool announced = false;
 
-  CLUSTERD_FIELDS(s.cause, s.at, s.detail, s.epoch);
+  CLUSTERD_FIELDS(s.cause, s.at, s.detail, s.epoch, s.announced);
   friend bool operator==(const Death&, const Death&) = default;
 };
 

@@ -5,6 +5,7 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
 #include "clusterd/engine/admin/status/guest_status.h"
+#include "clusterd/engine/cluster/fencing/device_monitor.h"
 #include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
@@ -14,6 +15,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/copy_progress.h"
+#include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/devices/devices.h"
@@ -26,6 +28,7 @@
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/health.h"
+#include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
@@ -378,6 +381,31 @@ void report_lost_storage(const ClusterState& state, const VmId& id, VmOutlook& o
   if (first) fence->second = describe_storage_fence(state, host->node, now);
   report.reason = join_reasons(report.reason,
                                fence->second.value_or(notice::storage_loss_unconfirmed(*storage)));
+}
+
+// Returns how an operator frees the VMs of a member: with a fence if one would work, or by hand.
+Notice describe_manual_fence(const ClusterState& state, NodeId id) {
+  const std::string name = node_name(state, id);
+  const auto can_fence = [&](NodeId by) { return can_fence_by_device(state, id, by); };
+  if (std::ranges::any_of(fence_executors(state, id), can_fence)) {
+    return notice::member_fence_by_command(name);
+  }
+  return notice::member_fence_by_hand(name);
+}
+
+// A VM that hangs on a member may have to wait for the end of that boot. An overdue migration ends
+// by itself, and a node without a daemon has its own alarm and command.
+void report_manual_fence(const ClusterState& state, const VmState& vm, VmReport& report) {
+  const auto& open = vm.operation;
+  const auto host = open ? std::optional(open->executor) : active_on(vm);
+  if (!host || !report.reason || synced_member(state, host->node) == nullptr) return;
+  const Notice& reason = *report.reason;
+  const bool hangs = reason.contains(notice::storage_loss_fence_due) ||
+                     reason.contains(notice::storage_loss_fence_blocked) ||
+                     reason.contains(notice::vm_cannot_be_stopped) ||
+                     (open && (open->unknown || is_stuck_start(state, *open)) &&
+                      reason.contains(notice::vm_operation_stuck));
+  if (hangs) report.reason = join_reasons(report.reason, describe_manual_fence(state, host->node));
 }
 
 // After a cold start or `arm`, nodes that are still booting may add capacity.

@@ -611,7 +611,9 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
   const bool maybe_off = cause == DeathCause::watchdog && (fencing || tried);
   const bool power_on = may_power_on(state, node);
   if (node.boot == host.boot) node.power_watch.reset();
-  node.dead.insert_or_assign(host.boot, Death{cause, state.time, detail, state.position.epoch});
+  const bool announced = node.announced_exit && node.announced_exit->boot == host.boot;
+  node.dead.insert_or_assign(host.boot,
+                             Death{cause, state.time, detail, state.position.epoch, announced});
   forget_old_boots(node);
   record(state, EventKind::node_dead, host.node, std::nullopt,
          notice::node_confirmed_dead(node_name(state, host.node), detail))

@@ -107,6 +107,7 @@ std::optional<PendingFence> daemon_down_fence(const ClusterState& state, NodeId 
 }
 
 Notice describe_daemon_down(const ClusterState& state, NodeId id, ClusterTime now) {
+  if (awaits_watchdog_reset(state, id, now)) return notice::daemon_left_for_reset();
   Notice outlook = daemon_loss_outlook(state, id);
   const auto fence = daemon_down_fence(state, id, now);
   if (!fence) return outlook;

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/cluster/watchdog_timing.h"
 #include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/storage.h"
 
@@ -30,17 +32,29 @@ bool is_needed_for_quorum(const ClusterState& state, NodeId id) {
   return state.view.votes.size() != 2 || !others_synced || member_losing_quorum(state, id);
 }
 
-bool has_open_announcement(const NodeState& node, ClusterTime now) {
+bool has_recent_announcement(const NodeState& node, ClusterTime now) {
   const auto& announced = node.announced_exit;
   return announced && announced->boot == node.boot && !node.dead.contains(node.boot) &&
-         now < announced->at + kPauseForFence && node.settle_until <= announced->at;
+         now < announced->at + pause_for_fence(node);
+}
+
+bool has_open_announcement(const NodeState& node, ClusterTime now) {
+  return has_recent_announcement(node, now) && node.settle_until <= node.announced_exit->at;
 }
 
 }  // namespace
 
+Duration pause_for_fence(const NodeState& node) {
+  constexpr Duration kShortestPause{60000};
+  if (!may_be_armed(node)) return kShortestPause;
+  return std::max(kShortestPause, shortest_wait(node.watchdog->lease, node.watchdog->timeout));
+}
+
 std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
   if (!state.is_armed()) return disarm_notice(state);
-  if (!has_trusted_level(state, id)) return notice::member_fence_no_trusted_device();
+  if (!has_trusted_level(state, id) && !can_confirm_by_watchdog(state, id)) {
+    return notice::member_fence_no_trusted_device();
+  }
   if (is_needed_for_quorum(state, id)) return notice::member_fence_needed_for_quorum();
   for (const auto& [other, node] : state.nodes) {
     // The fence of a lost node may be retried for hours, so only that of a member counts.
@@ -55,6 +69,11 @@ std::optional<PendingFence> announced_fence(const ClusterState& state, NodeId id
   const NodeState& node = state.nodes.at(id);
   if (node.loss || !node.daemon_died || !has_open_announcement(node, now)) return std::nullopt;
   return PendingFence{node.announced_exit->at, member_fence_blocker(state, id, now)};
+}
+
+bool awaits_watchdog_reset(const ClusterState& state, NodeId id, ClusterTime now) {
+  const NodeState& node = state.nodes.at(id);
+  return node.daemon_down_since && may_be_armed(node) && has_recent_announcement(node, now);
 }
 
 std::optional<Notice> on(ApplyContext& entry, const AnnounceFenceExit& body) {

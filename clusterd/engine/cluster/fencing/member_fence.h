@@ -12,19 +12,24 @@
 
 namespace clusterd {
 
-// How long a daemon that has exited for this fence stays out of the group.
-inline constexpr Duration kPauseForFence{60000};
+// Returns how long a daemon that has exited for this fence stays out of the group: 60 s, or until
+// an armed watchdog has certainly reset the node if that takes longer.
+[[nodiscard]] Duration pause_for_fence(const NodeState& node);
 
-// Returns why the node must not be fenced for either cause, or nullopt: the cluster is disarmed, no
-// device could confirm the death, quorum needs the node, another node is being fenced, or a limit
-// of R19 applies.
+// Returns why the node must not be fenced for either cause, or nullopt: the cluster is disarmed,
+// neither a device nor a watchdog could confirm the death, quorum needs the node, another node is
+// being fenced, or a limit of R19 applies.
 [[nodiscard]] std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId node,
                                                          ClusterTime now);
 
 // Returns the fence of a node whose daemon has left as it announced. Returns nullopt from
-// kPauseForFence after the announcement, and once that fence has failed or was cancelled.
+// pause_for_fence() after the announcement, and once that fence has failed or was cancelled.
 [[nodiscard]] std::optional<PendingFence> announced_fence(const ClusterState& state, NodeId node,
                                                           ClusterTime now);
+
+// Returns whether the node's daemon has left as it announced, with an armed watchdog. It has given
+// up its lease, so the node is reset even if the fence fails or is cancelled.
+[[nodiscard]] bool awaits_watchdog_reset(const ClusterState& state, NodeId node, ClusterTime now);
 
 // Records the announcement. Rejects it unless it comes from the current daemon of a synced member,
 // if there is a member_fence_blocker(), and if the lost storage is no longer a reason.

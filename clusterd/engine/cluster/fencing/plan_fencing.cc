@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
+#include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
@@ -228,6 +229,9 @@ std::optional<PendingFence> allowed_fence(const ClusterState& state, NodeId id, 
   const NodeState& node = state.nodes.at(id);
   // This fence may itself have exhausted fencing.max_per_hour.
   if (node.power && node.power->kind == PowerOpKind::fence) return PendingFence{now, {}};
+  if (!node.loss && awaits_watchdog_reset(state, id, now)) {
+    return PendingFence{now, disarm_notice(state)};
+  }
   if (!node.loss) return daemon_down_fence(state, id, now);
   if (!needs_confirmation(state, id)) return std::nullopt;
   const bool requested = node.loss->manual == ManualFence::requested;

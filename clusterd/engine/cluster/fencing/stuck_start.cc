@@ -51,7 +51,8 @@ std::optional<Notice> common_cause_blocker(const ClusterState& state, NodeId id,
       return notice::stuck_start_on_other_node(node_name(state, other));
     }
     for (const auto& [boot, death] : node.dead) {
-      if (death.cause != DeathCause::new_boot && now - death.at < kWindow) ++deaths;
+      if ((death.cause != DeathCause::new_boot || death.announced) && now - death.at < kWindow)
+        ++deaths;
     }
   }
   if (deaths >= 2) return notice::stuck_start_recent_deaths();

@@ -248,14 +248,14 @@ std::optional<FenceExitCause> due_fence_cause(StepContext& context) {
   return std::nullopt;
 }
 
-Notice fence_exit_notice(FenceExitCause cause) {
+Notice fence_exit_notice(FenceExitCause cause, Duration pause) {
   switch (cause) {
     case FenceExitCause::stuck_start:
       break;
     case FenceExitCause::lost_storage:
-      return notice::exit_for_storage_loss(kPauseForFence);
+      return notice::exit_for_storage_loss(pause);
   }
-  return notice::exit_for_stuck_start(kPauseForFence);
+  return notice::exit_for_stuck_start(pause);
 }
 
 std::chrono::seconds seconds_until(ClusterTime due, ClusterTime now) {
@@ -266,9 +266,11 @@ std::chrono::seconds seconds_until(ClusterTime due, ClusterTime now) {
 
 void FenceExit::reconcile(StepContext& context) {
   if (context.synced()) {
-    const auto& announced = context.state().nodes.at(context.self().node).announced_exit;
+    const NodeState& self = context.state().nodes.at(context.self().node);
+    const auto& announced = self.announced_exit;
     if (announced && announced->incarnation == context.self().incarnation) {
-      return context.emit(Exit{kExitForFence, fence_exit_notice(announced->cause)});
+      return context.emit(
+          Exit{kExitForFence, fence_exit_notice(announced->cause, pause_for_fence(self))});
     }
   }
   const auto cause = due_fence_cause(context);

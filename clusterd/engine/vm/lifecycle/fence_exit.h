@@ -9,7 +9,7 @@
 
 namespace clusterd {
 
-// After this Exit::code, the daemon must stay out of the group for kPauseForFence.
+// After this Exit::code, the daemon must stay out of the group for pause_for_fence().
 inline constexpr int kExitForFence = 75;
 
 class FenceExit {

@@ -7,6 +7,7 @@
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
+#include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/migration.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/render.h"
@@ -353,9 +354,12 @@ TEST_CASE_METHOD(StatusBench, "status: an operation shows its cause, or why it i
   }
   CHECK(status().operations.at(0).kind == OperationKind::stop);
   web.operation->unknown = true;
-  CHECK(vm() == Vm{stuck, vm_operation_stuck("3.9", "n1", nullopt)});
+  const auto with_command = [](const Notice& reason) {
+    return several_reasons(std::vector{reason, member_fence_by_hand("n1")});
+  };
+  CHECK(vm() == Vm{stuck, with_command(vm_operation_stuck("3.9", "n1", nullopt))});
   web.operation->detail = external_message("timeout");
-  CHECK(vm() == Vm{stuck, vm_operation_stuck("3.9", "n1", web.operation->detail)});
+  CHECK(vm() == Vm{stuck, with_command(vm_operation_stuck("3.9", "n1", web.operation->detail))});
   web.operation->unknown = false;
   state.time = state.time + minutes(2);
   CHECK(vm().state == stuck);
