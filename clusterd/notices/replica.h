@@ -22,9 +22,11 @@ CLUSTERD_NOTICE(waiting_for_snapshot, (),
 CLUSTERD_NOTICE(waiting_for_own_disk, (),
                 "This node cannot write the cluster state. Its VMs keep running, and it rejoins "
                 "when its disk is repaired");
-CLUSTERD_NOTICE(waiting_for_repaired_disks, (nodes),
-                "Waiting for {nodes}, which may have a newer cluster state but cannot write to "
-                "disk. Repair the disk, or stop clusterd there if its state is lost");
+CLUSTERD_NOTICE(
+    waiting_for_repaired_disks, (nodes, armed),
+    "Waiting for {nodes}, which may have a newer cluster state but cannot write to "
+    "disk. Repair the disk, or stop clusterd there if its state is lost{armed:?. Without clusterd, "
+    "the watchdog resets % with all VMs, because nothing else renews the lease}");
 CLUSTERD_NOTICE(node_of_other_cluster, (node, cluster),
                 "{node} is ignored because it belongs to another cluster ({cluster})");
 CLUSTERD_NOTICE(ring_of_other_cluster, (name, cluster),

@@ -10,6 +10,23 @@
 #include "fencing/watchdog/boottime.h"
 
 namespace clusterd::storage {
+namespace {
+
+// Adds what `request` leaves unchanged in a running renewer. A file that is unreadable adds
+// nothing.
+HeartbeatRequest with_earlier_renewer(HeartbeatRequest request, const std::string& socket) {
+  const auto saved = read_saved_request(socket);
+  if (!saved || !saved.value() || !saved.value()->renewer) return request;
+  const ConfigureRenewer& earlier = *saved.value()->renewer;
+  if (!request.renewer) {
+    request.renewer = earlier;
+  } else if (request.renewer->lease == Duration(0) && request.renewer->self == earlier.self) {
+    request.renewer->lease = earlier.lease;
+  }
+  return request;
+}
+
+}  // namespace
 
 HeartbeatClient::HeartbeatClient(Loop& loop, Sink<HeartbeatEvent>& events,
                                  HeartbeatClientOptions options)
@@ -73,7 +90,7 @@ void HeartbeatClient::report_missing_renewer() {
 // A renewer that hangs confirms no refusal, and would block every confirmation by a watchdog.
 void HeartbeatClient::supervise_renewer() {
   constexpr int kMaxSilentTicks = 5;
-  silent_ticks_ = missing_since_ ? 0 : silent_ticks_ + 1;
+  silent_ticks_ = connection_.is_unserved() ? 0 : silent_ticks_ + 1;
   // A killed process keeps its connection while one of its threads is blocked on the storage, and
   // its successor can be reached only through a new one.
   if (silent_ticks_ == kMaxSilentTicks) connection_.drop("it does not respond");
@@ -88,11 +105,20 @@ void HeartbeatClient::post_report(const RenewerReported& report) {
   if (std::exchange(reported_, report) != report) events_.post(report);
 }
 
+// The request is saved first, so that no later renewer can undo a refusal that this one confirms.
 void HeartbeatClient::send() {
-  if (request_) connection_.send(to_bytes(*request_));
+  if (!request_ || missing_since_) return;
+  const std::string path = saved_request_path(options_.socket);
+  const std::string saved = to_bytes(with_earlier_renewer(*request_, options_.socket));
+  // Without the file, a restarted renewer merely waits for a daemon.
+  if (!publish_file(path, path + ".new", saved) && unlink(path.c_str()) != 0 && errno != ENOENT) {
+    return connection_.drop(system_error(path, errno).message);
+  }
+  connection_.send(to_bytes(*request_));
 }
 
 void HeartbeatClient::reached() {
+  unserved_since_.reset();
   missing_since_.reset();
   for (auto& [name, storage] : storages_) storage.tracker.restart(watchdog::boottime());
   send();
@@ -103,7 +129,20 @@ void HeartbeatClient::unreachable(const std::string& why) {
     storage.tracker.fail(PollFailure::unusable, "clusterd-heartbeat cannot be reached: " + why);
   }
   if (!connection_.is_unserved()) return;
-  if (!missing_since_) missing_since_ = watchdog::boottime();
+  if (!missing_since_) {
+    // A process listens before it reads the saved request. If the file was already gone when this
+    // attempt to connect failed, no process can therefore have that request. Otherwise the next
+    // attempt decides. An ordinary restart takes less time than this, and keeps the file.
+    constexpr Duration kRestartTime{3000};
+    const Instant now = watchdog::boottime();
+    if (!unserved_since_) unserved_since_ = now;
+    const std::string path = saved_request_path(options_.socket);
+    if (access(path.c_str(), F_OK) == 0 || errno != ENOENT) {
+      if (now >= *unserved_since_ + kRestartTime) unlink(path.c_str());
+      return;
+    }
+    missing_since_ = now;
+  }
   report_missing_renewer();
 }
 

@@ -56,10 +56,11 @@ class HeartbeatClient final : public Heartbeat {
   std::optional<HeartbeatRequest> request_;
   std::map<std::string, Storage> storages_;
   std::optional<ConfigureRenewer> renewer_;
-  RenewerReported reported_;              // the event that was posted last
-  std::optional<Instant> missing_since_;  // no process has listened on the socket since then
-  int silent_ticks_ = 0;                  // of `timer_`, since the last packet
-  Loop::TimerId timer_ = Loop::kNoTimer;  // runs while any storage or the renewer is configured
+  RenewerReported reported_;               // the event that was posted last
+  std::optional<Instant> unserved_since_;  // no process has listened on the socket since then
+  std::optional<Instant> missing_since_;   // nor can one have resumed the saved request
+  int silent_ticks_ = 0;                   // of `timer_`, since the last packet
+  Loop::TimerId timer_ = Loop::kNoTimer;   // runs while any storage or the renewer is configured
 };
 
 }  // namespace clusterd::storage

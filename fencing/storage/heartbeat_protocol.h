@@ -12,11 +12,18 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd::storage {
 
 inline constexpr std::uint32_t kHeartbeatVersion = 1;
 inline constexpr const char* kHeartbeatSocket = "/run/clusterd/heartbeat";
+
+// Returns the file from which a restarted clusterd-heartbeat resumes. Only the daemon writes it. It
+// is absent, or has the latest request that a daemon has sent during this boot (R20).
+[[nodiscard]] inline std::string saved_request_path(const std::string& socket) {
+  return socket + ".request";
+}
 
 // Selects the heartbeats to write. It applies until the next request.
 struct HeartbeatRequest {
@@ -59,6 +66,15 @@ template <class T>
   auto value = from_bytes<T>(packet);
   if (!value || value->version != kHeartbeatVersion) return std::nullopt;
   return value;
+}
+
+// Returns the request in saved_request_path(), or nullopt if there is none or it has another
+// version. Fails if the file cannot be read.
+[[nodiscard]] inline Result<std::optional<HeartbeatRequest>> read_saved_request(
+    const std::string& socket) {
+  const auto bytes = read_file(saved_request_path(socket));
+  if (!bytes) return bytes.error();
+  return from_packet<HeartbeatRequest>(bytes.value().value_or(""));
 }
 
 }  // namespace clusterd::storage

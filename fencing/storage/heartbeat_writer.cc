@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <chrono>
 #include <condition_variable>
+#include <cstdio>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -97,10 +98,19 @@ Result<std::unique_ptr<HeartbeatWriter>> HeartbeatWriter::create(RenewerOptions 
   const auto listening = listen_for_packets(options.socket);
   if (!listening) return listening.error();
   Descriptor listener(listening.value());
+  // The socket must exist before the file is read: see HeartbeatClient::unreachable().
+  const auto saved = read_saved_request(options.socket);
   auto renewer = RenewerService::start(std::move(options));
   if (!renewer) return renewer.error();
-  return std::unique_ptr<HeartbeatWriter>(
+  std::unique_ptr<HeartbeatWriter> writer(
       new HeartbeatWriter(std::move(listener), std::move(renewer).value()));
+  if (!saved) {
+    std::fprintf(stderr, "%s\n", saved.error().message.c_str());
+  } else if (saved.value()) {
+    writer->renewer_->configure(*saved.value());
+    writer->apply_request(*saved.value());
+  }
+  return writer;
 }
 
 HeartbeatWriter::HeartbeatWriter(Descriptor listener, std::shared_ptr<RenewerService> renewer)

@@ -19,7 +19,8 @@ namespace clusterd::storage {
 
 class HeartbeatWriter {
  public:
-  // Listens on the path `options.socket`. Fails if the socket cannot be created.
+  // Listens on the path `options.socket`, and resumes the saved request if there is one. Fails if
+  // the socket cannot be created.
   [[nodiscard]] static Result<std::unique_ptr<HeartbeatWriter>> create(RenewerOptions options);
   // Does not wait for I/O in progress.
   ~HeartbeatWriter();

@@ -181,13 +181,19 @@ void RenewerService::receive(LeasePath path, NodeId sender, const HeartbeatSlot&
 // A failure is retried in the next turn. The daemon reports a clusterd-watchdog that is not
 // running.
 void RenewerService::extend_watchdog() {
+  // The server sends its status to every client after a change.
+  for (watchdog::WatchdogReply unused; watchdog_;) {
+    const ssize_t got = recv(watchdog_.get(), &unused, sizeof unused, 0);
+    if (got < 0 && (errno == EAGAIN || errno == EINTR)) break;
+    if (got > 0) continue;
+    // A restarted server needs the deadline before the hardware timeout ends.
+    watchdog_.reset();
+    extended_ = {};
+  }
   const Instant until = renewer_.until();
   if (until <= extended_) return;
   if (!watchdog_) watchdog_ = connect_for_packets(options_.watchdog_socket);
   if (!watchdog_) return;
-  // The server sends its status to every client after a change.
-  for (watchdog::WatchdogReply unused; recv(watchdog_.get(), &unused, sizeof unused, 0) > 0;) {
-  }
   watchdog::WatchdogRequest request;
   request.until_ms = until.time_since_epoch().count();
   request.extend_only = 1;

@@ -57,7 +57,7 @@ class RenewerService {
   Instant advance();
   // Returns whether `options.socket` still leads to this process. If not, no ping is accepted.
   [[nodiscard]] bool owns_socket() const;
-  // Returns nullopt until the daemon has configured the renewer.
+  // Returns nullopt until the renewer is configured.
   [[nodiscard]] std::optional<RenewerReported> report() const;
 
   // Adds this node's acknowledgements to its slot, and returns the keys for the poll. Fails if the

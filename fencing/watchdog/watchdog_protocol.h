@@ -43,8 +43,8 @@ struct WatchdogRequest {
   std::int64_t timeout_s = 0;  // the hardware timeout to set when the device is opened
   FixedText<256> device{};
   FixedText<64> boot{};  // the boot id, stored with the cause of a reset
-  // If not 0, the request only postpones the deadline of an open watchdog, and all fields but
-  // `until_ms` are ignored. clusterd-heartbeat sends such requests.
+  // If not 0, the request only postpones the deadline of a watchdog that the daemon has
+  // armed, and all fields but `until_ms` are ignored. clusterd-heartbeat sends such requests.
   std::uint64_t extend_only = 0;
 };
 

@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <cstring>
 #include <filesystem>
 #include <mutex>
 #include <system_error>
@@ -50,7 +51,26 @@ Result<std::unique_ptr<WatchdogServer>> WatchdogServer::create(WatchdogServerOpt
 WatchdogServer::WatchdogServer(WatchdogServerOptions options, int listener)
     : options_(std::move(options)),
       listener_(listener),
-      reason_writer_(std::make_shared<ReasonWriter>()) {}
+      reason_writer_(std::make_shared<ReasonWriter>()) {
+  const auto saved = read_file(request_file());
+  if (!saved) {
+    std::fprintf(stderr, "%s\n", saved.error().message.c_str());
+  } else if (saved.value() && saved.value()->size() >= kMinRequestSize) {
+    const std::string& bytes = *saved.value();
+    std::memcpy(static_cast<void*>(&request_), bytes.data(),
+                std::min(bytes.size(), sizeof request_));
+    resumes_ = true;
+  }
+}
+
+// The file is in memory like the socket, so this does not block, and it ends with the boot.
+void WatchdogServer::save_request() const {
+  WatchdogRequest saved = request_;
+  saved.until_ms = 0;
+  const Status written = publish_file(request_file(), request_file() + ".new",
+                                      {reinterpret_cast<const char*>(&saved), sizeof saved});
+  if (!written) std::fprintf(stderr, "%s\n", written.error().message.c_str());
+}
 
 bool WatchdogServer::run_once(Duration timeout) {
   std::vector<pollfd> waits{{listener_.get(), POLLIN, 0}};
@@ -97,16 +117,27 @@ Instant WatchdogServer::deadline() const {
 void WatchdogServer::apply_request(const WatchdogRequest& request) {
   const bool was_open = device_ != nullptr && !unstoppable_;
   if (request.extend_only != 0) {
-    if (was_open) extended_ = std::max(extended_, instant(request.until_ms));
+    // Opening feeds the device, so it needs a lease like any other feeding.
+    const bool reopens = resumes_ && !was_open && boottime() < instant(request.until_ms);
+    if (reopens) open();
+    if (device_ && !unstoppable_) extended_ = std::max(extended_, instant(request.until_ms));
+    if (reopens) broadcast_status();
     return;
   }
   const std::string problem = problem_;
+  const bool is_saved =
+      was_open && request.lease_ms == request_.lease_ms && request.timeout_s == request_.timeout_s;
   request_ = request;
+  resumes_ = false;
+  if (request.close != 0 && unlink(request_file().c_str()) != 0 && errno != ENOENT) {
+    std::perror(request_file().c_str());
+  }
   // A close request first opens the device if necessary: after an earlier server has died, the
   // hardware timer keeps running until the device is opened and closed again.
   if (!was_open && boottime() < instant(request.until_ms)) open();
   if (request.close != 0) close();
   const bool is_open = device_ != nullptr && !unstoppable_;
+  if (is_open && !is_saved) save_request();
   if (request.close != 0 || is_open != was_open || problem != problem_) broadcast_status();
 }
 

@@ -25,7 +25,8 @@ struct WatchdogServerOptions {
 
 class WatchdogServer {
  public:
-  // Fails if the socket cannot be created. The device is opened by the first request.
+  // Fails if the socket cannot be created. The device is opened by the daemon's first request. If
+  // an earlier server has left it open, a renewal by clusterd-heartbeat opens it too.
   [[nodiscard]] static Result<std::unique_ptr<WatchdogServer>> create(
       WatchdogServerOptions options);
   WatchdogServer(const WatchdogServer&) = delete;
@@ -42,6 +43,9 @@ class WatchdogServer {
   };
 
   WatchdogServer(WatchdogServerOptions options, int listener);
+  // Holds `request_` while the device is open, for the next server.
+  [[nodiscard]] std::string request_file() const { return options_.socket + ".request"; }
+  void save_request() const;
   void accept_client();
   void receive_requests(int client);
   void apply_request(const WatchdogRequest& request);
@@ -61,6 +65,7 @@ class WatchdogServer {
       false;              // the device could not be stopped, so it is fed regardless of the lease
   bool expired_ = false;  // the lease has expired, and the reset is imminent
   bool closed_ = false;   // the device was closed cleanly and has not been reopened
+  bool resumes_ = false;  // `request_` is that of an earlier server, which left the device open
   WatchdogRequest request_;
   Instant extended_;  // the latest deadline of the requests with `extend_only`
   Instant next_feed_;

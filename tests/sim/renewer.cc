@@ -16,6 +16,7 @@ void SimRenewer::disconnect() {
 void SimRenewer::power_cut() {
   disconnect();
   renewer_.reset();
+  saved_.reset();
   missing_since_.reset();
   ticking_ = false;
 }
@@ -29,6 +30,10 @@ void SimRenewer::set_running(bool running) {
   if (running == !missing_since_) return;
   renewer_.reset();
   missing_since_ = running ? std::nullopt : std::optional(hooks_.clock());
+  if (running && saved_) {
+    renewer_.emplace(hooks_.clock()).configure(*saved_);
+    start_pings();
+  }
   deliver_request();
 }
 
@@ -38,13 +43,21 @@ void SimRenewer::set_reachable(bool reachable) {
 }
 
 void SimRenewer::deliver_request() {
-  if (!request_ || !reachable_) return;
+  if (!request_) return;
+  const Duration earlier = saved_ && saved_->self == request_->self ? saved_->lease : Duration(0);
+  saved_ = missing_since_ ? std::nullopt : request_;
+  if (saved_ && saved_->lease == Duration(0)) saved_->lease = earlier;
+  if (!reachable_) return;
   if (!missing_since_) {
     if (!renewer_) renewer_.emplace(hooks_.clock());
     renewer_->configure(*request_);
   }
-  if (!std::exchange(ticking_, true)) env_.on_host(host_, SimTime(1), [this] { send_pings(); });
+  start_pings();
   report();
+}
+
+void SimRenewer::start_pings() {
+  if (!std::exchange(ticking_, true)) env_.on_host(host_, SimTime(1), [this] { send_pings(); });
 }
 
 // Datagrams depend on the network, but not on Corosync.

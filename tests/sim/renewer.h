@@ -36,7 +36,7 @@ class SimRenewer {
   void receive(LeasePath path, NodeId sender, const HeartbeatSlot& ping);
 
   // ---- faults ----
-  // Ends or starts the process. A new one has no request until a daemon sends it one.
+  // Ends or starts the process. A new one resumes the saved request, if there is one.
   void set_running(bool running);
   // While it is unreachable, the renewer keeps working, but exchanges nothing with the daemon.
   void set_reachable(bool reachable);
@@ -45,6 +45,7 @@ class SimRenewer {
 
  private:
   void deliver_request();
+  void start_pings();
   void send_pings();
   void report();
 
@@ -53,6 +54,7 @@ class SimRenewer {
   const Hooks hooks_;
   Post post_;
   std::optional<ConfigureRenewer> request_;  // of the running daemon
+  std::optional<ConfigureRenewer> saved_;    // removed by a daemon that finds the process missing
   RenewerReported reported_;                 // to the running daemon
   std::optional<LeaseRenewer> renewer_;      // from its first request on
   std::optional<Instant> missing_since_;     // the process is not running

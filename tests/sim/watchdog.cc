@@ -39,7 +39,9 @@ void SimWatchdog::renew(const RenewWatchdog& request) {
 }
 
 void SimWatchdog::extend(Instant until) {
-  if (open_) extended_ = std::max(extended_, until);
+  const bool reopens = counting_ && !open_ && !server_down_ && hooks_.clock() < until;
+  if (open_ || reopens) extended_ = std::max(extended_, until);
+  if (reopens) open();
 }
 
 Instant SimWatchdog::deadline() const {

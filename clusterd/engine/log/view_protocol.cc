@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/log/snapshot_sender.h"
@@ -16,6 +17,19 @@ namespace {
 // consensus timeouts add up to at least twice this time, and a busy disk delays a daemon for less.
 constexpr Duration kSuspensionThreshold{1500};
 constexpr Duration kHelloInterval{500};
+
+// Returns those of the named nodes whose armed watchdog needs their daemon. A daemon that cannot
+// write cannot disarm it when it stops (R20).
+std::vector<std::string> reset_without_daemon(const ClusterState& state,
+                                              std::vector<std::string> names) {
+  std::erase_if(names, [&](const std::string& name) {
+    const auto id = node_by_name(state, name);
+    if (!id || !may_be_armed(state.nodes.at(*id))) return true;
+    return state.config.cluster.watchdog.renew_outside_ring &&
+           state.nodes.at(*id).watchdog->paths != LeasePaths{};
+  });
+  return names;
+}
 
 // Returns whether the state records another machine under this node id that is not confirmed dead.
 bool replaces_live_machine(const NodeState& node, const NodeIdentity& self) {
@@ -338,7 +352,8 @@ void ViewProtocol::propose_in_turn(StepContext& context) const {
   // opened now would leave the state untrusted, and would need an operator even then (R10).
   if (const auto broken = unwritable_nodes();
       !install.trusted && state.is_accepted() && !broken.empty()) {
-    return context.set_waiting(notice::waiting_for_repaired_disks(broken));
+    return context.set_waiting(
+        notice::waiting_for_repaired_disks(broken, reset_without_daemon(state, broken)));
   }
   // When nodes boot one by one, Corosync is quorate before a majority of the daemons has started. A
   // view that opened now would need an operator's confirmation, which the next Hello may make

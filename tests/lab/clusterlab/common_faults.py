@@ -21,6 +21,12 @@ def daemons_down(cluster):
         yield
 
 
+def restart_service(cluster, service):
+    """Kills a service such as "heartbeat" or "watchdog" on all nodes, which then restart it."""
+    for node in cluster.nodes.values():
+        node.kill_service(service)
+
+
 def reboot_switch(cluster, seconds, late_node, late_seconds, wait):
     """Isolates every node for `seconds`, and `late_node` for `late_seconds` more.
 

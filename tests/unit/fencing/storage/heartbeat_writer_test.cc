@@ -209,6 +209,51 @@ TEST_CASE("heartbeat writer: a missing writer confirms every request for the ren
   CHECK(bench.reports.at(1).until == Instant{});
 }
 
+TEST_CASE("heartbeat writer: a restarted writer resumes, unless a daemon has found it missing") {
+  const bool was_missed = GENERATE(false, true);
+  TwoNodes bench;
+  {
+    auto writer = std::make_unique<RunningWriter>(HeartbeatWriter::create(bench.options(1)));
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(1), {}});
+    daemon.configure(bench.request(1, 2));
+    daemon.configure_renewer(TwoNodes::renewer(1, 2));
+    bench.until([&] { return bench.reports.contains(1); });
+    writer.reset();
+    const Instant stopped = boottime();
+    if (was_missed) bench.until([&] { return bench.reports.at(1).started >= stopped; });
+  }
+  if (was_missed) {
+    CHECK_FALSE(read_saved_request(bench.socket(1)).value());
+    return;
+  }
+  const RunningWriter one(HeartbeatWriter::create(bench.options(1)));
+  const RunningWriter two(HeartbeatWriter::create(bench.options(2)));
+  HeartbeatClient port(*bench.loop, *bench.queue, {bench.socket(2), {}});
+  port.configure(bench.request(2, 1));
+  port.configure_renewer(TwoNodes::renewer(2, 1));
+  bench.until([&] { return bench.reports.contains(2) && bench.reports.at(2).paths.storage; });
+}
+
+TEST_CASE("heartbeat writer: the saved request keeps what a new daemon leaves unchanged") {
+  TwoNodes bench;
+  const RunningWriter writer(HeartbeatWriter::create(bench.options(1)));
+  ConfigureRenewer first = TwoNodes::renewer(1, 2);
+  first.refused = {NodeId(2)};
+  {
+    HeartbeatClient daemon(*bench.loop, *bench.queue, {bench.socket(1), {}});
+    daemon.configure(bench.request(1, 2));
+    daemon.configure_renewer(first);
+  }
+  const auto saved = [&] { return read_saved_request(bench.socket(1)).value().value().renewer; };
+  HeartbeatClient next(*bench.loop, *bench.queue, {bench.socket(1), {}});
+  next.configure(bench.request(1, 2));
+  CHECK(saved() == first);
+  ConfigureRenewer second = TwoNodes::renewer(1, 2);
+  second.lease = Duration(0);
+  next.configure_renewer(second);
+  CHECK(saved() == TwoNodes::renewer(1, 2));
+}
+
 TEST_CASE("heartbeat writer: a writer that hangs counts as missing, and ends when it resumes") {
   TwoNodes bench;
   const auto hung = HeartbeatWriter::create(bench.options(1));

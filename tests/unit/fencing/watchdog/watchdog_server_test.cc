@@ -157,6 +157,31 @@ TEST_CASE("watchdog server: a restarted server resumes feeding") {
   bench.until([&] { return bench.events.back().problem.empty(); });
 }
 
+TEST_CASE("watchdog server: without a daemon, only a valid lease reopens an armed device") {
+  const bool was_closed = GENERATE(false, true);
+  Bench bench;
+  {
+    const RunningServer server(WatchdogServer::create(bench.server));
+    WatchdogClient port(*bench.loop, *bench.queue, bench.options);
+    port.renew(renewal_for(kTimeout));
+    bench.until([&] { return bench.is_open(); });
+    if (was_closed) port.close();
+    bench.until([&] { return bench.is_open() != was_closed; });
+  }
+  REQUIRE_FALSE(bench.fed().empty());
+  const auto server = std::move(WatchdogServer::create(bench.server)).value();
+  const Descriptor renewer = connect_for_packets(bench.server.socket);
+  server->run_once(Duration(0));
+  const auto is_fed_after_extension = [&](Instant until) {
+    const WatchdogRequest request{.until_ms = until.time_since_epoch().count(), .extend_only = 1};
+    REQUIRE(send(renewer.get(), &request, sizeof request, 0) > 0);
+    server->run_once(Duration(0));
+    return !bench.fed().empty();
+  };
+  CHECK_FALSE(is_fed_after_extension(boottime()));
+  CHECK(is_fed_after_extension(boottime() + kTimeout) != was_closed);
+}
+
 TEST_CASE("watchdog server: a restarted server closes the device that its predecessor opened") {
   Bench bench;
   auto server = std::make_unique<RunningServer>(WatchdogServer::create(bench.server));
