@@ -1,6 +1,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/limits.h"
@@ -8,12 +9,43 @@
 #include "clusterd/notices/core.h"
 
 namespace clusterd {
+namespace {
+
+// Dates the events again that were recorded while the clocks were ahead. None moves before its
+// predecessor, so clocks that are wrongly set back by years do not rewrite the history.
+void correct_future_dates(ClusterState& state) {
+  const Duration offset = calendar_offset(state);
+  const ClusterTime latest = state.time + offset + kMaxClockDifference;
+  std::vector<std::uint64_t> wrong;
+  std::optional<ClusterTime> previous;
+  for (const auto& [sequence, event] : std::as_const(state.history)) {
+    const bool is_wrong = event.date() > latest && previous && event.at + offset >= *previous;
+    if (is_wrong) wrong.push_back(sequence);
+    previous = is_wrong ? event.at + offset : event.date();
+  }
+  if (wrong.empty()) return;
+  for (const std::uint64_t sequence : wrong) {
+    HistoryEvent& event = state.history[sequence];
+    event.wall = differing_date(state, event.at);
+  }
+  wrong.clear();
+  for (const auto& [id, failover] : std::as_const(state.failovers)) {
+    if (failover.date() > latest) wrong.push_back(id);
+  }
+  for (const std::uint64_t id : wrong) {
+    FailoverRecord& failover = state.failovers.at(id);
+    failover.wall = differing_date(state, failover.ring);
+  }
+}
+
+}  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const ReportCalendar& body) {
   const Member* member = synced_member(entry.state, entry.sender);
   if (member == nullptr) return notice::sender_not_synced();
   if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
   entry.state.nodes.at(entry.sender).checks.calendar = body;
+  correct_future_dates(entry.state);
   return std::nullopt;
 }
 

@@ -12,7 +12,8 @@ namespace clusterd {
 // A larger difference between two clocks raises an alarm.
 inline constexpr Duration kMaxClockDifference = std::chrono::seconds(15);
 
-// Stores the report. Rejects a sender that is not a synced member.
+// Stores the report, and corrects the dates of the history that then lie in the future. Rejects a
+// sender that is not a synced member.
 std::optional<Notice> on(ApplyContext& entry, const ReportCalendar& body);
 
 // Returns the real time minus the cluster time: the median over the clocks of the synced members,

@@ -1,6 +1,7 @@
 #include "clusterd/engine/kernel/calendar_monitor.h"
 
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/log/apply.h"
 #include "clusterd/notices/calendar.h"
 #include "tests/support/component_bench.h"
 
@@ -47,6 +48,33 @@ TEST_CASE_METHOD(CalendarBench, "calendar: events are dated by the clocks after 
   const HistoryEvent& event = record(ahead, EventKind::alarm, std::nullopt, std::nullopt, {});
   CHECK(event.at == ahead.time);
   CHECK(event.dated().at == time);
+}
+
+TEST_CASE_METHOD(CalendarBench, "calendar: only dates from clocks that were ahead are corrected") {
+  ClusterState copy = state();
+  const auto add_event = [&] {
+    return record(copy, EventKind::alarm, std::nullopt, std::nullopt, {}).sequence;
+  };
+  const auto set_clocks = [&](Duration offset) {
+    for (const auto& [id, member] : state().view.members) {
+      Message message;
+      message.epoch = copy.position.epoch;
+      message.incarnation = member.incarnation;
+      message.stamp = copy.time;
+      message.body = ReportCalendar{offset.count(), {}};
+      REQUIRE_FALSE(apply(copy, {id, message, Digest(1)}).rejection);
+    }
+  };
+  const ClusterTime time = copy.time;
+  const std::uint64_t before = add_event();
+  copy.time = time + std::chrono::days(400) + 1h;  // a cold start, one hour later
+  const std::uint64_t ahead = add_event();
+  // The second step is that of clocks whose batteries have failed.
+  for (const int days : {-400, -4000}) {
+    set_clocks(std::chrono::days(days));
+    CHECK(copy.history.at(before).date() == time);
+    CHECK(copy.history.at(ahead).date() == time + 1h);
+  }
 }
 
 TEST_CASE_METHOD(CalendarBench, "calendar: the majority of the clocks gives the date") {
