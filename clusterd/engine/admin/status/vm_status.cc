@@ -29,6 +29,7 @@
 #include "clusterd/notices/conditions.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/hung_libvirt.h"
+#include "clusterd/notices/mirrors.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
@@ -408,6 +409,33 @@ void report_manual_fence(const ClusterState& state, const VmState& vm, VmReport&
   if (hangs) report.reason = join_reasons(report.reason, describe_manual_fence(state, host->node));
 }
 
+// In a restricted view, a guest hangs until the node with its other copy is confirmed dead (M2).
+void report_lost_mirror_peer(const ClusterState& state, const VmId& id, ClusterTime now,
+                             VmReport& report) {
+  if (state.view.authority != Authority::restricted) return;
+  FlatSet<NodeId> lost;
+  for (const auto& [name, mirror] : state.mirrors) {
+    if (mirror.vm != id) continue;
+    for (const auto& [node, copy] : mirror.copies) {
+      const auto known = state.nodes.find(node);
+      if (known != state.nodes.end() && known->second.loss) lost.insert(node);
+    }
+  }
+  const VmState& vm = state.vms.at(id);
+  const auto host = active_on(vm);
+  if (lost.empty() || !host || lost.contains(host->node)) return;
+  const auto held = vm_storage().held_io(state, vm, host->node);
+  if (!held) return;
+  if (!report.reason || !report.reason->contains(notice::mirror_writes_held)) {
+    report.reason = join_reasons(report.reason, held);
+  }
+  for (const NodeId node : lost) {
+    const Notice wait = describe_fence_wait(state, node, now);
+    report.reason =
+        join_reasons(report.reason, notice::vm_node_unconfirmed(node_name(state, node), wait));
+  }
+}
+
 // After a cold start or `arm`, nodes that are still booting may add capacity.
 bool nodes_may_be_booting(const ClusterState& state, ClusterTime now) {
   return std::any_of(state.nodes.begin(), state.nodes.end(), [&](const auto& node) {
@@ -484,6 +512,8 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report_disks(state, id, now, report);
   report_guest(state, local, id, report);
   report_lost_storage(state, id, outlook, now, report);
+  report_manual_fence(state, vm, report);
+  report_lost_mirror_peer(state, id, now, report);
   return report;
 }
 

@@ -72,8 +72,8 @@ TEST_CASE_METHOD(CalendarBench, "calendar: only dates from clocks that were ahea
   // The second step is that of clocks whose batteries have failed.
   for (const int days : {-400, -4000}) {
     set_clocks(std::chrono::days(days));
-    CHECK(copy.history.at(before).date() == time);
-    CHECK(copy.history.at(ahead).date() == time + 1h);
+    CHECK(copy.history[before].date() == time);
+    CHECK(copy.history[ahead].date() == time + 1h);
   }
 }
 
