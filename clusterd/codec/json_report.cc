@@ -462,6 +462,7 @@ static void describe(JsonObject& out, const ForecastReport& report) {
   out("reserve_before", report.reserve_before);
   out("drain_rejected", report.drain_rejected);
   out("drain_problems", report.drain_problems, "Why the drain would fail.");
+  out("drain_warnings", report.drain_warnings, "Problems that the drain would get around.");
   out("power_loss", report.power_loss,
       "Failed nodes that only an operator could confirm as dead if they had lost all power.");
 }

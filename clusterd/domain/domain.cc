@@ -57,6 +57,7 @@ class DomainReader {
       facts_.signatures = read_signatures(root);
       facts_.settings = read_settings(root);
       facts_.xml = digest_of(xml);
+      facts_.needs.insert({NeedKind::definition, ""});
     }
     return {std::move(facts_), std::move(problems_)};
   }

@@ -32,6 +32,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_node_dead", critical, "NodeLost", "Find the cause", "clusterctl history --node {node}"},
     {"alarm_node_quarantined", warning, "NodeFlapping", "Empty the node while you check it",
      "clusterctl node drain {node}"},
+    {"alarm_drain_failing", warning, "DrainFailing", "After you have removed the cause",
+     "clusterctl node drain {node}"},
     {"alarm_node_renamed", warning, "NodeRenamed", "Declare the new name",
      "clusterctl apply -f FILE"},
     {"alarm_node_degraded", warning, "ReserveLost", "Restore any missing node, and then review",

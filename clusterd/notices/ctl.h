@@ -135,8 +135,8 @@ CLUSTERD_NOTICE(doctor_heartbeats_missing, (node, storage, missing),
 CLUSTERD_NOTICE(doctor_locks_unchecked, (vm, cause),
                 "The disk locks of {vm} were not checked: {cause}");
 CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "Live migration to {nodes} is possible");
-CLUSTERD_NOTICE(doctor_migration_unreachable, (nodes, error),
-                "Live migration to {nodes} is not possible: {error}");
+CLUSTERD_NOTICE(doctor_migration_unreachable, (source, nodes, error),
+                "A test migration from {source} to {nodes} has failed: {error}");
 CLUSTERD_NOTICE(doctor_migration_certificate_missing, (path),
                 "Live migration over TLS is not possible: QEMU's file {path} is missing");
 CLUSTERD_NOTICE(doctor_probe_untrusted, (probe, owner, cause),

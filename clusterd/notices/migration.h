@@ -37,6 +37,12 @@ CLUSTERD_NOTICE(migration_guest_off, (vm),
                 "{vm} was shut down from inside the guest during its migration. Run `clusterctl "
                 "vm start {vm}` to start it");
 
+// A drain that has stopped waiting for its migrations.
+CLUSTERD_NOTICE(migration_keeps_failing, (count, targets, problem),
+                "{count} migrations to {targets} have failed ({problem})");
+CLUSTERD_NOTICE(alarm_drain_failing, (node, count, example),
+                "{count:% VM|% VMs} cannot migrate off the drained node {node}. {example}");
+
 // Why the source aborts a migration.
 CLUSTERD_NOTICE(migration_abort_by_operator, (), "an operator cancelled the migration");
 CLUSTERD_NOTICE(migration_abort_source_stopping, (), "the daemon on the source node is stopping");

@@ -16,6 +16,7 @@ CLUSTERD_NOTICE(need_unreachable, (kind, name, detail),
 CLUSTERD_NOTICE(need_no_uplink, (kind, name, detail),
                 "{kind} {name} has no working uplink{detail:? (%)}");
 CLUSTERD_NOTICE(need_in_use, (kind, name, detail), "{kind} {name} is in use{detail:? (%)}");
+CLUSTERD_NOTICE(need_rejected, (detail), "libvirt rejects the domain XML{detail:? (%)}");
 CLUSTERD_NOTICE(need_insufficient, (size, page_kib),
                 "the node has less than {size} of free huge pages{page_kib:? of % KiB}");
 CLUSTERD_NOTICE(need_contended, (),

@@ -99,13 +99,15 @@ ControlReply what_if_reply(const WhatIf& request, const ClusterState& state, con
   }
   const auto down = nodes_named(state, request.down);
   const auto drained = nodes_named(state, request.drain);
-  for (const auto* nodes : {&down, &drained}) {
+  const auto unreachable = nodes_named(state, request.unreachable);
+  for (const auto* nodes : {&down, &drained, &unreachable}) {
     if (const auto* problem = std::get_if<Notice>(nodes)) return {ReplyCode::rejected, {*problem}};
   }
   const auto& lost = std::get<FlatSet<NodeId>>(down);
   const auto& emptied = std::get<FlatSet<NodeId>>(drained);
   const Forecast forecast =
-      site.empty() ? forecast_failure(state, lost, now, emptied, local.quorate)
+      site.empty() ? forecast_failure(state, lost, now, emptied, local.quorate,
+                                      std::get<FlatSet<NodeId>>(unreachable))
                    : forecast_site_loss(state, site, lost, now, emptied, local.quorate);
   ForecastReport report = report_forecast(state, forecast);
   if (const auto& known = reserve.current(state, now)) {

@@ -64,6 +64,13 @@ groups:
           summary: "Cluster {{ $labels.cluster }} would not recover from the loss of {{ $labels.label }}={{ $labels.value }}"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailureDomainAtRisk.html
 
+      - alert: ClusterdDrainFailing
+        expr: clusterd:alarm{runbook="DrainFailing"}
+        for: 1m
+        annotations:
+          summary: "VMs cannot migrate off the drained node {{ $labels.node }}"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDrainFailing.html
+
       - alert: ClusterdTaskOverdue
         expr: clusterd:alarm{runbook="TaskOverdue"}
         for: 1m

@@ -28,7 +28,9 @@
 #include "clusterd/os/packet_socket.h"
 #include "resource-agents/disks/disk_watcher.h"
 #include "resource-agents/disks/rbd_tool.h"
+#include "resource-agents/libvirt/connection/session.h"
 #include "resource-agents/readiness/check_queue.h"
+#include "resource-agents/readiness/definition_queue.h"
 #include "resource-agents/readiness/host_checks.h"
 #include "resource-agents/readiness/libvirt_checks.h"
 #include "resource-agents/readiness/rbd_checks.h"
@@ -106,9 +108,11 @@ class Service {
         periodic = now + kResourceCheckInterval;
         find_qemu_user();
         queue_.repeat([](const Need&) { return true; });
+        follow_upgrades();
       }
       if (!changed_.empty() && now >= changed_at_ + kEventDelay) repeat_changed();
       Instant next = std::min(periodic, queue_.advance(now).value_or(periodic));
+      next = std::min(next, definitions_.advance(now).value_or(next));
       if (!changed_.empty()) next = std::min(next, changed_at_ + kEventDelay);
       wait(next - now);
     }
@@ -122,13 +126,15 @@ class Service {
   }
 
   void wait(Duration timeout) {
-    std::array<pollfd, 4> fds{{{STDIN_FILENO, POLLIN, 0},
+    std::array<pollfd, 5> fds{{{STDIN_FILENO, POLLIN, 0},
                                {finished_.fd(), POLLIN, 0},
                                {mounts_.get(), POLLPRI, 0},
-                               {links_.get(), POLLIN, 0}}};
+                               {links_.get(), POLLIN, 0},
+                               {validated_.fd(), POLLIN, 0}}};
     if (::poll(fds.data(), fds.size(), static_cast<int>(timeout.count())) <= 0) return;
     if (fds[0].revents != 0) receive();
     for (const auto& [key, result] : finished_.take()) queue_.finish(key, result);
+    for (const Validation& one : validated_.take()) definitions_.finish(one, monotonic_now());
     if (libvirt_changed_.exchange(false)) note_change(Source::libvirt);
     if (user_changed_.exchange(false) || fds[2].revents != 0) note_change(Source::mounts);
     if (fds[3].revents != 0) {
@@ -140,9 +146,9 @@ class Service {
   void receive() {
     const ssize_t size = ::recv(STDIN_FILENO, packet_.data(), packet_.size(), 0);
     if (size <= 0) ::_exit(0);
-    const auto request =
-        from_bytes<CheckResources>({packet_.data(), static_cast<std::size_t>(size)});
+    auto request = from_bytes<CheckResources>({packet_.data(), static_cast<std::size_t>(size)});
     if (!request) ::_exit(1);
+    definitions_.take(*request, monotonic_now());
     rbd_.request(*request);
     queue_.request(*request);
   }
@@ -158,12 +164,34 @@ class Service {
     if (changed_.contains(Source::libvirt)) {
       find_qemu_user();
       rbd_.discard(is_rbd_disk);
+      follow_upgrades();
     }
     queue_.repeat([&](const Need& need) {
       return changed_.contains(source_of(need)) || (mounts && need.kind == NeedKind::pool_volume) ||
              (changed_.contains(Source::links) && need.kind == NeedKind::network);
     });
     changed_.clear();
+  }
+
+  void follow_upgrades() {
+    const std::pair software(libvirt_.reconnections(), libvirt::installed_software());
+    if (std::exchange(software_, software) != software) definitions_.repeat_all();
+  }
+
+  void validate(const std::string& name, const DomainDefinition& definition) {
+    const auto work = [this, name, definition] {
+      const Validation validation = libvirt_.validate(name, definition);
+      if (validation.kind == Validation::Kind::interrupted) {
+        std::fprintf(stderr, "the validation of the XML of %s was interrupted: %s\n", name.c_str(),
+                     validation.detail.c_str());
+      }
+      validated_.post(validation);
+    };
+    try {
+      std::thread(work).detach();
+    } catch (const std::system_error& error) {
+      validated_.post({Validation::Kind::unavailable, error.what()});
+    }
   }
 
   [[nodiscard]] CheckQueue::Route route(const Need& need) const {
@@ -261,6 +289,8 @@ class Service {
         return check_online(need, "/sys/devices/system/node/online");
       case NeedKind::tcp_port:
         return check_port(need);
+      case NeedKind::definition:
+        return {CheckCause::undetermined, "the request has no XML"};
       case NeedKind::pool_volume:
       case NeedKind::network:
       case NeedKind::nwfilter:
@@ -280,6 +310,7 @@ class Service {
   }
 
   Mailbox<std::pair<Digest, ResourceResult>> finished_;
+  Mailbox<Validation> validated_;
   const Descriptor mounts_{::open("/proc/self/mounts", O_RDONLY | O_CLOEXEC)};
   const Descriptor links_ = watch_links();
   std::atomic<bool> libvirt_changed_ = false;
@@ -296,6 +327,9 @@ class Service {
   std::vector<char> packet_ = std::vector<char>(kMaxPacket);
   CheckQueue queue_{{[this](const Need& need) { return route(need); },
                      [this](Digest key, const Need& need) { start(key, need); }, report}};
+  DefinitionQueue definitions_{
+      {[this](const auto& name, const auto& definition) { validate(name, definition); }, report}};
+  std::pair<std::uint64_t, Digest> software_;  // for which definitions_ has its results
 
   std::mutex mutex_;
   std::optional<QemuUser> user_;

@@ -44,11 +44,13 @@ CheckerProcess::~CheckerProcess() {
 void CheckerProcess::check(const CheckResources& request) {
   for (const Digest key : request.forget) {
     needs_.erase(key);
+    definitions_.erase(key);
     unsent_.insert(key);
   }
   for (const Need& need : request.check) {
     unsent_.insert(needs_.emplace(key_of(need), need).first->first);
   }
+  definitions_.insert(request.definitions.begin(), request.definitions.end());
   if (timer_ == Loop::kNoTimer) return child_ ? send() : start();
   if (!child_) post_undetermined();
 }
@@ -105,8 +107,10 @@ void CheckerProcess::send() {
   for (; !unsent_.empty(); unsent_.erase(unsent_.begin())) {
     const Digest key = *unsent_.begin();
     const auto need = needs_.find(key);
-    const std::string packet = to_bytes(need == needs_.end() ? CheckResources{{}, {key}}
-                                                             : CheckResources{{need->second}, {}});
+    CheckResources request =
+        need == needs_.end() ? CheckResources{{}, {key}} : CheckResources{{need->second}, {}};
+    if (definitions_.contains(key)) request.definitions[key] = definitions_.at(key);
+    const std::string packet = to_bytes(request);
     if (packet.size() > kMaxPacket) {
       sink_.post(
           ResourcesChecked{{{key, {CheckCause::undetermined, "its description is too long"}}}});

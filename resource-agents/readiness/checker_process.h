@@ -48,6 +48,7 @@ class CheckerProcess final : public ResourceChecker {
   const std::optional<std::uint64_t> min_free_;
   const Log log_;
   std::map<Digest, Need> needs_;
+  std::map<Digest, DomainDefinition> definitions_;
   std::set<Digest> unsent_;  // to be checked if they are in needs_, and otherwise forgotten
   std::optional<ChildProcess> child_;
   Descriptor socket_;

@@ -17,6 +17,7 @@
 #include "resource-agents/libvirt/connection/secrets.h"
 #include "resource-agents/libvirt/connection/session.h"
 #include "resource-agents/readiness/host_checks.h"
+#include "resource-agents/readiness/validate_domain.h"
 
 namespace clusterd::readiness {
 namespace {
@@ -254,7 +255,10 @@ std::shared_ptr<virConnect> LibvirtChecks::connection() {
   virConnect* opened = virConnectOpen(uri_.c_str());
   if (opened == nullptr) return nullptr;
   connection_ = subscribe(opened, &changed_);
-  if (is_retry) changed_();
+  if (is_retry) {
+    ++reconnections_;
+    changed_();
+  }
   return connection_;
 }
 
@@ -272,6 +276,12 @@ ResourceResult LibvirtChecks::check(const Need& need, std::string& volume_path) 
   const std::lock_guard lock(mutex_);
   if (result.cause != CheckCause::undetermined && connection_ == libvirt) connection_.reset();
   return result;
+}
+
+Validation LibvirtChecks::validate(const std::string& name, const DomainDefinition& definition) {
+  const auto libvirt = connection();
+  if (!libvirt) return {Validation::Kind::unavailable};
+  return validate_domain(libvirt.get(), name, definition);
 }
 
 std::optional<QemuUser> LibvirtChecks::qemu_user() {

@@ -3,6 +3,7 @@
 
 #include <libvirt/libvirt.h>
 
+#include <atomic>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -10,6 +11,7 @@
 #include <string>
 
 #include "clusterd/model/vm/readiness.h"
+#include "resource-agents/readiness/definition_queue.h"
 #include "resource-agents/readiness/path_checks.h"
 
 namespace clusterd::readiness {
@@ -24,6 +26,10 @@ class LibvirtChecks {
 
   // For a volume that is a file or a device, this also stores its path in `volume_path`.
   [[nodiscard]] ResourceResult check(const Need& need, std::string& volume_path);
+  // See validate_domain().
+  [[nodiscard]] Validation validate(const std::string& name, const DomainDefinition& definition);
+  // Returns how often the connection was opened again, as after an upgrade. Does not block.
+  [[nodiscard]] std::uint64_t reconnections() const { return reconnections_; }
   // Returns the user that QEMU runs as by default, or nullopt if libvirt does not report it.
   // The user is read once for each connection, and stays valid while libvirtd is down. Calls of
   // this function must not overlap.
@@ -38,6 +44,7 @@ class LibvirtChecks {
   std::mutex mutex_;
   std::shared_ptr<virConnect> connection_;
   bool has_tried_ = false;  // to connect
+  std::atomic<std::uint64_t> reconnections_ = 0;
 
   // Only for qemu_user().
   std::weak_ptr<virConnect> user_connection_;

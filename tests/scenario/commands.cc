@@ -287,8 +287,10 @@ void Player::add_world() {
     } else if (w[3] != "ok") {
       fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
     }
-    node(w[1]).checker().set_fault(
-        either(w[2], "bridge", "disk") ? NeedKind::bridge : NeedKind::writable_file, fault);
+    const NeedKind kind = w[2] == "definition"             ? NeedKind::definition
+                          : either(w[2], "bridge", "disk") ? NeedKind::bridge
+                                                           : NeedKind::writable_file;
+    node(w[1]).checker().set_fault(kind, fault);
   };
   // fault n1 sensor psu1 begins|ends
   commands_["fault"] = [this](const Words& w) {

@@ -92,6 +92,13 @@ PlacementRules& rules(VmDeclaration& vm) {
   return *vm.policy.placement;
 }
 
+void add_needs(VmDeclaration& vm, const std::string& list) {
+  const auto names = name_set(list);
+  if (names.contains("bridge")) sim::add_need(vm, NeedKind::bridge);
+  if (names.contains("disk")) sim::add_need(vm, NeedKind::writable_file);
+  if (names.contains("definition")) sim::add_need(vm, NeedKind::definition);
+}
+
 const VmSetters& vm_setters() {
   static const auto restart = [](VmDeclaration& vm) -> RestartPolicy& {
     if (!vm.policy.restart) vm.policy.restart.emplace();
@@ -144,11 +151,7 @@ const VmSetters& vm_setters() {
          using enum OnGuestShutdown;
          vm.policy.on_guest_shutdown = either(v, "restart", "stay_off") ? restart : stay_off;
        }},
-      {"needs",
-       [](auto& vm, auto& v) {
-         if (name_set(v).contains("bridge")) sim::add_need(vm, NeedKind::bridge);
-         if (name_set(v).contains("disk")) sim::add_need(vm, NeedKind::writable_file);
-       }},
+      {"needs", add_needs},
       {"profile", [](auto& vm, auto& v) { vm.profile = v; }},
       {"disk", [](auto& vm, auto& v) { vm.domain.devices["disk/vda"] = {v}; }},
       {"pci",

@@ -192,7 +192,10 @@ void SimHypervisor::appear(VmId vm, OpId op, const DispatchStart* request) {
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   host_.departed.erase(vm);
   host_.guest_shutdowns.erase(vm);
-  const SimDomain guest = with_devices(SimDomain{.started_by = op}, vm, request);
+  SimDomain guest = with_devices(SimDomain{.started_by = op}, vm, request);
+  if (env_.machine_aliases.contains(vm) && !facts_.machines.empty()) {
+    guest.machine = *facts_.machines.rbegin();
+  }
   if (request != nullptr) env_.world.backups.continue_changes(request->changed_blocks, guest, true);
   env_.world.domain_active(host_, vm, guest);
   host_.domains.at(vm).firmware =
@@ -405,6 +408,7 @@ DomainObservation SimHypervisor::observe(VmId vm) const {
   if (domain == host_.domains.end()) return seen;
   seen.state = domain->second.state;
   seen.agent = domain->second.agent;
+  seen.machine = domain->second.machine;
   if (domain->second.started_by != OpId{}) seen.started_by = domain->second.started_by;
   return seen;
 }

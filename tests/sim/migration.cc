@@ -60,6 +60,10 @@ void SimHypervisor::copy(const DispatchMigration& request, std::uint64_t session
   if (env_.closed_ports.contains(request.target)) {
     return end_copy(request, session, "the target refused the connection");
   }
+  const std::string& machine = host_.domains.at(request.vm).machine;
+  if (!machine.empty() && !target.facts_.machines.contains(machine)) {
+    return end_copy(request, session, "the target does not support the machine type");
+  }
   const auto grant = target.host_.grants.find(request.vm);
   const bool granted = grant != target.host_.grants.end() && grant->second == request.op;
   const bool taken =

@@ -18,6 +18,7 @@ std::optional<SimNeedFault> need_fault_on(const SimEnv& env, NodeId node, NeedKi
 }
 
 std::pair<NeedKind, SimNeedFault> draw_need_fault(Prng& prng) {
+  if (prng.chance(150)) return {NeedKind::definition, SimNeedFault::missing};
   const NeedKind kind = prng.chance(500) ? NeedKind::bridge : NeedKind::writable_file;
   return {kind, static_cast<SimNeedFault>(prng.below(kind == NeedKind::bridge ? 2 : 3))};
 }
@@ -114,7 +115,9 @@ void SimChecker::run_after(SimTime delay, bool repeats) {
 ResourceResult SimChecker::result_of(const Need& need) {
   const auto fault = need_fault_on(env_, host_.id, need.kind);
   if (fault == SimNeedFault::hung) return {CheckCause::timeout};
-  if (fault == SimNeedFault::missing) return {CheckCause::missing};
+  if (fault == SimNeedFault::missing) {
+    return {need.kind == NeedKind::definition ? CheckCause::rejected : CheckCause::missing};
+  }
   if (fault == SimNeedFault::no_uplink) return {CheckCause::no_uplink, "no link on eth0"};
   if (!needs_same_storage(need)) return {};
   if (host_.storage_hung) return {CheckCause::timeout};
@@ -132,7 +135,9 @@ ResourceResult SimChecker::result_of(const Need& need) {
 
 void add_need(VmDeclaration& vm, NeedKind kind) {
   const std::string disk = kSimDisk + ("-" + name_of(vm.domain.uuid));
-  vm.domain.needs.insert({kind, kind == NeedKind::bridge ? kSimBridge : disk});
+  vm.domain.needs.insert({kind, kind == NeedKind::bridge       ? kSimBridge
+                                : kind == NeedKind::definition ? ""
+                                                               : disk});
 }
 
 void draw_needs(SimOptions& sim) {
@@ -145,6 +150,7 @@ void draw_needs(SimOptions& sim) {
     for (auto& [name, vm] : all.vms.edit_all()) {
       if (own.chance(500)) add_need(vm, NeedKind::bridge);
       if (own.chance(500)) add_need(vm, NeedKind::writable_file);
+      if (!vm.domain.needs.empty()) add_need(vm, NeedKind::definition);
     }
   };
 }
@@ -154,6 +160,7 @@ std::optional<StartError> need_fault(const SimEnv& env, VmId vm, NodeId node) {
   if (kinds == env.needs.end()) return std::nullopt;
   for (const NeedKind kind : kinds->second) {
     if (need_fault_on(env, node, kind) != SimNeedFault::missing) continue;
+    if (kind == NeedKind::definition) return StartError::unsupported;
     return kind == NeedKind::bridge ? StartError::network_unavailable
                                     : StartError::storage_unavailable;
   }

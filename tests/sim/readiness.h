@@ -53,7 +53,7 @@ class SimChecker final : public ResourceChecker {
   std::set<NodeId> renewed_;  // the keys of SimEnv::marker_times that this daemon has renewed
 };
 
-// Gives the VM a bridge or a writable disk.
+// Gives the VM a bridge, a writable disk, or a definition that libvirt validates.
 void add_need(VmDeclaration& vm, NeedKind kind);
 // Gives the VMs of some runs needs.
 void draw_needs(SimOptions& sim);

@@ -37,6 +37,7 @@ struct SimDomain {
   bool on_overlay = false;               // of an instant restore
   SimQemuHang qemu_hang = SimQemuHang::none;
   SimTime qemu_hang_since{0};  // when `qemu_hang` last changed
+  std::string machine{};       // only if the VM is declared with an alias
 
   [[nodiscard]] bool agent_responds() const {
     return agent && !hung && !agent_dead && state == DomainState::running;
@@ -240,6 +241,7 @@ struct SimEnv {
   std::set<VmId> storage_users;   // have a disk file, or require the storage with heartbeats
   bool had_storage_hang = false;  // while a guest used that storage
   std::map<std::pair<NodeId, NeedKind>, SimNeedFault> need_faults;
+  std::set<VmId> machine_aliases;  // these VMs start with the newest machine type of their host
   std::map<NodeId, std::uint64_t> marker_times;   // by the host of a copy; 0: the shared storage
   std::map<NodeId, SimHypervisor*> hypervisors;   // for migrations
   std::map<NodeId, SimRenewer*> renewers;         // for their datagrams

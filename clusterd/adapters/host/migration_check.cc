@@ -1,16 +1,22 @@
 #include "clusterd/adapters/host/migration_check.h"
 
+#include <fcntl.h>
 #include <fmt/core.h>
+#include <sys/file.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
 #include <future>
 #include <map>
 #include <system_error>
+#include <tuple>
 
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/os/memory_file.h"
+#include "clusterd/os/migration_ports.h"
 #include "clusterd/os/settings_file.h"
 #include "clusterd/os/tool.h"
 
@@ -22,6 +28,88 @@ bool exists(const std::string& path) {
   return std::filesystem::exists(path, ignored);
 }
 
+// libvirt has no connection timeout, so each call runs in a process that can be killed.
+Result<std::string> run_virsh(const std::string& uri, std::vector<std::string> words,
+                              Duration timeout = Duration(30'000)) {
+  const std::string verb = words.front();
+  words.insert(words.begin(), {"virsh", "--connect", uri});
+  const auto virsh = run_tool(std::move(words), timeout, ToolStderr::captured);
+  if (!virsh) return virsh.error();
+  if (virsh.value().succeeded) return virsh.value().output;
+  const std::string last = last_lines(virsh.value().output, 300);
+  const std::string prefix = "error: ";  // the last such line has the cause
+  const std::size_t cause = last.rfind(prefix);
+  if (cause != std::string::npos) return Error{last.substr(cause + prefix.size())};
+  return Error{fmt::format("`virsh --connect \"{}\" {}` failed", uri, verb)};
+}
+
+// Returns the attribute for the newest machine type of that libvirt, or nothing if it is unknown.
+std::string newest_machine(const std::string& uri) {
+  const auto xml = run_virsh(uri, {"domcapabilities", "--virttype", "qemu"});
+  if (!xml) return "";
+  constexpr std::string_view kTag = "<machine>";
+  const std::size_t tag = xml.value().find(kTag);
+  if (tag == std::string::npos) return "";
+  const std::size_t begin = tag + kTag.size();
+  const std::string machine = xml.value().substr(begin, xml.value().find('<', begin) - begin);
+  return is_plain_text(machine) ? fmt::format(" machine='{}'", machine) : "";
+}
+
+// A helper domain (helper_domains.h), which the daemons ignore. libvirt does not migrate a domain
+// that ends with its connection. The name is therefore the same each time, so that the next
+// rehearsal removes what an interrupted one has left.
+struct TestDomain {
+  std::string id;  // twelve hexadecimal digits
+
+  [[nodiscard]] std::string name() const { return "clusterd-rehearsal-" + id; }
+
+  [[nodiscard]] Result<std::string> create(const std::string& uri,
+                                           const std::string& machine) const {
+    const Descriptor file = file_in_memory(fmt::format(
+        "<domain type='qemu'><name>{}</name><uuid>636c7573-7465-7264-0000-{}</uuid>"
+        "<memory unit='MiB'>16</memory><os><type{}>hvm</type></os><devices>"
+        "<controller type='usb' model='none'/><memballoon model='none'/></devices></domain>",
+        name(), id, machine));
+    const std::string path = fmt::format("/proc/{}/fd/{}", ::getpid(), file.get());
+    return run_virsh(uri, {"create", "--paused", path});
+  }
+
+  // Normally fails, because the domain exists on at most one host.
+  [[nodiscard]] Result<std::string> destroy(const std::string& uri) const {
+    return run_virsh(uri, {"destroy", name()});
+  }
+};
+
+Status rehearse_migration(MigrationTransport transport, const std::string& source_uri,
+                          const std::string& address, const TestDomain& domain) {
+  if (Status connected = check_libvirt_connection(transport, address); !connected) return connected;
+  if (Status open = probe_migration_ports(address); !open) return open;
+  const std::string target_uri = libvirt_uri(transport, address);
+  for (const std::string& uri : {source_uri, target_uri}) std::ignore = domain.destroy(uri);
+  // Both hosts support the newest machine type of the older QEMU.
+  auto done = domain.create(source_uri, newest_machine(target_uri));
+  if (!done) done = domain.create(source_uri, "");
+  if (!done) return done.error().in("cannot start the test domain");
+  std::vector<std::string> words{"migrate",   "--p2p",    "--suspend",    domain.name(),
+                                 "--desturi", target_uri, "--migrateuri", "tcp://" + address};
+  if (transport == MigrationTransport::tls) words.emplace_back("--tls");
+  done = run_virsh(source_uri, std::move(words));
+  if (!done) {
+    for (const std::string& uri : {source_uri, target_uri}) std::ignore = domain.destroy(uri);
+    return done.error();
+  }
+  done = domain.destroy(target_uri);
+  return done ? ok_status() : done.error().in("cannot destroy the test domain " + domain.name());
+}
+
+// Waits for other rehearsals on this host, which use the same test domains. Without the directory,
+// no daemon has run since the boot, and the result is empty.
+Descriptor lock_rehearsals() {
+  Descriptor file(::open("/run/clusterd/rehearsal.lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (file && ::flock(file.get(), LOCK_EX) != 0) file.reset();
+  return file;
+}
+
 }  // namespace
 
 Status check_libvirt_connection(MigrationTransport transport, const std::string& address) {
@@ -29,17 +117,8 @@ Status check_libvirt_connection(MigrationTransport transport, const std::string&
   if (!is_plain_text(address)) {
     return Error{fmt::format("invalid address \"{}\"", sanitize_text(address, 40))};
   }
-  // libvirt has no connection timeout, so the attempt runs in a process that can be killed.
-  const std::string uri = libvirt_uri(transport, address);
-  const auto virsh =
-      run_tool({"virsh", "--connect", uri, "hostname"}, Duration(5000), ToolStderr::captured);
-  if (!virsh) return virsh.error();
-  if (virsh.value().succeeded) return ok_status();
-  const std::string last = last_lines(virsh.value().output, 300);
-  const std::string prefix = "error: ";  // the last such line has the cause
-  const std::size_t cause = last.rfind(prefix);
-  if (cause != std::string::npos) return Error{last.substr(cause + prefix.size())};
-  return Error{fmt::format("`virsh --connect \"{}\" hostname` failed", uri)};
+  const auto name = run_virsh(libvirt_uri(transport, address), {"hostname"}, Duration(5000));
+  return name ? ok_status() : name.error();
 }
 
 std::string qemu_certificate_folder(const std::string& etc) {
@@ -58,28 +137,46 @@ std::optional<std::string> missing_certificate(const std::string& etc) {
   return std::nullopt;
 }
 
-MigrationPaths check_migration_paths(const Configuration& config,
+MigrationPaths check_migration_paths(const Configuration& config, const std::string& self,
+                                     const std::string& source,
                                      const std::set<std::string>& targets) {
+  if (targets.empty() || !config.nodes.contains(source)) return {};
   const MigrationTransport transport = config.cluster.migration.transport;
-  if (transport == MigrationTransport::tls && !targets.empty()) {
-    if (const auto path = missing_certificate()) {
-      return {{}, {notice::doctor_migration_certificate_missing(*path)}};
-    }
+  const auto address_of = [&](const std::string& name) {
+    const std::string& address = config.nodes.at(name).address;
+    return address.empty() ? name : address;
+  };
+  if (const auto path = missing_certificate(); path && transport == MigrationTransport::tls) {
+    return {{}, {notice::doctor_migration_certificate_missing(*path)}};
   }
-  std::map<std::string, std::future<Status>> connections;
-  for (const auto& [name, node] : config.nodes) {
-    if (!targets.contains(name)) continue;
-    connections[name] = std::async(std::launch::async, check_libvirt_connection, transport,
-                                   node.address.empty() ? name : node.address);
+  std::string source_uri = "qemu:///system";
+  if (source != self) {
+    const Status connected = check_libvirt_connection(transport, address_of(source));
+    if (!connected) {
+      return {{},
+              {notice::doctor_migration_unreachable(source, targets, connected.error().message)}};
+    }
+    source_uri = libvirt_uri(transport, address_of(source));
+  }
+  constexpr std::size_t kParallel = 4;
+  const Descriptor lock = lock_rehearsals();
+  std::vector<std::pair<std::string, std::future<Status>>> rehearsals;
+  for (const std::string& name : targets) {
+    if (!config.nodes.contains(name)) continue;
+    if (rehearsals.size() >= kParallel) rehearsals[rehearsals.size() - kParallel].second.wait();
+    const Digest id = digest_of(fmt::format("{} {} {}", self, source, name));
+    rehearsals.emplace_back(
+        name, std::async(std::launch::async, rehearse_migration, transport, source_uri,
+                         address_of(name), TestDomain{fmt::format("{:012x}", id.value >> 16)}));
   }
   MigrationPaths paths;
   std::map<std::string, std::vector<std::string>> nodes_by_error;
-  for (auto& [name, connection] : connections) {
-    const Status connected = connection.get();
-    (connected ? paths.reachable : nodes_by_error[connected.error().message]).push_back(name);
+  for (auto& [name, rehearsal] : rehearsals) {
+    const Status migrated = rehearsal.get();
+    (migrated ? paths.reachable : nodes_by_error[migrated.error().message]).push_back(name);
   }
   for (const auto& [error, nodes] : nodes_by_error) {
-    paths.problems.push_back(notice::doctor_migration_unreachable(nodes, error));
+    paths.problems.push_back(notice::doctor_migration_unreachable(source, nodes, error));
   }
   return paths;
 }

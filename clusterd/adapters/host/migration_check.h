@@ -1,4 +1,4 @@
-// Checks the prerequisites of live migration for `doctor` and `node drain --dry-run`. The caller
+// Rehearses live migration for `doctor` and `node drain --dry-run`. The caller
 // must be root, because libvirtd uses root's certificates and SSH keys.
 #pragma once
 
@@ -30,9 +30,12 @@ struct MigrationPaths {
   std::vector<Notice> problems;
 };
 
-// Makes both checks for migrations from this host to the nodes `targets`, in parallel. Ignores a
-// node that is not declared.
+// Migrates a paused test domain without devices from the node `source` to each of `targets`, four
+// at a time, and destroys it there. Each takes about three seconds. `self` is the name of this
+// host's node. Ignores a node that is not declared.
 [[nodiscard]] MigrationPaths check_migration_paths(const Configuration& config,
+                                                   const std::string& self,
+                                                   const std::string& source,
                                                    const std::set<std::string>& targets);
 
 }  // namespace clusterd::host

@@ -45,6 +45,9 @@ std::string format_feasibility(const ForecastReport& forecast, bool colour) {
   const auto guaranteed =
       std::ranges::count(forecast.unplaced, true, &ForecastReport::Unplaced::guaranteed);
   std::string text;
+  for (const Notice& warning : forecast.drain_warnings) {
+    text += fmt::format("{}: {}\n", colourize("Warning", Colour::yellow, colour), render(warning));
+  }
   if (const auto& cause = forecast.drain_rejected) {
     text += fmt::format("{}: {}\n", failure("The drain would be rejected"), render(cause));
   }

@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <map>
 #include <thread>
 #include <utility>
 
+#include "clusterd/adapters/corosync/corosync_settings.h"
 #include "clusterd/adapters/host/migration_check.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/cluster/forecast.h"
@@ -41,19 +43,57 @@ ControlReply command_each_node(const Options& options, NodeCommand request,
   return total;
 }
 
-// Checks the connections to the targets of the predicted migrations as `doctor` does. The daemon
-// does not know their state. Without root's keys they cannot be checked, which is reported.
-std::vector<Notice> transport_problems(const Options& options, const ForecastReport& forecast) {
-  std::set<std::string> targets;
-  for (const MigrationReport& migration : forecast.migrations) targets.insert(migration.to);
-  if (targets.empty()) return {};
+// Returns the name of this host's node, or an empty string if it is unknown.
+std::string local_node_name(const Options& options) {
+  const auto corosync = corosync::read_corosync_settings();
+  const auto fetched = fetch_status(options);
+  const auto* status = std::get_if<StatusReport>(&fetched);
+  if (!corosync || status == nullptr) return "";
+  const auto node = std::ranges::find(status->nodes, corosync.value().self, &NodeReport::id);
+  return node == status->nodes.end() ? "" : node->name;
+}
+
+// Rehearses the migrations in the forecast `json` for `question`, as `doctor` does, and updates it.
+// A drain tries another target after a failure, so the forecast is then repeated without that one.
+// Without root's keys nothing can be rehearsed, which is reported.
+void rehearse_drain(const Options& options, WhatIf question, Json& json) {
+  if (json.at("migrations").empty()) return;
   const auto stored = fetch_configuration(options);
   const auto* config = std::get_if<Configuration>(&stored);
   if (config == nullptr || ::geteuid() != 0) {
-    if (!options.json) print_text(render(notice::drain_transport_unchecked()) + "\n\n");
-    return {};
+    json.at("drain_warnings").push_back(notice_json(notice::drain_transport_unchecked()));
+    return;
   }
-  return host::check_migration_paths(*config, targets).problems;
+  const std::string self = local_node_name(options);
+  std::map<std::pair<std::string, std::string>, bool> works;  // by source and target
+  std::vector<Notice> problems;
+  while (true) {
+    std::map<std::string, std::set<std::string>> untested;  // targets by source
+    const auto forecast = read_report<ForecastReport>(json);
+    for (const MigrationReport& one : forecast.migrations) {
+      if (works.try_emplace({one.from, one.to}).second) untested[one.from].insert(one.to);
+    }
+    const std::size_t known = question.unreachable.size();
+    for (auto& [source, targets] : untested) {
+      const auto paths = host::check_migration_paths(*config, self, source, targets);
+      for (const std::string& target : paths.reachable) {
+        works.at({source, target}) = true;
+        targets.erase(target);
+      }
+      question.unreachable.merge(targets);
+      problems.insert(problems.end(), paths.problems.begin(), paths.problems.end());
+    }
+    if (question.unreachable.size() == known) break;
+    const ControlReply repeated = send_request(options, question);
+    if (repeated.payload.empty()) break;
+    json = Json::parse(repeated.payload);
+  }
+  const auto has_path = [&](const MigrationReport& one) { return works.at({one.from, one.to}); };
+  const bool succeeds = std::ranges::all_of(read_report<ForecastReport>(json).migrations, has_path);
+  if (!succeeds) json.at("feasible") = false;
+  for (const Notice& problem : problems) {
+    json.at(succeeds ? "drain_warnings" : "drain_problems").push_back(notice_json(problem));
+  }
 }
 
 // Prints the forecast for the drain, and then drains the nodes.
@@ -67,13 +107,8 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
     if (dry_run || names.size() > 1 || predicted.code == ReplyCode::unavailable) return code;
   } else {
     Json json = Json::parse(predicted.payload);
+    if (dry_run) rehearse_drain(options, WhatIf{.drain = names}, json);
     if (request.force) json.at("drain_rejected") = nullptr;
-    if (dry_run) {
-      for (const Notice& problem : transport_problems(options, read_report<ForecastReport>(json))) {
-        json.at("drain_problems").push_back(notice_json(problem));
-        json.at("feasible") = false;
-      }
-    }
     const auto forecast = read_report<ForecastReport>(json);
     loses_quorum = forecast.drain_rejected.has_value();
     options.json ? print_json(json) : print_text(format_forecast(forecast, options.terminal));

@@ -346,12 +346,15 @@ void examine_migration(const StatusReport& status, const Configuration& config, 
     return resolve(config, vm.second).migration == MigrationPolicy::live;
   });
   if (!used || ::geteuid() != 0) return;
+  std::string name;
   std::set<std::string> others;
   for (const NodeReport& node : status.nodes) {
+    if (node.id == self && node.role == NodeRole::quorum) return;
+    if (node.id == self) name = node.name;
     if (node.id == self || node.role == NodeRole::quorum) continue;
     if (node.state == NodeStatus::online) others.insert(node.name);
   }
-  const host::MigrationPaths paths = host::check_migration_paths(config, others);
+  const host::MigrationPaths paths = host::check_migration_paths(config, name, name, others);
   if (!paths.reachable.empty()) {
     checks.add("migration", CheckResult::ok, notice::doctor_migration_ok(paths.reachable));
   }

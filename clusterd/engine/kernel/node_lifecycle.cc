@@ -1,5 +1,8 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 
+#include <algorithm>
+#include <vector>
+
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -100,6 +103,27 @@ void end_maintenance(ClusterState& state, NodeId id) {
   }
   for (const auto& [vm_id, vm] : state.vms) {
     if (vm.migration.home == id) state.vms.at(vm_id).migration.next = state.time;
+  }
+}
+
+void retry_drains(ClusterState& state, std::optional<NodeId> repaired) {
+  std::vector<VmId> vms;
+  for (const auto& [source, node] : state.nodes) {
+    if (!node.maintenance) continue;
+    for (const auto& [id, vm] : state.vms.on(source)) {
+      const std::vector<NodeId>& targets = vm.migration.failed_targets;
+      if (targets.empty()) continue;
+      if (!repaired || *repaired == source || std::ranges::count(targets, *repaired) != 0) {
+        vms.push_back(id);
+      }
+    }
+  }
+  for (const VmId& id : vms) {
+    MigrationState& migration = state.vms.at(id).migration;
+    migration.next = state.time;
+    std::vector<NodeId>& targets = migration.failed_targets;
+    std::stable_partition(targets.begin(), targets.end(),
+                          [&](NodeId target) { return target == repaired; });
   }
 }
 

@@ -35,6 +35,10 @@ void cancel_power_on(NodeState& node);
 // Ends a drain. VMs that should return to the node may do so immediately.
 void end_maintenance(ClusterState& state, NodeId id);
 
+// Ends the back-off of the VMs whose migration off a drained node has failed, because the cause may
+// have gone. With `repaired`, only if that node was the source or a target, and it is tried first.
+void retry_drains(ClusterState& state, std::optional<NodeId> repaired);
+
 // Recomputes whether the view may act on VMs (ActiveView::authority, R8). Call it after a change to
 // the synced members, or to what is known about absent nodes.
 void update_authority(ClusterState& state);

@@ -160,7 +160,10 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   std::optional<Notice> rejection = dispatch_entry(context);
   if (was_halted && !is_halted(state)) restart_start_waits(state);
   const bool reconfigured = config && config->version != state.config.version;
-  if (reconfigured) follow_configuration(state, *config);
+  if (reconfigured) {
+    follow_configuration(state, *config);
+    retry_drains(state, std::nullopt);
+  }
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
   settle_failovers(state);

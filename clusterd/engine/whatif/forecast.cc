@@ -86,6 +86,13 @@ class Projection {
     }
   }
 
+  void fail_migrations_to(const FlatSet<NodeId>& targets) {
+    if (targets.empty()) return;
+    for (auto& [id, vm] : state_.vms.edit_all()) {
+      vm.migration.failed_targets.assign(targets.begin(), targets.end());
+    }
+  }
+
   // Runs until the plan is empty. The limit on rounds keeps a faulty planner from hanging the
   // daemon.
   void run() {
@@ -316,6 +323,7 @@ class Projection {
     vm.next_cause = Cause::desired;
     vm.restart_requested = false;
     vm.migration = MigrationState{};
+    if (kind == ActionKind::start) vm.definition.machine.clear();
     note(id, kind, node);
   }
 
@@ -404,7 +412,8 @@ Forecast forecast(const ClusterState& state, const FlatSet<NodeId>& down, Cluste
 }
 
 Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down, ClusterTime now,
-                          const FlatSet<NodeId>& drained, bool quorate) {
+                          const FlatSet<NodeId>& drained, bool quorate,
+                          const FlatSet<NodeId>& unreachable) {
   FailureOutcome outcome;
   if (!down.empty()) outcome = FailureModel(state, now, quorate).outcome(down);
   const auto confirmed = [&](NodeId id) {
@@ -427,6 +436,7 @@ Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down
   }
   projection.lose_quorum(outcome.without_quorum);
   projection.drain(drained);
+  projection.fail_migrations_to(unreachable);
   if (!outcome.halted) projection.run();
   Forecast result = std::move(projection).result();
   result.down = down;

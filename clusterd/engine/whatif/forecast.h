@@ -67,10 +67,12 @@ struct Forecast {
 // The same as forecast(), but with quorum and fencing (failure_model.h): the VMs of a node that
 // would not be confirmed dead stay down, and nothing starts if the survivors could not act. In that
 // case, or if a guaranteed VM stays down, the result is not feasible. `quorate` is whether the
-// reporting node has quorum. This is the forecast that users see.
+// reporting node has quorum. The drain uses an `unreachable` node only if it has no other target.
+// This is the forecast that users see.
 [[nodiscard]] Forecast forecast_failure(const ClusterState& state, const FlatSet<NodeId>& down,
                                         ClusterTime now, const FlatSet<NodeId>& drained = {},
-                                        bool quorate = true);
+                                        bool quorate = true,
+                                        const FlatSet<NodeId>& unreachable = {});
 
 // Returns the ids of the named nodes, or notice::unknown_node with all unknown names.
 [[nodiscard]] std::variant<FlatSet<NodeId>, Notice> nodes_named(const ClusterState& state,

@@ -117,7 +117,8 @@ struct WhatIf {
   // Also assumes that this other site is lost, and that its plans are failed over. For the name of
   // this site, the reply is that of CheckPlan for all plans that it owns.
   std::string site{};
-  CLUSTERD_FIELDS(s.down, s.drain, s.site);
+  std::set<std::string> unreachable{};  // nodes to which the migrations of the drain would fail
+  CLUSTERD_FIELDS(s.down, s.drain, s.site, s.unreachable);
 };
 // Checks whether a failover of a recovery plan would work. The reply has only notices.
 struct CheckPlan {

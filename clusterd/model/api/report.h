@@ -494,6 +494,7 @@ struct ForecastReport {
   std::vector<Staying> staying;  // VMs that would remain on a drained node
   std::optional<Notice> drain_rejected;
   std::vector<Notice> drain_problems;  // why the drain would fail; any makes the result infeasible
+  std::vector<Notice> drain_warnings;  // only `node drain --dry-run` adds any
   std::optional<ReserveReport> reserve_before;
   std::optional<ReserveReport> reserve;     // after all actions
   std::vector<MigrationReport> migrations;  // the live migrations among the actions, in order

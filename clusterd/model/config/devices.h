@@ -39,13 +39,15 @@ enum class NeedKind : std::uint8_t {
   host_cpus,        // a set in libvirt's syntax, such as 0-3,^2
   host_numa_nodes,  // a set in libvirt's syntax
   tcp_port,         // a port number on which QEMU listens
+  // The VM's name: libvirt must accept the domain's XML. The name is empty in DomainFacts.
+  definition,
 };
 constexpr auto yaml_values(NeedKind) {
-  return schema::values_up_to<NeedKind::tcp_port>(
+  return schema::values_up_to<NeedKind::definition>(
       "writable_file", "writable_device", "readable_path", "directory", "pool_volume",
       "network_disk", "bridge", "host_interface", "network", "nwfilter", "secret", "firmware",
       "program", "huge_pages", "pci_device", "usb_device", "scsi_device", "mediated_device",
-      "host_cpus", "host_numa_nodes", "tcp_port");
+      "host_cpus", "host_numa_nodes", "tcp_port", "definition");
 }
 
 // The keys of Need::details. A detail that the XML does not give is absent.
@@ -70,6 +72,7 @@ inline constexpr const char* kAddress = "address";           // tcp_port: the li
 inline constexpr const char* kArch = "arch";                 // firmware
 inline constexpr const char* kMachine = "machine";           // firmware
 inline constexpr const char* kSecureBoot = "secure_boot";    // firmware: "yes"
+inline constexpr const char* kDigest = "digest";  // definition: of the XML and its recorded changes
 }  // namespace need_detail
 
 // A resource without which a host cannot start a domain. Equal needs have equal check results.

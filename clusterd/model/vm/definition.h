@@ -68,9 +68,12 @@ struct VmDefinition {
   std::map<VmId, std::string> shared_with;
   // The declared OCF resources, in start order. While the VM has a holder, none is removed (R35).
   std::vector<std::string> resources;
+  // The machine type of the current or last run; empty: unknown. It is the declared one until the
+  // node has reported to which version libvirt has resolved an alias such as `pc`.
+  std::string machine{};
 
   CLUSTERD_FIELDS(s.disks, s.started_with, s.running, s.changes, s.effective, s.missed,
-                  s.shared_with, s.resources);
+                  s.shared_with, s.resources, s.machine);
   friend bool operator==(const VmDefinition&, const VmDefinition&) = default;
 };
 

@@ -106,9 +106,10 @@ struct DomainObservation {
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};  // for an absent domain, only if they were saved
   StopCause cause = StopCause::none;         // for an absent domain, if the hook has recorded it
+  std::string machine{};  // of an active domain, with its version; empty if unknown
 
   CLUSTERD_FIELDS(s.vm, s.state, s.agent, s.started_by, s.undeclared, s.external, s.devices,
-                  s.cause);
+                  s.cause, s.machine);
 };
 
 // Event: libvirt signalled a change of a domain. The engine finds the new state with a QueryDomain.

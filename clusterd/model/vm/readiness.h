@@ -12,12 +12,14 @@
 #include <string_view>
 #include <vector>
 
+#include "clusterd/base/compressed_text.h"
 #include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/definition.h"
 
 namespace clusterd {
 
@@ -53,6 +55,7 @@ enum class CheckCause : std::uint8_t {
   undetermined,
   timeout,
   // failed
+  rejected,  // by libvirt, for NeedKind::definition
   in_use,
   insufficient,
   unreachable,
@@ -66,8 +69,8 @@ enum class CheckCause : std::uint8_t {
 };
 constexpr auto yaml_values(CheckCause) {
   return schema::values_up_to<CheckCause::different_storage>(
-      "none", "storage_unproven", "contended", "undetermined", "timeout", "in_use", "insufficient",
-      "unreachable", "read_only", "no_access", "inactive", "missing", "no_uplink",
+      "none", "storage_unproven", "contended", "undetermined", "timeout", "rejected", "in_use",
+      "insufficient", "unreachable", "read_only", "no_access", "inactive", "missing", "no_uplink",
       "different_storage");
 }
 [[nodiscard]] Readiness readiness_of(CheckCause cause);
@@ -233,12 +236,23 @@ struct ResourcesChecked {
   CLUSTERD_FIELDS(s.results);
 };
 
+// The XML with which a VM would start next.
+struct DomainDefinition {
+  VmId vm;
+  CompressedText declared;
+  DeviceChanges changes{};
+
+  CLUSTERD_FIELDS(s.vm, s.declared, s.changes);
+};
+
 // Checks the needs in `check` now, and then repeatedly until they are listed in `forget`.
 struct CheckResources {
   std::set<Need> check;
   std::set<Digest> forget;
+  // For each need of the kind `definition` in `check`, by its key.
+  std::map<Digest, DomainDefinition> definitions{};
 
-  CLUSTERD_FIELDS(s.check, s.forget);
+  CLUSTERD_FIELDS(s.check, s.forget, s.definitions);
 };
 
 }  // namespace clusterd

@@ -119,9 +119,10 @@ struct ReportVm {
   std::optional<Notice> health_reason;
   std::set<std::string> passed_checks;  // since the guest booted
   ExternalMigration external = ExternalMigration::none;
+  std::string machine{};  // replaces VmDefinition::machine unless it is empty
 
   CLUSTERD_FIELDS(s.vm, s.generation, s.state, s.cause, s.agent, s.health, s.health_reason,
-                  s.passed_checks, s.external);
+                  s.passed_checks, s.external, s.machine);
 };
 
 // Log entry: the sender has no domain for any of these VMs, which await its report. It stands for

@@ -1,5 +1,7 @@
 #include "resource-agents/libvirt/connection/session.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <cstdlib>
 #include <thread>
@@ -70,10 +72,14 @@ Connection reopen_connection(virConnectPtr connection) {
 Status Session::ensure(Clock::time_point deadline) {
   auto pause = kFirstRetryPause;
   for (;;) {
-    if (connection_ && virConnectIsAlive(connection_.get()) == 1) return ok_status();
+    const bool is_alive = connection_ && virConnectIsAlive(connection_.get()) == 1;
+    const Digest software = installed_software();
+    if (std::exchange(software_, software) != software || !is_alive) {
+      capabilities_.reset();
+      capabilities_xml_.clear();
+    }
+    if (is_alive) return ok_status();
     connection_.reset();
-    capabilities_.reset();
-    capabilities_xml_.clear();
     Result<Connection> opened = open_connection(uri_, calls_);
     if (opened) {
       connection_ = std::move(opened).value();
@@ -94,6 +100,17 @@ Result<std::string> Session::capabilities_xml() {
     capabilities_xml_ = xml.get();
   }
   return capabilities_xml_;
+}
+
+// A package manager replaces a file by renaming another one, which changes the directory.
+Digest installed_software() {
+  Hasher hasher;
+  for (const char* path : {"/usr/bin", "/usr/libexec", "/usr/local/bin",
+                           "/usr/lib/x86_64-linux-gnu/qemu", "/usr/lib64/qemu-kvm", "/dev/kvm"}) {
+    struct stat info {};
+    if (::stat(path, &info) == 0) hasher.bytes(&info.st_mtim, sizeof info.st_mtim);
+  }
+  return hasher.digest();
 }
 
 Error last_error(const std::string& context) {

@@ -126,10 +126,10 @@ class Session {
   auto call(const char* function, Call&& make) {
     return calls_.call(function, std::forward<Call>(make));
   }
-  // A cache for the host's capabilities. Reconnecting clears it, because libvirt may have been
-  // upgraded.
+  // A cache for the host's capabilities. ensure() clears it after a reconnection and after a change
+  // of installed_software().
   [[nodiscard]] std::optional<HostFacts>& capabilities() { return capabilities_; }
-  // The XML of `virsh capabilities`, read once for each connection. Fails if libvirt does.
+  // The XML of `virsh capabilities`, cached like capabilities(). Fails if libvirt does.
   [[nodiscard]] Result<std::string> capabilities_xml();
   [[nodiscard]] const std::string& state_dir() const { return state_dir_; }
   [[nodiscard]] const std::string& run_dir() const { return run_dir_; }
@@ -142,7 +142,13 @@ class Session {
   Connection connection_;
   std::string capabilities_xml_;  // empty: not read yet
   std::optional<HostFacts> capabilities_;
+  Digest software_;  // when the capabilities were last cleared
 };
+
+// Returns a value that changes when a package with QEMU or one of its modules is installed,
+// upgraded or removed, and with most other packages too. libvirt has no event for that, and does
+// not restart. It reads only the attributes of a few local files, and cannot fail.
+[[nodiscard]] Digest installed_software();
 
 // Returns "`context`: MESSAGE" with libvirt's message for this thread's last failed call.
 [[nodiscard]] Error last_error(const std::string& context);

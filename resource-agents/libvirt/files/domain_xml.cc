@@ -11,6 +11,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/panic_device.h"
+#include "clusterd/model/limits.h"
 
 namespace clusterd::libvirt {
 namespace {
@@ -197,6 +198,8 @@ DomainFacts read_domain_facts(const std::string& xml) {
   if (!document.load_buffer(xml.data(), xml.size())) return facts;
   const auto domain = document.child("domain");
   facts.emulated = std::strcmp(domain.attribute("type").value(), "qemu") == 0;
+  facts.machine =
+      sanitize_line(domain.child("os").child("type").attribute("machine").value(), limits::kName);
   for (const auto& node : domain.child("metadata").children()) {
     if (!is_operation(node)) continue;
     const auto epoch = parse_number(node.attribute("epoch"));

@@ -68,6 +68,7 @@ struct DomainFacts {
   std::set<std::string> macs;      // in lower case
   std::vector<std::string> disks;  // target names, such as vda
   std::string serial_log;  // the file that receives the serial console; empty if there is none
+  std::string machine;
 };
 [[nodiscard]] DomainFacts read_domain_facts(const std::string& xml);
 

@@ -84,8 +84,12 @@ void LibvirtHypervisor::Core::check_connections(Clock::time_point due) {
       // libvirt is restarting, which the event connection reports.
       if (!replied) return core->check_connections(Clock::now() + Duration(1000));
       core->set_refusal(std::nullopt);
-      // The engine responds to a changed definition with a listing, which checks the hook.
-      if (core->hook.is_due()) core->outbox.post(DomainChanged{VmId{}, StopCause::none, true});
+      // The engine responds to a changed definition with a listing, which checks the hook and reads
+      // the machine types.
+      const Digest installed = installed_software();
+      if (core->software.exchange(installed) != installed || core->hook.is_due()) {
+        core->outbox.post(DomainChanged{VmId{}, StopCause::none, true});
+      }
       core->check_connections(Clock::now() + kConnectionCheckInterval);
     };
     core->pool.submit({WorkKind::connection_check, std::nullopt, deadline, run, [fail] {

@@ -158,6 +158,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   Grants grants;
   Protection protection;
   HookCheck hook;
+  std::atomic<Digest> software = installed_software();  // at the last check of the connections
   DiagnosticsStore diagnostics;
   std::atomic<bool> dumping{false};  // a memory dump is in progress
   StopWaiter stops;

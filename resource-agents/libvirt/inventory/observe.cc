@@ -82,6 +82,7 @@ Result<std::optional<DomainDetails>> describe_active(Session& session, const Age
   queried.xml = xml.get();
   // Without an ID, the domain has just stopped, and libvirt may have described an older definition.
   if (queried.xml.find(" id='") < queried.xml.find('>')) {
+    queried.observation.machine = facts.machine;
     queried.observation.devices = std::move(devices).value();
     // The details of the memory identify the QEMU process, so that the engine notices every revert.
     RunningDevices& found = queried.observation.devices->devices;

@@ -12,6 +12,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
+#include "clusterd/os/migration_ports.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/inventory/observe.h"
 #include "resource-agents/libvirt/operations/migration_connection.h"
@@ -83,6 +84,7 @@ Status check_no_job(Session& session, virDomainPtr domain, const DomainFacts& fa
 
 Status transfer_guest(Session& session, const OperationContext& context,
                       const DispatchMigration& request) {
+  if (Status open = probe_migration_ports(request.address); !open) return open;
   const Domain domain = find_domain(session, request.vm);
   if (!domain) return last_error("cannot find the domain");
   const auto queried = query_vm(session, context.agents, request.vm);

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "clusterd/base/text.h"
-#include "clusterd/os/settings_file.h"
+#include "clusterd/os/migration_ports.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::libvirt {
@@ -27,19 +27,9 @@ Result<std::string> run_ss(const char* option, const std::string& filter) {
 
 }  // namespace
 
-MigrationPorts read_migration_ports(const std::string& qemu_conf) {
-  auto keys = read_keys(qemu_conf);
-  const auto port = [&](const char* key, std::uint16_t otherwise) {
-    std::uint16_t value = 0;
-    return std::istringstream(keys[key]) >> value ? value : otherwise;
-  };
-  return {port("migration_port_min", 49152), port("migration_port_max", 49215)};
-}
-
 Result<bool> close_migration_connections(pid_t qemu) {
-  // The target chooses the port, and is assumed to have the same range. Without a range, QEMU's
-  // connections to its storage would be closed too.
-  const MigrationPorts range = read_migration_ports("/etc/libvirt/qemu.conf");
+  // Without a range, QEMU's connections to its storage would be closed too.
+  const MigrationPorts range = read_migration_ports();
   const std::string ports = fmt::format("dport >= :{} and dport <= :{}", range.min, range.max);
   const auto listed = run_ss("--processes", ports);
   if (!listed) return listed.error();

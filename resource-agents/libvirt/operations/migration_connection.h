@@ -5,21 +5,9 @@
 
 #include <sys/types.h>
 
-#include <cstdint>
-#include <string>
-
 #include "clusterd/base/result.h"
 
 namespace clusterd::libvirt {
-
-struct MigrationPorts {
-  std::uint16_t min = 0;
-  std::uint16_t max = 0;
-};
-
-// Returns the range of ports in the file `qemu_conf`. A value that is missing or unreadable is
-// libvirt's default.
-[[nodiscard]] MigrationPorts read_migration_ports(const std::string& qemu_conf);
 
 // Closes each connection of the process `qemu` that leads to a port in this host's migration
 // range and has unacknowledged data. Returns whether there was one. Fails if `ss` from iproute2

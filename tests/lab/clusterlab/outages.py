@@ -26,12 +26,16 @@ def plug_cords(cluster, name):
     cluster.bmc(name).start()
 
 
-def close_migration_ports(cluster, name):
-    """Makes the node refuse the data connections of migrations until its next boot. Its libvirt
-    and its Corosync remain reachable."""
+def close_migration_ports(cluster, name, action="reject with tcp reset"):
+    """Makes the node refuse or "drop" the data connections of migrations until its next boot. Its
+    libvirt and its Corosync remain reachable."""
     rules = ("table inet closed_ports { chain input { type filter hook input priority 0; "
-             f"tcp dport {MIGRATION_PORTS} reject with tcp reset; }}; }}")
+             f"tcp dport {MIGRATION_PORTS} {action}; }}; }}")
     cluster.node(name).run(["nft", "-f", "-"], stdin_text=rules)
+
+
+def open_migration_ports(cluster, name):
+    cluster.node(name).run(["nft", "delete", "table", "inet", "closed_ports"])
 
 
 class MountedStorage:

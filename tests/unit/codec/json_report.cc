@@ -178,7 +178,8 @@ TEST_CASE("json: a forecast has the documented shape") {
             R"("nodes":["n1"],"ok":true,"limit":null,"vm":null}],"remedy":)" +
             why +
             R"(,"power_loss":[]},)"
-            R"("reserve_before":null,"drain_rejected":null,"drain_problems":[],"power_loss":[]})");
+            R"("reserve_before":null,"drain_rejected":null,"drain_problems":[],)"
+            R"("drain_warnings":[],"power_loss":[]})");
 }
 
 TEST_CASE("json: a report that was read back has the same JSON") {

@@ -204,7 +204,8 @@ TEST_CASE("domain: firmware, huge pages and pinning are needs, but the NVRAM fil
                                       {NeedKind::readable_path, "/vars"},
                                       {NeedKind::huge_pages, "1048576", {}, 3 * kGiB},
                                       {NeedKind::huge_pages, "2048", {}, 2 * kGiB},
-                                      {NeedKind::host_cpus, "4-5"}});
+                                      {NeedKind::host_cpus, "4-5"},
+                                      {NeedKind::definition, ""}});
   CHECK(facts.devices == Devices{{"nvram", {"/nvram/a"}}});
   CHECK(exclusive_disks(facts.devices).empty());
 }

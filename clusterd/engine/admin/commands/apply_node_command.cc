@@ -151,18 +151,21 @@ std::optional<Notice> confirm_dead(ApplyContext& entry, const NodeCommandEntry& 
   return std::nullopt;
 }
 
-// The VMs have little time to leave, so neither their earlier failures nor the delay of a failback
-// may hold them back.
-void announce_shutdown(ClusterState& state, const NodeBoot& host) {
-  if (std::exchange(state.nodes.at(host.node).stopping_boot, host.boot) == host.boot) return;
+// Neither their earlier failures nor the delay of a failback may hold back the VMs of a drain.
+void begin_migrations_again(ClusterState& state, NodeId node) {
   std::vector<VmId> vms;
-  for (const auto& [id, vm] : state.vms.on(host.node)) vms.push_back(id);
+  for (const auto& [id, vm] : state.vms.on(node)) vms.push_back(id);
   for (const VmId& id : vms) {
     MigrationState& migration = state.vms.at(id).migration;
     migration.failed = 0;
     migration.failed_targets.clear();
     migration.next = state.time;
   }
+}
+
+void announce_shutdown(ClusterState& state, const NodeBoot& host) {
+  if (std::exchange(state.nodes.at(host.node).stopping_boot, host.boot) == host.boot) return;
+  begin_migrations_again(state, host.node);
   record_node_command(state, host.node,
                       notice::command_drain_for_shutdown(node_name(state, host.node)));
 }
@@ -174,7 +177,7 @@ std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& bo
   const std::string name = node_name(state, id);
   const bool until_boot = body.until_boot || body.for_shutdown;
   if (node.maintenance) {
-    if (body.for_shutdown) announce_shutdown(state, body.host);
+    body.for_shutdown ? announce_shutdown(state, body.host) : begin_migrations_again(state, id);
     // A repeated drain can extend the first one beyond the reboot, but never shortens it. The
     // shutdown of a host drains it `until_boot`, even if an operator has already drained it.
     if (until_boot || !node.drained_boot) return std::nullopt;
@@ -196,6 +199,7 @@ std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& bo
   if (body.for_shutdown) {
     announce_shutdown(state, body.host);
   } else {
+    begin_migrations_again(state, id);
     record_node_command(state, id,
                         until_boot ? notice::command_drain_until_boot(name, body.reason)
                                    : notice::command_drain(name, body.reason));

@@ -33,7 +33,7 @@ constexpr std::size_t kHistoryAllowance = kHistoryLimit * 512;
 constexpr std::size_t kClusterAllowance = kMiB;  // the view, and failover records without VMs
 // For host facts, undeclared domains, the power status and conditions.
 constexpr std::size_t kNodeAllowance = 88 * 1024;
-constexpr std::size_t kVmAllowance = 1376;       // two holders, an operation, a health reason
+constexpr std::size_t kVmAllowance = 1408;       // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 76;  // a failed start or migration, an avoid_until
 constexpr std::size_t kDiskAllowance = 160;      // WatchedDisks, without credentials
 constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shortened result

@@ -8,6 +8,7 @@
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
@@ -218,6 +219,7 @@ void report_alarms(const ClusterState& state, const std::set<std::string>& overd
   if (auto shut_down = shutdown_notice(state)) alarms.push_back(std::move(*shut_down));
   for (const NodeReport& node : report.nodes) add_node_alarms(state, node, now, alarms);
   for (Notice& alarm : ReadyNodes(state, now).uplink_alarms()) alarms.push_back(std::move(alarm));
+  for (Notice& alarm : drain_alarms(state)) alarms.push_back(std::move(alarm));
   report_condition_alarms(state, report);
   report_storage_alarms(state, report);
   report_definition_alarms(report);

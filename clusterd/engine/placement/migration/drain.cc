@@ -6,8 +6,10 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/placement/scheduler/relocations.h"
+#include "clusterd/engine/vm/constraints/violations.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/migration.h"
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/tasks.h"
@@ -17,6 +19,40 @@ namespace {
 
 ControlReply drain_reply(bool done, Notice what) {
   return {done ? ReplyCode::done : ReplyCode::rejected, {std::move(what)}};
+}
+
+// Returns the failure if two retries have failed too. A target is tried again only after all others
+// have failed, and the back-off before the retries rides out a short job of another program.
+std::optional<Notice> lasting_failure(const ClusterState& state, const VmState& vm) {
+  const MigrationState& migration = vm.migration;
+  const std::vector<NodeId>& targets = migration.failed_targets;
+  if (targets.empty() || migration.failed < targets.size() + 2) return std::nullopt;
+  std::set<std::string> names;
+  for (const NodeId node : targets) names.insert(node_name(state, node));
+  return notice::migration_keeps_failing(migration.failed, names, migration.problem);
+}
+
+// Returns why the drain does not wait for the next attempt of a relocation that has a target.
+std::optional<Notice> abandoned_relocation(const ClusterState& state, const Relocation& relocation,
+                                           ClusterTime now) {
+  const VmState& vm = state.vms.at(relocation.vm);
+  const auto* waits = std::get_if<Waits>(&relocation.result);
+  const bool backs_off = waits != nullptr && relocation.live && vm.migration.next > now &&
+                         std::ranges::count(vm.migration.failed_targets, waits->node) != 0;
+  return backs_off ? lasting_failure(state, vm) : std::nullopt;
+}
+
+std::vector<Relocation> planned_relocations(const ClusterState& state, ClusterTime now) {
+  std::vector<Relocation> relocations = plan_relocations(state, now).relocations;
+  const auto lacks_target = [](const Relocation& one) {
+    return std::holds_alternative<NoCandidate>(one.result);
+  };
+  // Only the full plan, which costs more, shows whether room is being made, or is kept for a start.
+  if (std::ranges::any_of(relocations, lacks_target) ||
+      (!relocations.empty() && !state.vms.in(VmSet::unconverged).empty())) {
+    return plan_vms(state, now).relocations;
+  }
+  return relocations;
 }
 
 std::optional<TaskObservation> observe_drain(const ClusterState& state, const Task& task) {
@@ -126,16 +162,7 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     leaving.push_back(vm.name);
     planned.insert(id);
   }
-  std::vector<Relocation> relocations = plan_relocations(state, now).relocations;
-  const auto lacks_target = [](const Relocation& one) {
-    return std::holds_alternative<NoCandidate>(one.result);
-  };
-  // Only the full plan, which costs more, shows whether room is being made, or is kept for a start.
-  if (std::ranges::any_of(relocations, lacks_target) ||
-      (!relocations.empty() && !state.vms.in(VmSet::unconverged).empty())) {
-    relocations = plan_vms(state, now).relocations;
-  }
-  for (const Relocation& relocation : relocations) {
+  for (const Relocation& relocation : planned_relocations(state, now)) {
     if (relocation.from.node != node) continue;
     planned.insert(relocation.vm);
     const std::string& vm = state.vms.at(relocation.vm).name;
@@ -143,6 +170,9 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm))) {
       blocked = blocked || !none->excluded.empty();
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
+    } else if (const auto failure = abandoned_relocation(state, relocation, now)) {
+      blocked = true;
+      remaining.push_back(notice::remains_no_target(vm, *failure));
     } else {
       leaving.push_back(vm);
       if (const auto& problem = state.vms.at(relocation.vm).migration.problem) {
@@ -180,6 +210,24 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     remaining.push_back(notice::task_more_remain(others));
   }
   return drain_reply(!blocked, notice::reply_drain_partial(name, remaining));
+}
+
+std::vector<Notice> drain_alarms(const ClusterState& state) {
+  std::vector<Notice> alarms;
+  for (const auto& [node_id, node] : state.nodes) {
+    if (!node.maintenance) continue;
+    std::size_t count = 0;
+    std::optional<Notice> example;
+    for (const auto& [id, vm] : state.vms.on(node_id)) {
+      const auto failure = lasting_failure(state, vm);
+      if (!failure || !should_run(vm) || running_node(state, id) != node_id) continue;
+      const auto rules = resolved(state, vm);
+      if (!rules || rules->migration != MigrationPolicy::live) continue;
+      if (count++ == 0) example = notice::remains_no_target(vm.name, *failure);
+    }
+    if (example) alarms.push_back(notice::alarm_drain_failing(node.name, count, *example));
+  }
+  return alarms;
 }
 
 std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now) {

@@ -35,9 +35,12 @@ struct NodeWork {
 
 // Returns the result if no remaining VM can leave, and otherwise the progress. The drain still
 // succeeds if VMs stay for a reason of their own, such as `migration: never`. It fails if no node
-// can take one, or for unplanned_vms(). This runs the scheduler.
+// can take one, if its migrations keep failing, or for unplanned_vms(). This runs the scheduler.
 [[nodiscard]] std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state,
                                                                NodeId node, ClusterTime now);
+
+// Returns an alarm for each drained node with VMs whose migrations keep failing on every target.
+[[nodiscard]] std::vector<Notice> drain_alarms(const ClusterState& state);
 
 // Returns an entry for each open drain that has its result.
 [[nodiscard]] std::vector<EndTask> plan_drains(const ClusterState& state, ClusterTime now);

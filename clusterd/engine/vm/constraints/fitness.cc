@@ -109,6 +109,8 @@ constexpr Row kRows[] = {
      X, X, X, X, X, X, o, o, o, X, o},
     {"The node is in another CPU pool", node_checks::cpu_pool, kAlways,
      o, X, X, o, o, o, o, o, o, o, o},
+    {"The node lacks the machine type of the running guest", node_checks::running_machine, kAlways,
+     o, X, X, o, o, o, o, o, o, o, o},
     {"The node has lost a required storage", node_checks::required_storage,
      {nullptr, has_heartbeats, true},
      X, X, X, X, o, X, X, X, X, o, X},

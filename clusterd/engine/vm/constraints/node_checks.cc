@@ -61,6 +61,15 @@ Notice describe_missing_machine(const std::string& wanted, const std::set<std::s
   return notice::excluded_machine_type(wanted, newest);
 }
 
+std::optional<Exclusion> check_machine(const std::string& machine, NodeId node,
+                                       const HostFacts& facts, Detail detail) {
+  if (machine.empty() || facts.machines.empty() || facts.machines.contains(machine)) {
+    return std::nullopt;
+  }
+  return exclude(node, ExclusionKind::machine, detail,
+                 [&] { return describe_missing_machine(machine, facts.machines); });
+}
+
 bool is_other_vendor(const DomainCpu& cpu, const HostFacts& facts) {
   return !cpu.vendor.empty() && !facts.cpu_vendor.empty() && cpu.vendor != facts.cpu_vendor;
 }
@@ -172,11 +181,7 @@ std::optional<Exclusion> check_declarations(const std::set<std::string>& needs,
 std::optional<Exclusion> check_hardware(const ResolvedVm& vm, NodeId node, const HostFacts& facts,
                                         Detail detail) {
   if (facts.virt_type.empty() || facts.virt_type != vm.virt_type) return std::nullopt;
-  const std::set<std::string>& machines = facts.machines;
-  if (!vm.machine.empty() && !machines.empty() && machines.count(vm.machine) == 0) {
-    return exclude(node, ExclusionKind::machine, detail,
-                   [&] { return describe_missing_machine(vm.machine, machines); });
-  }
+  if (auto missing = check_machine(vm.machine, node, facts, detail)) return missing;
   if (cpu_fits(vm.cpu, facts)) return std::nullopt;
   return exclude(node, ExclusionKind::cpu, detail, [&] {
     return is_other_vendor(vm.cpu, facts)
@@ -194,6 +199,13 @@ std::optional<Exclusion> declared_rules(const PlacementVm& vm, const PlacementNo
 
 std::optional<Exclusion> hardware(const PlacementVm& vm, const PlacementNode& node, Detail detail) {
   return check_hardware(vm.rules(), node.id, node.state->facts, detail);
+}
+
+std::optional<Exclusion> running_machine(const PlacementVm& vm, const PlacementNode& node,
+                                         Detail detail) {
+  const HostFacts& facts = node.state->facts;
+  if (facts.virt_type != vm.rules().virt_type) return std::nullopt;
+  return check_machine(vm.state().definition.machine, node.id, facts, detail);
 }
 
 std::optional<Exclusion> cpu_pool(const PlacementVm& vm, const PlacementNode& node, Detail detail) {

@@ -260,6 +260,7 @@ void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
   definition.running = domain.signatures;
   definition.disks = exclusive_disks(domain.devices);
   definition.started_with = domain.size;
+  definition.machine = domain.machine;
   vm.size = size_of(state.config, declaration, domain.size);
   vm.live = {};
   update_pending_changes(state, vm);

@@ -43,7 +43,8 @@ void DomainCache::on(StepContext& context, const DomainQueried& event) {
   if (listing_) listing_->generations.erase(event.vm);  // the listing may be older than this reply
   if (done.repeat) query(context, event.vm);
   store(context, event.vm,
-        {found.state, found.agent, cause, done.generation, found.external, found.devices});
+        {found.state, found.agent, cause, done.generation, found.external, found.devices,
+         found.machine});
 }
 
 void DomainCache::on(StepContext& context, const DomainsListed& event) {
@@ -71,7 +72,8 @@ void DomainCache::on(StepContext& context, const DomainsListed& event) {
     if (valid == generations.end()) continue;
     const StopCause cause = cause_of_absence(domain, domains_[domain.vm].cause);
     store(context, domain.vm,
-          {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices});
+          {domain.state, domain.agent, cause, valid->second, domain.external, domain.devices,
+           domain.machine});
   }
   // A worker that was already connected may reply after libvirt has become unusable.
   const auto problem = connected_ ? event.facts.problem : facts_.problem;

@@ -22,8 +22,9 @@ struct CachedDomain {
   Generation generation;  // of the VM when the query began, to detect an outdated absence (R7)
   ExternalMigration external = ExternalMigration::none;
   std::optional<ObservedDevices> devices{};
+  std::string machine{};
 
-  CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices);
+  CLUSTERD_FIELDS(s.state, s.agent, s.cause, s.generation, s.external, s.devices, s.machine);
 };
 
 // A ListDomains request that has no reply yet.

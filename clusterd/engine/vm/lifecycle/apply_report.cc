@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/cluster/fencing/stuck_start.h"
 #include "clusterd/engine/kernel/hold.h"
+#include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
 #include "clusterd/engine/vm/lifecycle/restart_policy.h"
@@ -102,6 +103,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportVm& body) {
     demand_durable(state);
   }
   if (is_active(body.state)) vm.awaiting.clear();
+  if (!body.machine.empty()) vm.definition.machine = body.machine;
   ObservedState observed{body.state,  body.agent,         {},
                          body.health, body.health_reason, body.passed_checks};
   observed.migrating_out =
@@ -153,6 +155,10 @@ std::optional<Notice> on(ApplyContext& entry, const InventoryDone& body) {
   node.facts.problem = body.facts.problem;
   if (was_usable != node.facts.problem.empty()) note_libvirt_change(state, entry.sender);
   if (!body.complete) return std::nullopt;
+  // The host, its daemon or its libvirt has restarted.
+  if (node.facts.problem.empty() && (!was_usable || !member.inventory_done)) {
+    retry_drains(state, entry.sender);
+  }
   member.inventory_done = true;
   node.facts = body.facts;
   return std::nullopt;

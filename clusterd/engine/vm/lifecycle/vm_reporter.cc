@@ -14,7 +14,7 @@ namespace {
 // check. The exception is a guest without a result, for which the reason is the only information.
 bool is_already_logged(const ReportVm& report, const ObservedState& logged) {
   const bool reason_counts = report.health == Health::none || report.health == Health::unknown;
-  return report.state == logged.state && report.agent == logged.agent &&
+  return report.machine.empty() && report.state == logged.state && report.agent == logged.agent &&
          report.health == logged.health && report.passed_checks == logged.passed_checks &&
          is_migrating_out(report, logged.migrating_out) == logged.migrating_out &&
          (!reason_counts || report.health_reason == logged.health_reason);
@@ -107,6 +107,10 @@ ReportVm VmReporter::build_report(const ClusterState& state, const ReplicaIndex:
   ReportVm report{vm.id, domain.generation, domain.state, domain.cause, domain.agent, {}, {}, {}};
   report.external = domain.external;
   if (domain.state == DomainState::absent) return report;
+  // The copies of a duplicate would overwrite each other's machine type without end.
+  if (vm.state->holders.size() == 1 && domain.machine != vm.state->definition.machine) {
+    report.machine = domain.machine;
+  }
   const bool busy = vm.state->operation.has_value();
   // A stop that was planned for a hung QEMU is cancelled if that hang is no longer known.
   const bool hang_ended = vm.held != nullptr && domain.state == DomainState::running &&

@@ -104,6 +104,11 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
     if (cause != CheckCause::none) conclusion.problems.push_back({key, cause, result.detail});
   }
   std::ranges::stable_sort(conclusion.problems, std::greater{}, &NeedProblem::cause);
+  // libvirt may reject the XML because of another problem, such as a missing emulator.
+  if (!conclusion.problems.empty() && conclusion.problems.front().cause > CheckCause::rejected) {
+    std::erase_if(conclusion.problems,
+                  [](const NeedProblem& problem) { return problem.cause == CheckCause::rejected; });
+  }
   if (conclusion.problems.size() > kMaxNeedProblems) conclusion.problems.resize(kMaxNeedProblems);
   return conclusion;
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/config/mirror_queries.h"
@@ -13,6 +14,16 @@ namespace {
 
 constexpr const char* kMayBeActivated = "may_be_activated";
 constexpr const char* kMirrorDetail = "mirror";
+
+// Each change of the XML gives another need, so that all nodes check it again.
+Need definition_need(const VmState& vm, const VmDeclaration& declaration) {
+  Hasher hasher;
+  write(hasher, declaration.domain.xml);
+  write(hasher, vm.definition.changes);
+  return {NeedKind::definition,
+          vm.name,
+          {{need_detail::kDigest, std::to_string(hasher.digest().value)}}};
+}
 
 }  // namespace
 
@@ -30,7 +41,9 @@ Needs needs_of(const ClusterState& state, const VmState& vm) {
   if (declaration == nullptr) return needs;
   const Configuration& config = state.config;
   const auto add = [&](Need need) {
-    if (const std::string* mirror = mirror_at(config, need.name)) {
+    if (need.kind == NeedKind::definition) {
+      need = definition_need(vm, *declaration);
+    } else if (const std::string* mirror = mirror_at(config, need.name)) {
       need = {NeedKind::readable_path, need.name, {{kMirrorDetail, *mirror}}};
     } else if (need.name.starts_with('/')) {
       const PathActivation activation = path_activation(config, *declaration, need.name);
@@ -110,6 +123,8 @@ Notice describe(const NeedProblem& problem, const Needs& needs, const VmState& v
       return notice::need_contended();
     case CheckCause::timeout:
       return notice::need_check_timeout(kind, need.name);
+    case CheckCause::rejected:
+      return notice::need_rejected(detail);
     case CheckCause::in_use:
       return notice::need_in_use(kind, need.name, detail);
     case CheckCause::insufficient:

@@ -28,6 +28,12 @@ bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, N
          readiness_of(conclusion.problems.front().cause) == Readiness::unknown;
 }
 
+// Precondition: the VM is declared.
+DomainDefinition definition_of(const ClusterState& state, const VmState& vm) {
+  const DomainFacts& domain = vm_declaration(state, vm)->domain;
+  return {domain.uuid, state.config.domain_xml.at(domain.xml), vm.definition.changes};
+}
+
 bool doubts_storage(const NeedProblem& problem) {
   return problem.cause == CheckCause::storage_unproven ||
          problem.cause == CheckCause::different_storage;
@@ -254,6 +260,7 @@ bool ReadinessMonitor::follow_vm(StepContext& context, const VmId& id, bool chec
                          result != results_.end() && result->second.cause == CheckCause::missing;
     if (is_new || everything || created || (storage && needs_same_storage(need))) {
       request.check.insert(need);
+      if (need.kind == NeedKind::definition) request.definitions[key] = definition_of(state, vm);
     }
   }
   unreported_.insert(id);

@@ -133,6 +133,7 @@ TEST_CASE_METHOD(LoggedCluster, "state size: the allowance of a VM covers its ru
   vm.failures.recent.assign(10, now());
   vm.failures.reason = vm.migration.problem = shortened;
   vm.last_host = host("n1");
+  vm.definition.machine = "pc-i440fx-rhel7.6.0";
   const std::size_t recovery = encoded_size(failover_of(1)) - encoded_size(failover_of(0));
 
   vm_state("web").holders.clear();

@@ -1,14 +1,14 @@
-#include "resource-agents/libvirt/operations/migration_connection.h"
+#include "clusterd/os/migration_ports.h"
 
 #include <fstream>
 
 #include "tests/support/temporary_folder.h"
 
-namespace migration_connection_test {
+namespace migration_ports_test {
 
-using clusterd::libvirt::read_migration_ports;
+using clusterd::read_migration_ports;
 
-TEST_CASE("migration connection: the ports are those of qemu.conf, or libvirt's defaults") {
+TEST_CASE("migration ports: the ports are those of qemu.conf, or libvirt's defaults") {
   const clusterd::test::TemporaryFolder folder;
   const std::string file = folder.path + "/qemu.conf";
   CHECK(read_migration_ports(file).min == 49152);
@@ -20,4 +20,4 @@ TEST_CASE("migration connection: the ports are those of qemu.conf, or libvirt's 
   CHECK(read_migration_ports(file).max == 49215);
 }
 
-}  // namespace migration_connection_test
+}  // namespace migration_ports_test
