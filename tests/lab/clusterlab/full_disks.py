@@ -2,8 +2,11 @@
 
 import errno
 import os
+import stat
 
 from . import power_loss
+from .guests import attach_loop
+from .hosts import SHARED
 from .system import run
 
 STATE = "/var/lib/clusterd"
@@ -21,6 +24,9 @@ class StateDisk:
         self._volume = power_loss.Volume(node.disk(STATE) + "-volume")
         stack.callback(self._volume.unmount)
         self._state = node.disk(STATE)
+        # A failed test saves the state from its usual place. The daemon may still delete files.
+        stack.callback(run, ["cp", "--archive", "--sparse=always", "--no-target-directory",
+                             f"{self._volume.path}/clusterd", self._state], check=False)
         for name, path in (("clusterd", self._state), ("libvirt", node.disk("/var/lib/libvirt"))):
             run(["cp", "--archive", path, f"{self._volume.path}/{name}"])
             run(["mount", "--bind", f"{self._volume.path}/{name}", path])
@@ -49,6 +55,26 @@ class StateDisk:
     def reject_writes(self, rejects=True):
         """Makes every write of the replicated state fail, as a read-only file system does."""
         run(["chattr", "-R", "+i" if rejects else "-i", f"{self._state}/state"])
+
+
+class HostStateDisk:
+    """Moves /var/lib of a running hosts.Container to an ext4 of SIZE bytes, also for later boots.
+    Call it before clusterd is installed. The methods raise LabError or OSError on failure."""
+
+    SIZE = 1 << 30
+
+    def __init__(self, host):
+        self._host = host
+        image, name = os.path.join(host.directory, "state.ext4"), f"{host.name}.state"
+        run(["mkfs.ext4", "-q", "-E", "lazy_journal_init", "-d", host.live_path("/var/lib"), image,
+             f"{self.SIZE >> 10}k"])
+        os.mknod(os.path.join(host.topology.shared_directory, name), stat.S_IFBLK | 0o600,
+                 os.stat(attach_loop(image)).st_rdev)
+        host.shell(f"echo {SHARED}/{name} /var/lib ext4 noinit_itable >>/etc/fstab;"
+                   " mount /var/lib; systemctl try-restart libvirtd")
+
+    def fill(self, spare=0):
+        fill(self._host.live_path("/var/lib/flood"), spare)
 
 
 def fill(path, spare=0):

@@ -285,17 +285,22 @@ def prepare(directory, bin_directory, full):
     """Builds the packages into the shared directory of the lab in `directory`, and creates its SSH
     key. Returns the root directory of the hosts; for `full`, see tests/packaging/chroot."""
     packages = f"{directory}/shared/packages"
-    if "CLUSTERD_PACKAGES" in os.environ:  # set by tests/packaging/release
+    if "CLUSTERD_PACKAGES" in os.environ:  # set by programs that create several labs
         shutil.copytree(os.environ["CLUSTERD_PACKAGES"], packages,
                         ignore=shutil.ignore_patterns("clusterd-sim_*"))
     else:
-        run([f"{REPOSITORY}/tests/packaging/build", os.path.dirname(bin_directory), packages,
-             "clusterd", "clusterctl"], timeout=600)
+        build_packages(bin_directory, packages)
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{directory}/ssh_key"])
     write_file(f"{directory}/ssh_config", SSH_CLIENT)
     command = [f"{REPOSITORY}/tests/packaging/chroot", *(["--full"] if full else []),
                *glob.glob(f"{packages}/*.deb")]
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def build_packages(bin_directory, target):
+    """Writes the packages of a finished build to the directory `target`. Raises CommandFailed."""
+    run([f"{REPOSITORY}/tests/packaging/build", os.path.dirname(bin_directory), target,
+         "clusterd", "clusterctl"], timeout=600)
 
 
 def domain_xml(guest):

@@ -42,10 +42,14 @@ def up(name, node_count, **options):
 
 def configure(cluster):
     """Waits until Pacemaker is online in a lab with NODE_OPTIONS, and sets OPTIONS."""
-    wait_until(lambda: online(cluster) == set(cluster.nodes), 120.0, "Pacemaker's nodes online",
-               0.5)
+    wait_online(cluster)
     for option, value in OPTIONS.items():
         set_option(cluster, option, value)
+
+
+def wait_online(cluster):
+    wait_until(lambda: online(cluster) == set(cluster.nodes), 120.0, "Pacemaker's nodes online",
+               0.5)
 
 
 def add(cluster, scope, xml):
@@ -94,19 +98,24 @@ def declare_again(cluster, guests, folder, *, home, lean):
 
 def fence(cluster):
     """Enables fencing, with the same devices and options that the lab gives clusterd."""
+    add_fence_devices(cluster, power_wait="0")
+    set_option(cluster, "stonith-action", "off")
+    set_option(cluster, "stonith-enabled", "true")
+    settle(cluster)
+
+
+def add_fence_devices(cluster, **options):
+    """Declares the BMC of each node, with these additional options of the agent."""
     devices = []
     for node in cluster.nodes.values():
         attributes = {"ip": node.plan.bmc_address, "username": BMC_USER,
                       "password": cluster.topology.bmc_password, "lanplus": "1", "cipher": "3",
-                      "power_wait": "0", "pcmk_host_list": node.name}
+                      "pcmk_host_list": node.name, **options}
         name = f"bmc-{node.name}"
         devices.append(f"""<primitive id="{name}" class="stonith" type="fence_ipmilan">
 <instance_attributes id="{name}-a">{pairs(f"{name}-a", attributes)}</instance_attributes>
 </primitive>""")
     add(cluster, "resources", f"<resources>{''.join(devices)}</resources>")
-    set_option(cluster, "stonith-action", "off")
-    set_option(cluster, "stonith-enabled", "true")
-    settle(cluster)
 
 
 def set_option(cluster, name, value):

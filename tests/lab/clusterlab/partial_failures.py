@@ -143,12 +143,12 @@ def wait_large_frames(cluster):
                "knet uses large frames", 0.5)
 
 
-def start_watchdogs(cluster):
-    """Gives every node a watchdog. Returns the YAML of `fencing.watchdog`, with the default lease.
-    A node that was reset stays off."""
+def start_watchdogs(cluster, timeout=WATCHDOG_TIMEOUT, lease=20):
+    """Gives every node a watchdog. Returns the YAML of `fencing.watchdog`. The times are in
+    seconds, and 20 is clusterd's default lease. A node that was reset stays off."""
     for node in cluster.nodes.values():
-        Watchdog(node).start(WATCHDOG_TIMEOUT)
-    return f"{{ timeout: {WATCHDOG_TIMEOUT}s }}"
+        Watchdog(node).start(timeout)
+    return f"{{ lease: {lease}s, timeout: {timeout}s }}"
 
 
 def set_up(cluster, watchdogs=False):
@@ -222,11 +222,12 @@ def _repair(scenario, case, since):
     expect(not fences, f"no fence of a sound node has begun: {fences}")
 
 
-def run_in_new_lab(name, body):
-    """Runs a scenario for the case `name`. Returns whether it passed. Exits if it is skipped."""
+def run_in_new_lab(name, body, lab=None):
+    """Runs a scenario for the case `name`, with the parameters `lab` (default: LAB). Returns
+    whether it passed. Exits if it is skipped."""
     print(f"case {name}", flush=True)
     try:
-        run(body, **LAB)
+        run(body, **lab or LAB)
     except SystemExit as end:
         if end.code not in (0, 1):
             raise

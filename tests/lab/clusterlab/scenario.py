@@ -103,11 +103,12 @@ def expect(condition, text):
 def run(body, *, node_count=4, guests=True, qdevice=False, last_host=False, token_ms=TOKEN_MS,
         hold_clusterd=False, bin_directory=None, programs=None, tier="namespaces",
         full_root=False, recovery_nodes=0, own_folders=(), services=(), platform="",
-        shared_files=False):
-    """Runs a scenario and exits. `bin_directory` and `platform` override their options.
+        shared_files=False, name=None):
+    """Runs a scenario and exits. `bin_directory` and `platform` override their options, and `name`
+    is the default of its option.
     `recovery_nodes` adds a second site with that many nodes. For `programs`, see
     capabilities.require, and for the other parameters, see Cluster.up."""
-    options = _options()
+    options = _options(name)
     complete_path()
     capabilities.require(guests, qdevice, programs)
     names = [options.name] + [recovery_name(options.name)] * bool(recovery_nodes)
@@ -168,9 +169,9 @@ def _attempt(create, body, names, keep):
     return "FAILED" if remaining else result
 
 
-def _options():
+def _options(name):
     script = os.path.splitext(os.path.basename(sys.argv[0]))[0]
-    name = "t-" + re.sub("[^a-z0-9]+", "-", script.lower())
+    name = name or "t-" + re.sub("[^a-z0-9]+", "-", script.lower())
     parser = argparse.ArgumentParser(description="Run this end-to-end test in a new lab.")
     parser.add_argument("--name", default=name[:PREFIX_LENGTH].rstrip("-"), metavar="PREFIX",
                         help="name of the lab")
@@ -206,7 +207,8 @@ def _keep_logs(name, cluster):
             os.makedirs(os.path.dirname(copy), exist_ok=True)
             if os.path.isdir(path):
                 shutil.copytree(path, copy, dirs_exist_ok=True, ignore_dangling_symlinks=True,
-                                ignore=shutil.ignore_patterns(os.path.basename(WATCHDOG_FILE)))
+                                ignore=shutil.ignore_patterns(os.path.basename(WATCHDOG_FILE),
+                                                              "reserve"))
             else:
                 shutil.copyfile(path, copy)
     return target

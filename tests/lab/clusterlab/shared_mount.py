@@ -2,19 +2,37 @@
 
 import contextlib
 import os
+import re
+import shutil
 
 from . import network
 from .guests import Guest, disk_element
+from .hosts import SHARED
 from .power_loss import make_mounts_private
-from .system import run
+from .system import run, write_file
+
+# With one thread, a long fsync would pause the witness.
+BINDFS = ("bindfs", "--xattr-none", "--multithreaded", "-o", "subtype=glusterfs")
+PROGRAMS = {"bindfs": "bindfs"}
+# A container has no device nodes of its own for FUSE.
+UNIT = """[Unit]
+Before=remote-fs.target libvirtd.service
+Wants=remote-fs.target
+ConditionPathExists=!{late}
+[Service]
+Type=forking
+Environment=LD_LIBRARY_PATH=/opt/bindfs
+ExecStartPre=sh -c 'mkdir -p {path}; test -e /dev/fuse || mknod /dev/fuse c 10 229'
+ExecStart=/opt/bindfs/{bindfs} {shared} {path}
+[Install]
+WantedBy=multi-user.target
+"""
 
 
 def mount_shared(topology, path):
     """Mounts a folder over itself with bindfs, under the type of GlusterFS. Only nodes that boot
     later see it. The server runs on the switch, so it ends with the lab. Raises CommandFailed."""
-    # With one thread, a long fsync would pause the witness.
-    run([*network.enter(topology.switch_namespace), "bindfs", "--xattr-none", "--multithreaded",
-         "-o", "subtype=glusterfs", path, path])
+    run([*network.enter(topology.switch_namespace), *BINDFS, path, path])
 
 
 @contextlib.contextmanager
@@ -44,7 +62,6 @@ class HangingMount:
 
     def __init__(self, cluster):
         self._cluster = cluster
-        self._servers = {}  # by node, the pid in its namespace
         self.path = os.path.join(cluster.topology.directory, "pool")
         os.mkdir(self.path)
         for name in cluster.nodes:
@@ -52,11 +69,7 @@ class HangingMount:
 
     def mount(self, node):
         """Mounts the directory on a node. Raises CommandFailed."""
-        self._cluster.node(node).run([
-            "bindfs", "--xattr-none", "--multithreaded", "-o", "subtype=glusterfs",
-            self._cluster.topology.shared_directory, self.path])
-        found = self._cluster.node(node).run(["pgrep", "--newest", "--exact", "bindfs"])
-        self._servers[node] = int(found.stdout)
+        self._cluster.node(node).run([*BINDFS, self._cluster.topology.shared_directory, self.path])
 
     def disks(self, names):
         """Returns the argument `hardware` that puts the disks of these VMs below `path`."""
@@ -73,4 +86,39 @@ class HangingMount:
         self._signal(node, "CONT")
 
     def _signal(self, node, name):
-        self._cluster.node(node).run(["kill", f"-{name}", self._servers[node]])
+        # The search sees only the processes of that node.
+        self._cluster.node(node).run(["pkill", f"-{name}", "--exact", "bindfs"])
+
+
+class HostMount(HangingMount):
+    """A HangingMount for the tier `containers`, whose hosts also mount it when they boot."""
+
+    path = "/srv/vms"
+
+    def __init__(self, cluster):
+        self._cluster = cluster
+        self._late = os.path.join(cluster.topology.shared_directory, "storage-is-late")
+        program = shutil.which("bindfs")
+        library = re.search(r"(/\S+/libfuse\S+)", run(["ldd", program]).stdout)[1]
+        unit = UNIT.format(late=f"{SHARED}/{os.path.basename(self._late)}", path=self.path,
+                           bindfs=" ".join(BINDFS), shared=SHARED)
+        for node in cluster.nodes.values():
+            os.makedirs(node.live_path("/opt/bindfs"))
+            for file in (program, library):
+                shutil.copy(file, node.live_path("/opt/bindfs"))
+            node.write("/etc/systemd/system/lab-storage.service", unit)
+            node.shell("systemctl enable --now lab-storage")
+
+    def mount(self, node):
+        self._cluster.node(node).shell("systemctl start lab-storage")
+
+    @contextlib.contextmanager
+    def late(self):
+        """Hosts that boot within the block get the mount only at its end."""
+        write_file(self._late, "")
+        yield
+        os.unlink(self._late)
+        for name, node in self._cluster.nodes.items():
+            if node.powered:
+                node.wait_booted()
+                self.mount(name)

@@ -52,9 +52,9 @@ def share_device(guest):
     os.chmod(guest.device, 0o666)
 
 
-def start_vm(cluster, migratable=False, portable=False):
-    """Defines and starts the VM in libvirt on n1."""
-    guest = Guest(VM, 0, cluster.topology.shared_directory, block=migratable, portable=portable)
+def start_vm(cluster, migratable=False, **hardware):
+    """Defines and starts the VM in libvirt on n1. `hardware` has further fields of its Guest."""
+    guest = Guest(VM, 0, cluster.topology.shared_directory, block=migratable, **hardware)
     guest.make_disk()
     if migratable:
         share_device(guest)
@@ -109,12 +109,12 @@ class Tutorial:
             "clusterctl failover show ID": self._show_failover,
         }
 
-    def prepare(self, migratable=False, portable=False, watchdogs=False):
+    def prepare(self, migratable=False, watchdogs=False, **hardware):
         """Provides what "Before you begin" lists, but the watchdogs only on request."""
         if watchdogs:
             self.watchdogs = {name: install_watchdog(node)
                               for name, node in self._cluster.nodes.items()}
-        start_vm(self._cluster, migratable, portable)
+        start_vm(self._cluster, migratable, **hardware)
         install(self._cluster.nodes.values(), self._packages)
 
     def follow(self, until=None):
