@@ -29,7 +29,7 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
           fence_timeout="20s", preemptible=(), vm_capacity=None, health=None, timers="{}",
           migration=None, watchdog=None, hardware=None, keys=None, settings="", storage=None,
           pdus=False, fence_options="", min_healthy="50%", sections="", migration_link=None,
-          quorum_node=None):
+          quorum_node=None, bmcs=False):
     """Writes lab.yaml, the domain XML and empty disks. Returns the path of lab.yaml.
 
     Declares every node of the lab, and `vms_per_node` VMs for each of `workers`. Every YAML
@@ -41,7 +41,8 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
     fence_options  Additional fence agent options, as ", KEY: VALUE".
     pdus           Whether each node has its PDU as a second fencing level.
     quorum_node    The node that has `role: quorum`, and nothing else.
-    watchdog       The YAML of fencing.watchdog. Nodes then self-fence and have no fence devices.
+    watchdog       The YAML of fencing.watchdog. Nodes then self-fence.
+    bmcs           Whether the nodes have their fence devices in spite of a watchdog.
     vm_capacity    {node: number of VMs that fit in its memory}. See _memory for the default.
     preemptible    The names of VMs that may be stopped to make room.
     health         {VM: YAML of its health section}. Other VMs have only the default check.
@@ -68,13 +69,13 @@ def write(topology, directory, *, workers, backup=None, vms_per_node=3, after_fe
                _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible,
                      health or {}, keys or {}, settings, timers, migration, watchdog,
                      storage or {}, pdus, fence_options, min_healthy, migration_link,
-                     quorum_node) + sections)
+                     quorum_node, bmcs or not watchdog) + sections)
     return path
 
 
 def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preemptible, health,
           keys, settings, timers, migration, watchdog, storage, pdus, fence_options, min_healthy,
-          migration_link, quorum_node):
+          migration_link, quorum_node, bmcs):
     lines = [
         "cluster:",
         f"  name: {topology.prefix}",
@@ -90,8 +91,8 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
     ]
     if watchdog:
         lines += [f"    watchdog: {watchdog}", "    allow_unsafe_watchdog: true"]
-    lines += ["", "fence_devices:" if not watchdog else "fence_devices: {}"]
-    for node in topology.nodes if not watchdog else ():
+    lines += ["", "fence_devices:" if bmcs else "fence_devices: {}"]
+    for node in topology.nodes if bmcs else ():
         # ipmi_sim rejects the default cipher suite, 17. The default power_wait of 2 s is not
         # needed, because this BMC replies after the power is off.
         devices = {"bmc": node.bmc_address} | ({"pdu": node.pdu_address} if pdus else {})
@@ -106,7 +107,7 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
             ]
     lines += ["", "nodes:"]
     for node in topology.nodes:
-        levels = [] if watchdog else [f"[bmc-{node.name}]"] + [f"[pdu-{node.name}]"] * pdus
+        levels = [f"[bmc-{node.name}]"] + [f"[pdu-{node.name}]"] * pdus if bmcs else []
         lines.append(f"  {node.name}:")
         if node.name == quorum_node:
             lines.append("    role: quorum")

@@ -10,12 +10,13 @@ import os
 import signal
 import threading
 
-from . import network
+from . import guest_faults, network, outages
 from .guest_exec import in_guest
 from .notices import has
 from .system import LabError, ProcessId, write_file
 from .topology import LINKS, RING_LINKS
 from .view import status
+from .wait import WaitTimeout
 
 SERVICES = ("clusterd", "corosync", "libvirtd")
 # kind -> weight. Injector has a method for each kind, or for the part before its colon.
@@ -25,12 +26,14 @@ FAULTS = {
     "kill_qemu": 4, "hang_qemu": 1, "bmc_down": 1.5, "bmc_slow": 1, "clock_step": 1.5,
     "loss": 1.5, "delay": 1, "size_limit": 1.5, "one_way_link": 1, "flap": 1, "uplink": 1.5,
 }
-# Mainly faults that leave a node half working, and the power cuts that make them matter.
+# Faults that leave a node half working, and the ordinary failures of one host or guest.
+# PartialInjector has their methods.
 PARTIAL_FAULTS = {
-    "loss": 4, "delay": 3, "size_limit": 4, "one_way": 1, "one_way_link": 2, "flap": 3, "uplink": 3,
-    "split": 2, "probe_flood": 1.5, "probe_filter": 1,
-    **{f"{verb}:{service}": 0.7 for verb in ("stop", "hang") for service in SERVICES},
-    "power_cut": 3,
+    "loss": 3, "delay": 2, "size_limit": 3, "one_way": 1, "one_way_link": 1.5, "flap": 2,
+    "uplink": 2, "probe_filter": 1, "power_cut": 2,
+    **{f"{verb}:{service}": 0.5 for verb in ("stop", "hang") for service in SERVICES},
+    **dict.fromkeys(("pull_cords", "poweroff", "storage_hang", "full_disk", "block_libvirt",
+                     "panic", "hang_qemu", "probe_flood", "split", "migration_ports"), 2),
 }
 ACTIONS = {
     "migrate": 6, "drain": 3, "vm_stop": 1.5, "vm_start": 1, "vm_restart": 2, "apply": 3,
@@ -71,7 +74,7 @@ class Injector:
         self._lock = threading.Lock()
         self._cuts = set()  # (source, destination, link)
         self._hung = []  # ProcessIds
-        self._repairs = contextlib.ExitStack()  # of the network
+        self._repairs = contextlib.ExitStack()  # of the network, and of PartialInjector's faults
         self._defined = set()  # (node name, VM)
         self._jobs = set()  # VMs that may have a block job
 
@@ -97,8 +100,8 @@ class Injector:
                 if (os.path.exists(node.control("held", service))
                         or services.get(service, {}).get("state") in ("ended", "backoff")):
                     node.release_service(service)
-            if node.boot():
-                self.booted.add(name)
+            if not node.powered:
+                self._boot(node)
 
     def undo_actions(self, via, report):
         """Undoes the administrator's actions, given the status `report` of the node `via`. Returns
@@ -294,6 +297,10 @@ class Injector:
 
     # --- Helpers ---
 
+    def _boot(self, node):
+        node.boot()
+        self.booted.add(node.name)
+
     def _others(self, name):
         return [other for other in self._cluster.nodes if other != name]
 
@@ -352,6 +359,94 @@ class Injector:
 
     def _xml(self, vm):
         return os.path.join(self._folder, "domains", f"{vm}.xml")
+
+
+class PartialInjector(Injector):
+    """Also has the faults that need a prepared lab. The VMs' disks are on the HangingMount
+    `storage`, and `state_disks` is {node name: StateDisk}."""
+
+    def __init__(self, cluster, records, disks, storage, state_disks):
+        super().__init__(cluster, records, disks)
+        self._storage = storage
+        self._state_disks = state_disks
+        self._full = set()  # node names
+
+    def repair_hosts(self):
+        super().repair_hosts()
+        while self._full:
+            self._state_disks[self._full.pop()].free()
+
+    def _boot(self, node):
+        super()._boot(node)
+        with contextlib.suppress(LabError):  # fenced in the meantime
+            self._storage.mount(node.name)
+
+    def _pull_cords(self, target):
+        _require(target.node.powered, f"{target.node.name} is already off")
+        self._disturb(target)
+        outages.pull_cords(self._cluster, target.node.name)
+
+    def _poweroff(self, target):
+        _require(target.node.powered, f"{target.node.name} is already off")
+        self._disturb(target)
+        outages.shut_down(self._cluster, target.node.name, drain=target.variant % 2)
+
+    def _storage_hang(self, target):
+        self._disturb(target)
+        with self._lock:
+            self._storage.hang(target.node.name)
+            self._undo_on(target.node, lambda: self._storage.repair(target.node.name))
+
+    def _full_disk(self, target):
+        """This fault justifies no fence, and neither do the following ones."""
+        with self._lock:
+            self._state_disks[target.node.name].fill()
+            self._full.add(target.node.name)
+
+    def _block_libvirt(self, target):
+        node = self._cluster.node(guest_faults.qemu_of(self._cluster, target.vm).node)
+        starts = node.services().get("libvirtd", {}).get("starts")
+
+        def unblock():
+            if node.services().get("libvirtd", {}).get("starts") == starts:
+                node.kill_service("libvirtd")
+        try:
+            with _timeout_as_error():
+                guest_faults.block_libvirt(self._cluster, target.vm)
+        finally:
+            with self._lock:
+                self._undo_on(node, unblock)
+
+    def _panic(self, target):
+        with _timeout_as_error():
+            guest_faults.panic_guest(self._cluster, target.vm)
+
+    def _migration_ports(self, target):
+        """Closes the ports of another node, and drains the VM's host."""
+        node = self._cluster.node(self._other(target.host, target))
+        with self._lock:
+            outages.close_migration_ports(self._cluster, node.name)
+            self._undo_on(node, lambda: outages.open_migration_ports(self._cluster, node.name))
+        self._drain(target)
+
+    def _undo_on(self, node, undo):
+        """Makes the repair call `undo()`, unless a loss of power has ended the fault."""
+        boot = node.init
+
+        def undo_in_this_boot():
+            with contextlib.suppress(LabError):  # a fault that remains prevents the convergence
+                if node.init == boot:
+                    undo()
+        self._repairs.callback(undo_in_this_boot)
+
+
+@contextlib.contextmanager
+def _timeout_as_error():
+    """Another fault can keep a step from taking effect in time."""
+    try:
+        yield
+    except WaitTimeout as error:
+        raise LabError(str(error)) from error
 
 
 def _ring_links(target):

@@ -31,17 +31,19 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, fault_schedule, network, site_faults  # noqa: E402
-from clusterlab.client import UNREACHABLE, Client, HealthCheck  # noqa: E402
+from clusterlab import backups, fault_schedule, full_disks, network, power_loss  # noqa: E402
+from clusterlab import shared_mount, site_faults  # noqa: E402
+from clusterlab.client import UNREACHABLE, WRITE_GAP, Client, HealthCheck  # noqa: E402
 from clusterlab.disk_switches import DiskSwitches  # noqa: E402
-from clusterlab.faults import ACTIONS, FAULTS, PARTIAL_FAULTS, Injector  # noqa: E402
+from clusterlab.faults import (  # noqa: E402
+    ACTIONS, FAULTS, PARTIAL_FAULTS, Injector, PartialInjector)
 from clusterlab.notices import find  # noqa: E402
 from clusterlab.partial_failures import start_watchdogs  # noqa: E402
 from clusterlab.protected_vms import VMS, ProtectedVms  # noqa: E402
 from clusterlab.records import describe  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import LabError  # noqa: E402
-from clusterlab.view import initialize_and_wait, is_settled, status  # noqa: E402
+from clusterlab.view import initialize_and_wait, is_settled, status, wait_armed  # noqa: E402
 from clusterlab.wait import WaitTimeout, wait_until  # noqa: E402
 
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
@@ -53,6 +55,13 @@ TIMERS = ("{ restart_backoff: 200ms, restart_backoff_max: 1s, failed_retry: 5s, 
           " fence_backoff_max: 2s, post_fence_delay: 2s }")
 CLUSTER = {"timers": TIMERS, "migration": "{ transport: tcp }", "fence_timeout": "8s",
            "min_healthy": "0%"}
+# The lowest delays that clusterd accepts for a hang.
+PARTIAL_CLUSTER = CLUSTER | {
+    "timers": TIMERS.replace(" }", ", qemu_hang_timeout: 45s }"),
+    "settings": "conditions: { clear_after: 5s, storage_loss_timeout: 30s }"}
+LEASE, WATCHDOG_TIMEOUT = 12, 4  # seconds, for a wait of 29 s
+SLOW_FAULTS = {"pull_cords", "storage_hang", "hang_qemu"}
+SLOW_RECOVERY = 55.0  # seconds after which a guest has normally recovered from those
 POLICY = ("restart: { attempts: 1000 }", "shutdown_timeout: 3s")
 
 
@@ -78,7 +87,7 @@ class Runner:
             self._scenario.step(f"seed {options.seed}")
             rounds = self._schedule(options.seed)
         try:
-            for plan in rounds:
+            for plan in (plan for plan in rounds if plan.number >= options.first_round):
                 self._run(plan)
                 if not options.replay and self._fault_count() >= options.faults:
                     break
@@ -159,7 +168,7 @@ class OneSiteRunner(Runner):
         self._health = health
         self._watchdogs = watchdogs
         self._injector = None  # of the current round
-        self.lost = []
+        self._lost = []
         self._excused = []
         self._forced = 0
         self._cluster = scenario.cluster
@@ -172,9 +181,12 @@ class OneSiteRunner(Runner):
                                        list(self._cluster.nodes))
 
     def _begin_round(self, _):
-        self._injector = Injector(self._cluster, self._records, self._disks)
+        self._injector = self._new_injector()
         self._health.stopped = self._injector.stopped
         return self._injector
+
+    def _new_injector(self):
+        return Injector(self._cluster, self._records, self._disks)
 
     def _run(self, plan):
         super()._run(plan)
@@ -183,6 +195,9 @@ class OneSiteRunner(Runner):
         if not (self._watchdogs and 2 * len(faulty) >= len(self._cluster.nodes)):
             expect(booted <= faulty, f"sound nodes were fenced or reset: {sorted(booted - faulty)}")
         self._health.require_truthful()
+
+    def _finish(self):
+        expect(not self._lost, f"acknowledged writes are lost: {describe(self._lost)}")
 
     def _print_summary(self):
         super()._print_summary()
@@ -194,7 +209,7 @@ class OneSiteRunner(Runner):
               f" of which {self._health.while_booting} were OK while the guest was booting")
         print(f"acknowledged writes: {sum(len(self._records.acks(vm)) for vm in HOMES)}")
         print(f"lost inside the window: {len(self._excused)} {describe(self._excused)}")
-        print(f"lost outside the window: {len(self.lost)} {describe(self.lost)}", flush=True)
+        print(f"lost outside the window: {len(self._lost)} {describe(self._lost)}", flush=True)
 
     def _converged(self, injector, repaired):
         """Repairs what is left. Returns whether the cluster is intact and the data was checked."""
@@ -239,16 +254,25 @@ class OneSiteRunner(Runner):
         excused = [ack for ack in lost if any(w.explains(ack) for w in self._disks.windows)]
         others = [ack for ack in lost if ack not in excused]
         self._excused += excused
-        self.lost += others
+        self._lost += others
         for label, acks in (("lost inside the window", excused), ("DATA LOSS", others)):
             if acks:
                 self._scenario.step(f"    {label}: {describe(acks)}")
 
 
 class PartialRunner(OneSiteRunner):
-    """Draws no administrator actions, and holds the faults long enough for a response."""
+    """Draws no administrator actions, and holds the faults long enough for a response. For
+    `storage` and `state_disks`, see PartialInjector."""
 
     faults, actions = PARTIAL_FAULTS, {}
+
+    def __init__(self, scenario, witness, disks, health, storage, state_disks):
+        super().__init__(scenario, witness, disks, health, watchdogs=True)
+        self._prepared = storage, state_disks
+
+    def _new_injector(self):
+        wait_armed(self._cluster, "n1", CONVERGENCE)
+        return PartialInjector(self._cluster, self._records, self._disks, *self._prepared)
 
     def _schedule(self, seed):
         # The daemons need about 6 s to find a bad link, and 5 s more to raise a condition.
@@ -256,10 +280,13 @@ class PartialRunner(OneSiteRunner):
                                        list(self._cluster.nodes), lengths=(3, 4), holds=(4, 12, 20))
 
     def _hold(self, plan):
-        """Also holds the faults while a guest is unreachable, until `health` was put to the test.
-        An earlier repair would hide an outage that the cluster neither ends nor reports."""
+        """Also holds the faults while a guest is unreachable, until `health` was put to the test
+        and the cluster has had the time to recover it. An earlier repair would hide an outage that
+        the cluster neither ends nor reports."""
         super()._hold(plan)
-        wait_until(lambda: not any(2.0 < self._health.client.silence(vm) < UNREACHABLE + 6.0
+        slow = SLOW_FAULTS & {step.kind for step in plan.steps}
+        longest = SLOW_RECOVERY if slow else UNREACHABLE + 6.0
+        wait_until(lambda: not any(WRITE_GAP < self._health.client.silence(vm) < longest
                                    for vm in HOMES), 10 * UNREACHABLE, "the outages end or last")
 
 
@@ -393,20 +420,42 @@ def one_site(scenario, options):
     disks = DiskSwitches(cluster, BLOCK_VMS)
     watchdog = start_watchdogs(cluster) if options.watchdogs else None
     with scenario.witness(data=False) as witness:
-        initialize_and_wait(
-            cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1, **CLUSTER,
-            migration_link="b", watchdog=watchdog, settings="conditions: { clear_after: 5s }",
-            vm_capacity=dict.fromkeys(cluster.nodes, len(HOMES)),
-            keys=dict.fromkeys(HOMES, "\n    ".join(POLICY)),
-            hardware={vm: {"disk_xml": disks.new_disk_xml(vm, "vda")} for vm in HOMES})
-        for vm in HOMES:
-            witness.records.wait_write(vm, after=0)
+        start_vms(cluster, witness, **CLUSTER, watchdog=watchdog,
+                  settings="conditions: { clear_after: 5s }",
+                  hardware={vm: {"disk_xml": disks.new_disk_xml(vm, "vda")} for vm in HOMES})
         with Client(cluster, HOMES) as client, HealthCheck(cluster, client) as health:
-            kind = PartialRunner if options.partial else OneSiteRunner
-            runner = kind(scenario, witness, disks, health, options.watchdogs)
-            runner.run_all(options)
+            OneSiteRunner(scenario, witness, disks, health, options.watchdogs).run_all(options)
     scenario.require_no_duplicates(witness)
-    expect(not runner.lost, f"acknowledged writes are lost: {describe(runner.lost)}")
+
+
+def partial(scenario, options):
+    cluster = scenario.cluster
+    power_loss.make_mounts_private()
+    with contextlib.ExitStack() as stack:
+        state_disks = {name: full_disks.StateDisk(node, stack)
+                       for name, node in cluster.nodes.items()}
+        watchdog = start_watchdogs(cluster, WATCHDOG_TIMEOUT, LEASE)
+        for node in cluster.nodes.values():
+            node.release_service("clusterd")
+            node.boot()
+        cluster.wait_ready()
+        storage = shared_mount.HangingMount(cluster)
+        witness = stack.enter_context(scenario.witness(data=False))
+        start_vms(cluster, witness, **PARTIAL_CLUSTER, watchdog=watchdog,
+                  bmcs=not options.watchdogs, hardware=storage.disks(HOMES))
+        with (Client(cluster, HOMES, witness.records) as client,
+              HealthCheck(cluster, client) as health):
+            PartialRunner(scenario, witness, DiskSwitches(cluster, ()), health, storage,
+                          state_disks).run_all(options)
+    scenario.require_no_duplicates(witness)
+
+
+def start_vms(cluster, witness, **declaration):
+    initialize_and_wait(cluster, HOMES, workers=list(HOMES.values()), vms_per_node=1,
+                        migration_link="b", vm_capacity=dict.fromkeys(cluster.nodes, len(HOMES)),
+                        keys=dict.fromkeys(HOMES, "\n    ".join(POLICY)), **declaration)
+    for vm in HOMES:
+        witness.records.wait_write(vm, after=0)
 
 
 def main():
@@ -417,11 +466,14 @@ def main():
                         help="number of faults, not counting actions and faults without an effect"
                         " (default: 20)")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule (default: 1)")
+    parser.add_argument("--first-round", type=int, default=1, metavar="NUMBER",
+                        help="skip the earlier rounds, to resume a run (default: 1)")
     parser.add_argument("--nodes", type=int, choices=range(3, 8),
                         help="number of nodes, at the home site if there are two (default: 3, or 5"
                         " with --partial)")
     parser.add_argument("--partial", action="store_true",
-                        help="draw mainly degraded links and stopped services, and no actions")
+                        help="draw partial failures and those of one host, and no actions; the"
+                        " nodes have fence devices and watchdogs")
     parser.add_argument("--watchdogs", action="store_true",
                         help="give the nodes watchdogs instead of fence devices")
     parser.add_argument("--sites", type=int, default=1, choices=(1, 2),
@@ -435,10 +487,13 @@ def main():
             parser.error("--partial and --watchdogs need --sites 1")
         run(lambda scenario: two_sites(scenario, options), node_count=options.nodes,
             recovery_nodes=2, programs={name: name for name in ("restic", "openssl", "nbdkit")})
+    elif options.partial:
+        run(lambda scenario: partial(scenario, options), node_count=options.nodes,
+            hold_clusterd=True,
+            programs=network.DELAY_PROGRAMS | full_disks.PROGRAMS | shared_mount.PROGRAMS)
     else:
-        run(lambda scenario: one_site(scenario, options), node_count=options.nodes,
-            token_ms=3000 if options.partial else 1000, hold_clusterd=True,
-            programs={"faketime": "faketime"} | network.DELAY_PROGRAMS)
+        run(lambda scenario: one_site(scenario, options), node_count=options.nodes, token_ms=1000,
+            hold_clusterd=True, programs={"faketime": "faketime"} | network.DELAY_PROGRAMS)
 
 
 if __name__ == "__main__":
