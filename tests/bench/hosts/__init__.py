@@ -1,0 +1,1 @@
+"""The rows and the targets of host_failures.py."""
