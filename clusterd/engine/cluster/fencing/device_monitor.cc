@@ -9,7 +9,7 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kUnverifiedInterval{60000};  // for a device that did not report "on"
-// The interval while some member has not queried a device since it joined. The reserve
+// The least interval while some member has not queried a device since it joined. The reserve
 // counts on that member in the meantime.
 constexpr Duration kUntestedInterval{5000};
 constexpr Duration kRotationInterval{300000};  // at most, while some member cannot reach it
@@ -36,8 +36,12 @@ bool has_untested_executor(const ClusterState& state, NodeId target) {
 ClusterTime next_query_time(const ClusterState& state, NodeId target, const DeviceStatus& device) {
   if (device.power != Power::on || device.failed_fence == Power::unknown)
     return device.at + kUnverifiedInterval;
-  if (has_untested_executor(state, target)) return device.at + kUntestedInterval;
   const Duration interval = state.config.cluster.timers.fence_monitor_interval;
+  if (has_untested_executor(state, target)) {
+    // After a cold start, each member queries every other one. Limit that to one query per second.
+    const Duration paced = std::chrono::seconds(std::ssize(state.view.members));
+    return device.at + std::min(interval, std::max(kUntestedInterval, paced));
+  }
   const bool all_reach_it = device.unreachable_from.empty();
   return device.at + (all_reach_it ? interval : std::min(interval, kRotationInterval));
 }
