@@ -17,10 +17,9 @@ class Fencer {
   // - fence: tries each level in order. It switches off every device of the level and then queries
   //   them all. The result is `done` only if all report "off".
   // - power_on: the same with "on".
-  // - power_status: queries the levels in order, until all devices of one report "off". Otherwise
-  // the
-  //   first level whose devices all respond gives the result. It is `done` if there is such a
-  //   level.
+  // - power_status: queries the levels in order, until all devices of one report "off". The result
+  //   then also has the statuses of the earlier levels. Otherwise it is that of the first level
+  //   whose devices have all responded. It is `done` in both cases.
   // A timeout, a crash or unreadable output gives `unknown`, never "off".
   virtual void operate(const DispatchPower& request) = 0;
   // Kills the processes of an operation, whose result is then `unknown`. Has no effect if the

@@ -390,6 +390,7 @@ void Player::declare(Declarations& all, const Words& words) const {
                           : settings.subjects[name]) = value_of<ConditionPolicy>(word(words, 2));
   } else if (words[0] == "outlet") {
     all.fence_devices[name].agent = "fence_sim";
+    all.fence_devices[name].survives_host = true;
   } else if (words[0] == "device") {
     const auto device = all.fence_devices.find(name);
     if (device == all.fence_devices.end()) throw Failure("unknown fence device '{}'", name);

@@ -220,7 +220,10 @@ Declarations SimCluster::declarations() const {
     all.nodes[name].fencing = {{"bmc-" + name}};
     if (!options_.storage.empty()) all.nodes[name].provides.insert(options_.storage);
     const std::vector<std::string> outlets = outlets_of(name);
-    for (const std::string& outlet : outlets) all.fence_devices[outlet].agent = "fence_sim";
+    for (const std::string& outlet : outlets) {
+      all.fence_devices[outlet].agent = "fence_sim";
+      all.fence_devices[outlet].survives_host = true;
+    }
     if (!outlets.empty()) all.nodes[name].fencing.push_back(outlets);
   }
   for (std::uint32_t number = 1; number <= options_.vms; ++number) {

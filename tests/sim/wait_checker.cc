@@ -80,8 +80,15 @@ bool WaitChecker::is_evidently_off(const ClusterState& state, NodeId id) const {
     return devices.knows(name) && is_device_sound(devices.device(name), id) &&
            devices.read(name) == Power::off && is_off_trusted(node, name, node.boot);
   };
-  return std::ranges::any_of(declaration->fencing,
-                             [&](const auto& level) { return std::ranges::all_of(level, is_off); });
+  // A miswired BMC that reports "on" overrules the later levels (R18).
+  for (const auto& level : declaration->fencing) {
+    if (std::ranges::all_of(level, is_off)) return true;
+    const auto is_wired = [&](const std::string& name) {
+      return devices.knows(name) && devices.device(name).target == id;
+    };
+    if (!std::ranges::all_of(level, is_wired)) return false;
+  }
+  return false;
 }
 
 // The time of a power operation does not count, because a slow agent is no fault of the cluster.

@@ -7,6 +7,7 @@
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
+#include "clusterd/model/config/fence_target.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
@@ -376,6 +377,20 @@ void watch_power(ApplyContext& entry, const PowerOperationResult& body, Power st
                notice::death_by_status(body.level), device_outcomes(node, body, target.boot));
 }
 
+// Returns whether a query has found power in spite of the "off" of `body.level`. A supply stays on
+// when its host is shut down, so the host's own device overrules it. Every other "on" is final: an
+// outlet that is off may be one of two, or belong to another host (R18).
+bool is_off_contradicted(const ClusterState& state, const PowerOperationResult& body) {
+  const auto is_supply = [&](const std::string& name) {
+    const auto device = state.config.fence_devices.find(name);
+    return device != state.config.fence_devices.end() && outlives_its_host(device->second);
+  };
+  const bool is_own_state = std::ranges::none_of(body.level, is_supply);
+  return std::ranges::any_of(body.statuses, [&](const auto& status) {
+    return status.second == Power::on && !(is_own_state && is_supply(status.first));
+  });
+}
+
 void close_status_query(ApplyContext& entry, const PowerOperationResult& body, NodeState& node,
                         const PowerOperation& operation) {
   ClusterState& state = entry.state;
@@ -392,7 +407,8 @@ void close_status_query(ApplyContext& entry, const PowerOperationResult& body, N
   }
   if (node.boot != target.boot) return;
   const bool responded = body.outcome == Outcome::done;
-  const Power status = !responded ? Power::unknown : all_off(body) ? Power::off : Power::on;
+  const bool off = all_off(body) && !is_off_contradicted(state, body);
+  const Power status = !responded ? Power::unknown : off ? Power::off : Power::on;
   if (node.loss) record_status_of_lost_node(state, body, status, *node.loss);
   if (is_absent_and_unconfirmed(state, target.node) && !is_replaced(state, target.node)) {
     watch_power(entry, body, status, operation);

@@ -205,6 +205,7 @@ TEST_CASE_METHOD(Fixture, "fencer: a status query ends at the first level that i
                                                              {device("d", "fence_good")}}));
   CHECK(ended.outcome == Outcome::done);
   CHECK(ended.level == Calls{"c"});
+  CHECK(ended.statuses.at("b") == Power::on);
   CHECK(ended.statuses.at("c") == Power::off);
   CHECK(agents.count("status d") == 0);
 }
