@@ -37,14 +37,23 @@ void follow_needs(ClusterState& state, VmState& vm) {
   Digest all;
   if (!needs.empty()) {
     Hasher hasher;
-    for (const auto& [key, need] : needs) write(hasher, key);
+    // An edit of the XML alone keeps the conclusions, until each node has validated it.
+    for (const auto& [key, need] : needs) {
+      if (need.kind != NeedKind::definition) write(hasher, key);
+    }
     all = hasher.digest();
   }
   VmReadiness& known = vm.readiness;
   if (known.needs == all) return;
   known.needs = all;
   ++known.version;
+  auto aliases = known.aliases;
   forget_conclusions(known, std::nullopt, [&](Digest need) { return needs.contains(need); });
+  // The VM could otherwise start on the disk of another one before the nodes have reported again.
+  for (auto& [node, found] : aliases) {
+    std::erase_if(found, [&](const DiskAlias& alias) { return !needs.contains(alias.need); });
+    if (!found.empty()) known.aliases[node] = std::move(found);
+  }
   inherit_former_storage(state, vm, needs);
 }
 

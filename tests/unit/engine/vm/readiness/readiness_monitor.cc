@@ -137,6 +137,28 @@ struct TwoDisks : Cluster {
 
 }  // namespace
 
+TEST_CASE_METHOD(TwoDisks, "readiness: an edit of the XML keeps the findings about other needs") {
+  const auto edit = [&](const std::string& xml, std::set<Need> needs) {
+    builder.declaration("db").domain.xml = digest_of(xml);
+    state().config.domain_xml[digest_of(xml)] = xml;
+    needs.insert({NeedKind::definition, ""});
+    declare("db", std::move(needs));
+  };
+  edit("first", {kBridge});
+  settle();
+  set(n2, kBridge, {CheckCause::missing});
+  set_all(kLink, writing(1));
+  REQUIRE(is_blocked("db"));
+  edit("second", {kBridge});
+  CHECK(is_blocked("db"));
+  CHECK(readiness_on(builder.vm_state("db"), n2) == Readiness::failed);
+  const std::size_t checks = daemons[2].checks;
+  settle();
+  CHECK(daemons[2].checks == checks + 1);
+  edit("third", {});
+  CHECK(is_blocked("db"));
+}
+
 TEST_CASE_METHOD(Cluster, "readiness: a restore to a device without an identifier bars no node") {
   declare("web", {Need{NeedKind::writable_device, "/dev/drbd0"}});
   settle();
