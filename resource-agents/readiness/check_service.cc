@@ -175,7 +175,8 @@ class Service {
 
   void follow_upgrades() {
     const std::pair software(libvirt_.reconnections(), libvirt::installed_software());
-    if (std::exchange(software_, software) != software) definitions_.repeat_all();
+    if (software != software_) definitions_.repeat_all(software.second != software_.second);
+    software_ = software;
   }
 
   void validate(const std::string& name, const DomainDefinition& definition) {

@@ -19,7 +19,7 @@ void DefinitionQueue::take(CheckResources& request, Instant now) {
     }
     Entry& entry = entries_.try_emplace(key, Entry{need->name, definition->second}).first->second;
     need = request.check.erase(need);
-    if (entry.validated && entry.result.cause == CheckCause::none) {
+    if (entry.is_abandoned() || (entry.validated && entry.result.cause == CheckCause::none)) {
       hooks_.report(key, entry.result);
       continue;
     }
@@ -29,9 +29,10 @@ void DefinitionQueue::take(CheckResources& request, Instant now) {
   }
 }
 
-void DefinitionQueue::repeat_all() {
+void DefinitionQueue::repeat_all(bool installed) {
   for (auto& [key, entry] : entries_) {
-    if (!std::exchange(entry.queued, true)) queue_.push_back(key);
+    if (installed) entry.interruptions = 0;
+    if (!entry.is_abandoned() && !std::exchange(entry.queued, true)) queue_.push_back(key);
   }
 }
 
@@ -40,19 +41,26 @@ void DefinitionQueue::finish(const Validation& validation, Instant now) {
   const Digest key = std::exchange(running_, std::nullopt).value();
   if (validation.kind == unavailable) paused_until_ = now + kResourceCheckInterval;
   if (validation.kind == interrupted) {
-    // The pause never shrinks, so that a definition cannot crash libvirt again and again.
+    // The pause never shrinks, because many definitions may crash libvirt in the same way.
     paused_until_ = now + interruption_pause_;
-    interruption_pause_ = std::min<Duration>(2 * interruption_pause_, std::chrono::hours(24));
+    interruption_pause_ = std::min<Duration>(2 * interruption_pause_, std::chrono::minutes(15));
   }
   const auto found = entries_.find(key);
   if (found == entries_.end()) return;
   Entry& entry = found->second;
-  if (validation.kind == unavailable || validation.kind == interrupted) {
+  if (validation.kind == interrupted) ++entry.interruptions;
+  if (validation.kind == accepted || validation.kind == rejected) {
+    entry.interruptions = 0;
+  } else if (!entry.is_abandoned()) {
     if (!std::exchange(entry.queued, true)) queue_.push_back(key);
     return;
   }
   ResourceResult result;
   if (validation.kind == rejected) result = {CheckCause::rejected, validation.detail};
+  if (entry.is_abandoned()) {
+    result = {CheckCause::undetermined, "libvirt has ended twice during the validation"};
+    entry.queued = false;
+  }
   entry.validated = true;
   const bool changed = std::exchange(entry.result, result) != result;
   if (unanswered_.erase(key) != 0 || changed) hooks_.report(key, result);

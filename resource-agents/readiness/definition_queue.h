@@ -45,8 +45,9 @@ class DefinitionQueue {
   // Implements ResourceChecker::check() for the needs that have a definition, and removes them from
   // `request`. A definition that libvirt has accepted is not validated again.
   void take(CheckResources& request, Instant now);
-  // Queues all definitions, because the software has changed. Only changed results are reported.
-  void repeat_all();
+  // Queues all definitions, because libvirt has restarted or software was `installed`. Only the
+  // latter repeats those that libvirt did not survive. Only changed results are reported.
+  void repeat_all(bool installed);
   void finish(const Validation& validation, Instant now);
   // Starts the next validation, and replies to overdue requests. Returns when it must be called
   // again, unless only another call can cause work.
@@ -59,6 +60,9 @@ class DefinitionQueue {
     ResourceResult result{};
     bool validated = false;
     bool queued = false;
+    int interruptions = 0;  // since its last result
+
+    [[nodiscard]] bool is_abandoned() const { return interruptions >= 2; }
   };
 
   const Hooks hooks_;

@@ -54,7 +54,7 @@ TEST_CASE_METHOD(Validations,
   CHECK(reported == Results{{key("web"), CheckCause::none}});
   CHECK(queue.advance(now) == std::nullopt);
   CHECK(started == Names{"web"});
-  queue.repeat_all();
+  queue.repeat_all(false);
   wait(Duration(0));
   finish(Validation::Kind::rejected);
   CHECK(reported == Results{{key("web"), CheckCause::rejected}});
@@ -84,15 +84,24 @@ TEST_CASE_METHOD(Validations, "definitions: a rejection remains while libvirt is
   CHECK(queue.advance(now) == now + kResourceCheckInterval);
 }
 
-TEST_CASE_METHOD(Validations, "definitions: each lost connection doubles the pause") {
+TEST_CASE_METHOD(Validations, "definitions: one that ends libvirt twice waits for an upgrade") {
   request("web");
-  for (const int intervals : {1, 2, 4}) {
-    finish(Validation::Kind::interrupted);
-    queue.repeat_all();
-    CHECK(queue.advance(now) == now + intervals * kResourceCheckInterval);
-    wait(intervals * kResourceCheckInterval);
-  }
-  CHECK(started.size() == 4);
+  finish(Validation::Kind::interrupted);
+  wait(kResourceCheckInterval);
+  finish(Validation::Kind::interrupted);
+  CHECK(reported == Results{{key("web"), CheckCause::undetermined}});
+  queue.repeat_all(false);
+  request("web");
+  request("db");
+  CHECK(queue.advance(now) == now + 2 * kResourceCheckInterval);
+  wait(2 * kResourceCheckInterval);
+  finish(Validation::Kind::accepted);
+  CHECK(started == Names{"web", "web", "db"});
+  queue.repeat_all(true);
+  wait(Duration(0));
+  finish(Validation::Kind::accepted);
+  finish(Validation::Kind::accepted);
+  CHECK(reported.at(key("web")) == CheckCause::none);
 }
 
 }  // namespace definition_queue_test
