@@ -19,9 +19,9 @@ CLUSTERD_NOTICE(drain_target_unready, (vm, node, problems),
 CLUSTERD_NOTICE(drain_migrations_failed, (vm, count, cause),
                 "{vm}: its last {count} migrations failed: {cause}. If the cause is corrected, "
                 "verify that with `clusterctl vm migrate {vm}`");
-CLUSTERD_NOTICE(
-    drain_transport_unchecked, (),
-    "The connections for live migration were not checked. That requires root on a node");
+CLUSTERD_NOTICE(drain_transport_unchecked, (),
+                "The connections for live migration were not checked. That requires root on the "
+                "node to be drained");
 
 // Findings about the input of `clusterctl plan`.
 CLUSTERD_NOTICE(plan_nodes_only_in_status, (nodes, more),

@@ -18,9 +18,10 @@ struct MigrationPorts {
 [[nodiscard]] MigrationPorts read_migration_ports(
     const std::string& qemu_conf = "/etc/libvirt/qemu.conf");
 
-// Fails if the host at `address` gives no reply on its migration ports within four seconds, as
-// behind a firewall that drops packets. A migration would wait for two minutes then, and could not
-// be aborted. A refused connection is a reply, because no process listens between migrations.
+// Fails if the host at `address` gives no reply on its first and last migration port within four
+// seconds each, as behind a firewall that drops packets. A migration would wait for two minutes
+// then, and could not be aborted. A refused connection is a reply, because no process listens
+// between migrations.
 [[nodiscard]] Status probe_migration_ports(const std::string& address);
 
 }  // namespace clusterd

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
+#include <signal.h>
 #include <sys/file.h>
 #include <unistd.h>
 
@@ -57,7 +58,7 @@ std::string newest_machine(const std::string& uri) {
 
 // A helper domain (helper_domains.h), which the daemons ignore. libvirt does not migrate a domain
 // that ends with its connection. The name is therefore the same each time, so that the next
-// rehearsal removes what an interrupted one has left.
+// rehearsal removes what a killed one has left.
 struct TestDomain {
   std::string id;  // twelve hexadecimal digits
 
@@ -110,6 +111,32 @@ Descriptor lock_rehearsals() {
   return file;
 }
 
+// Blocks the signals with which an operator ends a command, also in the threads that start
+// meanwhile.
+class DeferredSignals {
+ public:
+  DeferredSignals() {
+    sigset_t blocked;
+    ::sigemptyset(&blocked);
+    for (const int signal : kSignals) ::sigaddset(&blocked, signal);
+    ::pthread_sigmask(SIG_BLOCK, &blocked, &before_);
+  }
+  ~DeferredSignals() { ::pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
+  DeferredSignals(const DeferredSignals&) = delete;
+  DeferredSignals& operator=(const DeferredSignals&) = delete;
+
+  [[nodiscard]] bool is_pending() const {
+    sigset_t pending;
+    ::sigpending(&pending);
+    return std::ranges::any_of(kSignals,
+                               [&](int one) { return ::sigismember(&pending, one) == 1; });
+  }
+
+ private:
+  static constexpr int kSignals[] = {SIGINT, SIGTERM, SIGHUP};
+  sigset_t before_{};
+};
+
 }  // namespace
 
 Status check_libvirt_connection(MigrationTransport transport, const std::string& address) {
@@ -146,24 +173,22 @@ MigrationPaths check_migration_paths(const Configuration& config, const std::str
     const std::string& address = config.nodes.at(name).address;
     return address.empty() ? name : address;
   };
-  if (const auto path = missing_certificate(); path && transport == MigrationTransport::tls) {
-    return {{}, {notice::doctor_migration_certificate_missing(*path)}};
-  }
   std::string source_uri = "qemu:///system";
   if (source != self) {
-    const Status connected = check_libvirt_connection(transport, address_of(source));
-    if (!connected) {
-      return {{},
-              {notice::doctor_migration_unreachable(source, targets, connected.error().message)}};
-    }
+    if (!check_libvirt_connection(transport, address_of(source))) return {.tested = false};
     source_uri = libvirt_uri(transport, address_of(source));
+  } else if (const auto path = missing_certificate();
+             path && transport == MigrationTransport::tls) {
+    return {{}, {notice::doctor_migration_certificate_missing(*path)}};
   }
   constexpr std::size_t kParallel = 4;
   const Descriptor lock = lock_rehearsals();
+  const DeferredSignals signals;
   std::vector<std::pair<std::string, std::future<Status>>> rehearsals;
   for (const std::string& name : targets) {
     if (!config.nodes.contains(name)) continue;
     if (rehearsals.size() >= kParallel) rehearsals[rehearsals.size() - kParallel].second.wait();
+    if (signals.is_pending()) break;
     const Digest id = digest_of(fmt::format("{} {} {}", self, source, name));
     rehearsals.emplace_back(
         name, std::async(std::launch::async, rehearse_migration, transport, source_uri,

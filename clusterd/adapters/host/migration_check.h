@@ -28,11 +28,13 @@ namespace clusterd::host {
 struct MigrationPaths {
   std::vector<std::string> reachable;
   std::vector<Notice> problems;
+  bool tested = true;  // false if this host cannot reach the libvirt of the source
 };
 
 // Migrates a paused test domain without devices from the node `source` to each of `targets`, four
 // at a time, and destroys it there. Each takes about three seconds. `self` is the name of this
-// host's node. Ignores a node that is not declared.
+// host's node. Ignores a node that is not declared. A signal that would end the process takes
+// effect when the test domains are gone.
 [[nodiscard]] MigrationPaths check_migration_paths(const Configuration& config,
                                                    const std::string& self,
                                                    const std::string& source,

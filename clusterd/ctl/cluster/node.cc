@@ -76,7 +76,10 @@ void rehearse_drain(const Options& options, WhatIf question, Json& json) {
     const std::size_t known = question.unreachable.size();
     for (auto& [source, targets] : untested) {
       const auto paths = host::check_migration_paths(*config, self, source, targets);
-      for (const std::string& target : paths.reachable) {
+      if (!paths.tested) problems.push_back(notice::drain_transport_unchecked());
+      for (const std::string& target :
+           paths.tested ? paths.reachable
+                        : std::vector<std::string>(targets.begin(), targets.end())) {
         works.at({source, target}) = true;
         targets.erase(target);
       }
