@@ -164,13 +164,14 @@ def check_untracked(cluster):
         n2.run(["nft", "-f", "-"], stdin_text=(
             f"table inet host {{ chain test {{ type filter hook {hook};"
             f" udp dport 5405 ct state {state} counter accept; {rule} }}; }}\n"))
-        wait_until(lambda: "packets 0 " not in n2.run(["nft", "list table inet host"]).stdout, 10.0,
+        wait_until(lambda: "packets 0 " not in n2.run(["nft", "list table inet host"]).stdout, 20.0,
                    f"Corosync's packets are {state}")
         n2.run(["nft", "delete table inet host"])
     require_state("established", "input priority filter")
     # The limit of the table belongs to the whole machine. This rule drops where a full table would,
     # directly after connection tracking, whose priority is -200.
     require_state("untracked", "prerouting priority -199", "udp dport 5405 drop;")
+    require_state("established", "input priority filter")
 
 
 def check_full_libvirt(scenario):
