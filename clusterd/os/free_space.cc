@@ -81,7 +81,10 @@ std::map<std::string, std::string> find_thin_pool_shortages(const std::string& s
     char slash = 0;
     std::getline(words, name, ':') >> skipped >> sectors >> skipped >> skipped;
     words >> metadata.used >> slash >> metadata.total >> data.used >> slash >> data.total;
-    if (!words || data.total == 0) continue;  // a pool that has failed reports no numbers
+    if (line.ends_with("thin-pool Fail") || line.ends_with("thin-pool Error")) {
+      found[name] = "the pool has failed";
+    }
+    if (!words || data.total == 0) continue;
     const std::uint64_t size = sectors * 512;
     const FreeSpace space{size, size / data.total * (data.total - std::min(data.used, data.total))};
     if (const auto shortage = describe_shortage(space, min_free)) {

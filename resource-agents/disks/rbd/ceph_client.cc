@@ -207,8 +207,12 @@ Result<std::map<std::int64_t, PoolSpace>> CephClient::pool_space() {
   const char* command = R"({"prefix":"df","detail":"detail","format":"json"})";
   char* output = nullptr;
   std::size_t length = 0;
-  const int result =
-      rados_mon_command(cluster_, &command, 1, "", 0, &output, &length, nullptr, nullptr);
+  // A slow reply must not delay the check of the images. 0 is Ceph's default, and means no limit.
+  int result = rados_conf_set(cluster_, "rados_mon_op_timeout", "1");
+  if (result < 0) return failure("limit the wait for the monitors", result);
+  result = rados_mon_command(cluster_, &command, 1, "", 0, &output, &length, nullptr, nullptr);
+  if (const int reset = rados_conf_set(cluster_, "rados_mon_op_timeout", "0"); reset < 0)
+    result = reset;
   const std::string reply(output, output + length);
   rados_buffer_free(output);
   if (result < 0) return failure("read the space of the pools", result);

@@ -50,7 +50,7 @@ class CephClient {
   // Opens and closes an image, or its snapshot. Fails if Ceph gives no definite answer.
   [[nodiscard]] Result<OpenResult> try_open(const std::string& image);
   // Returns the space of each pool, by its id. Pools are missing until a Ceph manager has reported
-  // them. Fails if the monitors deny the query, or if their reply is invalid.
+  // them. Fails if the monitors deny the query, take over a second, or send an invalid reply.
   [[nodiscard]] Result<std::map<std::int64_t, PoolSpace>> pool_space();
   // Returns whether the monitors permit this user to blocklist a client. Changes nothing.
   [[nodiscard]] Result<bool> may_blocklist();

@@ -97,7 +97,8 @@ TEST_CASE("free space: a thin pool can lack space for its data or for its metada
       "vg-failed-tpool: 0 2097152 thin-pool Fail\n"
       "vg-metadata-tpool: 0 2097152 thin-pool 1 91/100 0/16384 - rw queue_if_no_space - 25\n",
       std::nullopt);
-  CHECK(found.size() == 2);
+  CHECK(found.size() == 3);
+  CHECK(found.contains("vg-failed-tpool"));
   CHECK(found.contains("vg-data-tpool"));
   CHECK(found.contains("vg-metadata-tpool"));
 }
