@@ -63,6 +63,10 @@ void SimHypervisor::unblock(const UnblockLibvirt& request) {
   observer_.on_unblock(host_, request, domain.by_guest);
   const auto guest = host_.domains.find(domain.vm);
   const std::uint64_t process = guest == host_.domains.end() ? 0 : guest->second.process;
+  if (request.disconnect_agents && guest != host_.domains.end()) {
+    guest->second.agent_dead = true;
+    if (guest_up_) guest_up_(domain.vm);
+  }
   // QEMU cannot end while DRBD holds its writes.
   if (request.kill_qemu && env_.mirrors->guest_io(host_.id, domain.vm) != MirrorIo::waits) {
     vanish(domain.vm, StopCause::failed);

@@ -230,7 +230,7 @@ void LibvirtHypervisor::Core::set_blocker(HypervisorConnection state,
   if (!refusal) return;  // a check has passed in the meantime
   // A restart frees the workers that a lookup needs to distinguish these domains. None of them is
   // blamed meanwhile.
-  if (!state.blocked_by && !floods.possible.empty()) {
+  if (!state.blocked_by && !floods.possible.empty() && !floods.waits_for_storage) {
     const RecordedDomain& domain = floods.possible.front();
     state = {false, fmt::format("the domain {} or one with a similar name blocks it", domain.name),
              BlockingDomain{domain.vm, false}};

@@ -65,12 +65,13 @@ AgentFloods find_agent_floods(pid_t daemon, const std::vector<RecordedDomain>& d
     return ("vm-" + domain.name).substr(0, 15);
   };
   AgentFloods floods;
+  floods.waits_for_storage = waits_for_storage(daemon);
   for (const RecordedDomain& domain : domains) {
     const auto threads = busy_names.find(thread_of(domain));
     if (threads == busy_names.end()) continue;
     const auto namesakes = std::ranges::count(domains, threads->first, thread_of);
-    (std::cmp_less(threads->second, namesakes) ? floods.possible : floods.certain)
-        .push_back(domain);
+    const bool certain = !floods.waits_for_storage && !std::cmp_less(threads->second, namesakes);
+    (certain ? floods.certain : floods.possible).push_back(domain);
   }
   return floods;
 }

@@ -34,8 +34,9 @@ struct RecordedDomain {
 // The domains whose guests keep the libvirt daemon busy.
 struct AgentFloods {
   std::vector<RecordedDomain> certain;
-  // Some of these do so, but the names of their threads are equal.
+  // These have a busy thread's name, but so has a sound domain, or else `waits_for_storage` is set.
   std::vector<RecordedDomain> possible;
+  bool waits_for_storage = false;  // the daemon does, so a busy thread need not be the cause
 };
 
 // Watches the threads of the libvirt daemon for up to a second. libvirt parses the messages of a

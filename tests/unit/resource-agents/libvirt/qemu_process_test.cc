@@ -76,8 +76,13 @@ TEST_CASE("qemu process: only a busy thread with a name of its own identifies a 
   const std::jthread web(spin, "vm-web");
   const std::jthread customer(spin, "vm-customer-sho");
   named.wait();
-  const AgentFloods floods = find_agent_floods(
-      ::getpid(), {{{}, "idle"}, {{}, "web"}, {{}, "customer-shop1"}, {{}, "customer-shop2"}});
+  // On an overloaded machine, the threads may get too little processor time during one search.
+  AgentFloods floods;
+  for (int search = 0; search < 30 && (floods.certain.empty() || floods.possible.empty());
+       ++search) {
+    floods = find_agent_floods(
+        ::getpid(), {{{}, "idle"}, {{}, "web"}, {{}, "customer-shop1"}, {{}, "customer-shop2"}});
+  }
   REQUIRE(floods.certain.size() == 1);
   CHECK(floods.certain.front().name == "web");
   CHECK(floods.possible.size() == 2);
