@@ -55,11 +55,8 @@ install(FILES etc/sysusers.d/clusterd.conf DESTINATION lib/sysusers.d)
 install(FILES etc/tmpfiles.d/clusterd.conf DESTINATION lib/tmpfiles.d)
 install(FILES etc/udev/57-clusterd.rules DESTINATION lib/udev/rules.d)
 install(FILES etc/drbd.d/clusterd.res DESTINATION /etc/drbd.d)
-# Installing again must not overwrite the settings of the node.
-install(CODE "
-  if(NOT EXISTS \"\$ENV{DESTDIR}/etc/clusterd/clusterd.yaml\")
-    file(INSTALL \"${CMAKE_SOURCE_DIR}/etc/clusterd/clusterd.yaml\" DESTINATION /etc/clusterd)
-  endif()")
+# `cluster setup` edits /etc/clusterd/clusterd.yaml, so an upgrade must not offer to replace it.
+install(FILES etc/clusterd/clusterd.yaml DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
   etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)

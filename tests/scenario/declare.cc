@@ -239,6 +239,8 @@ const ClusterSetters& cluster_setters() {
       // Enables watchdog self-fencing with this lease.
       {"watchdog", [](auto& options,
                       auto& v) { options.lease = std::chrono::duration_cast<Duration>(span(v)); }},
+      {"arming",
+       [](auto& options, auto& v) { options.arms_chosen_only = either(v, "chosen", "all"); }},
       {"softdog",
        [](auto& options, auto& v) {
          options.node.watchdog.unsafe = "it is softdog";

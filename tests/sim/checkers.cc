@@ -364,7 +364,6 @@ void Checkers::check_healthy(const SimHost& host, NodeId target) {
 
 // A boot that is recorded as reset by its watchdog must really have ended, even if it ran no VM.
 void Checkers::check_watchdogs(NodeId node, const ClusterState& state) {
-  if (!self_fences(state)) return;
   for (const auto& [id, host] : env_.world.hosts()) {
     const auto known = state.nodes.find(id);
     if (!host.powered || known == state.nodes.end()) continue;

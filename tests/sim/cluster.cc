@@ -202,8 +202,10 @@ Declarations SimCluster::declarations() const {
   settings.timers.restart_backoff_max = Duration(30000);
   settings.timers.start_after_timeout = Duration(30000);
   settings.overcommit.degraded_memory = options_.degraded_memory;
+  settings.on_quorum_loss = OnQuorumLoss::freeze;
   if (options_.lease) {
-    settings.on_quorum_loss = OnQuorumLoss::self_fence;
+    settings.on_quorum_loss =
+        options_.arms_chosen_only ? OnQuorumLoss::automatic : OnQuorumLoss::self_fence;
     settings.watchdog.lease = *options_.lease;
     settings.watchdog.allow_unsafe = options_.node.watchdog.allowed;
   }

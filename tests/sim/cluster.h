@@ -40,6 +40,7 @@ struct SimOptions {
   bool warns_if_rejected = false;
   std::set<std::uint32_t> old;      // nodes that start with feature level 1
   std::optional<Duration> lease;    // enables watchdog self-fencing
+  bool arms_chosen_only = false;    // with `lease`: on_quorum_loss is auto, and not self_fence
   std::string storage;              // if not empty, the name of shared storage with heartbeats
   std::optional<Duration> balance;  // enables balancing with this stabilization window
   SimNodeOptions node;

@@ -52,7 +52,7 @@ Duration confirmation(const Configuration& configuration) {
 // A second node may be lost while the cluster waits for the watchdog of the first.
 Duration watchdog_time(const Configuration& configuration) {
   const WatchdogSettings& watchdog = configuration.cluster.watchdog;
-  if (configuration.cluster.on_quorum_loss != OnQuorumLoss::self_fence) return Duration{0};
+  if (configuration.cluster.on_quorum_loss == OnQuorumLoss::freeze) return Duration{0};
   const Duration shortest = shortest_wait(watchdog.lease, hardware_timeout(watchdog));
   return 2 * std::max(shortest, watchdog.wait.value_or(shortest));
 }

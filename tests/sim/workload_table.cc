@@ -117,15 +117,26 @@ void draw_health(Declarations& all, Prng prng) {
   }
 }
 
-// Draws a lease that is longer than any ring change. Some nodes get no fence device.
+// Draws a lease that is longer than any ring change. Some nodes get no fence device. Half of
+// the runs have the default policy, with which a quarter of the nodes arm no watchdog.
 void draw_watchdogs(SimOptions& sim, Prng& prng) {
   const Duration ring = std::chrono::ceil<Duration>(2 * sim.network.token) + Duration(200);
   sim.lease = shortest_lease(ring) + Duration(prng.between(0, 10000));
   const std::uint64_t unfenced = prng.next();
-  add_adjustment(sim, [unfenced](Declarations& all) {
+  sim.arms_chosen_only = unfenced >> 63 != 0;
+  const auto arms = [unfenced, by_choice = sim.arms_chosen_only](std::uint32_t number) {
+    return !by_choice || (unfenced >> (2 * (number % 30)) & 3) != 0;
+  };
+  sim.facts = [before = std::move(sim.facts), arms](std::uint32_t number, HostFacts& facts) {
+    if (before) before(number, facts);
+    facts.watchdog = {.has_device = true, .chosen = arms(number)};
+  };
+  add_adjustment(sim, [unfenced, arms, nodes = sim.nodes](Declarations& all) {
     std::uint64_t left = unfenced;
-    for (auto& [name, node] : all.nodes) {
-      if (unfenced % 2 == 0 || left % 3 == 0) node.fencing.clear();
+    for (std::uint32_t number = 1; number <= nodes; ++number) {
+      const auto node = all.nodes.find(name_of(NodeId(number)));
+      const bool has_no_device = arms(number) && (unfenced % 2 == 0 || left % 3 == 0);
+      if (has_no_device && node != all.nodes.end()) node->second.fencing.clear();
       left /= 3;
     }
   });
@@ -258,7 +269,7 @@ void draw_quorum_node(SimOptions& sim) {
   sim.network.device_votes = 0;
   sim.network.two_node = false;
   sim.network.wait_for_all = prng.chance(300);
-  if (last == 3 && prng.chance(800)) draw_watchdogs(sim, prng);
+  if (last == 3 && prng.chance(800) && !sim.lease) draw_watchdogs(sim, prng);
   sim.facts = [before = std::move(sim.facts), last](std::uint32_t number, HostFacts& facts) {
     if (before) before(number, facts);
     if (number != last) return;

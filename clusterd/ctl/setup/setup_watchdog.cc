@@ -16,13 +16,15 @@ Notice why_no_watchdog(const Target& host) {
 }
 
 Arming ask_about_arming(const Options& options) {
-  if (!options.terminal && !options.yes) return Arming::undecided;
+  // --yes would accept the risk without showing it.
+  if (!options.terminal || options.yes) return Arming::undecided;
   const std::string question = render(notice::setup_watchdog_risk()) + ".\nArm the watchdogs?";
   return ask_to_confirm(options, question) ? Arming::yes : Arming::no;
 }
 
 void add_watchdog_steps(Plan& plan, const Target& host, std::optional<bool> arm) {
-  if (host.watchdog.configured && arm == host.watchdog.arm) return;
+  const bool is_in_effect = host.watchdog.configured && !host.features.contains("unread-settings");
+  if (is_in_effect && arm == host.watchdog.arm) return;
   std::vector<std::string> action{"configure_watchdog", host.watchdog.device};
   if (arm) action.emplace_back(*arm ? "true" : "false");
   plan.add(notice::setup_step_watchdog(host.node.name, host.watchdog.device), host, action);
@@ -30,6 +32,11 @@ void add_watchdog_steps(Plan& plan, const Target& host, std::optional<bool> arm)
   if (!host.features.contains("daemon") || !host.features.contains("state")) return;
   plan.add(notice::setup_step_join(host.node.name),
            [=] { return retry([&] { return has_joined(host); }); });
+}
+
+bool has_second_link(const CorosyncConf& conf) {
+  return std::ranges::all_of(conf.nodes(),
+                             [](const CorosyncNode& node) { return node.addresses.size() >= 2; });
 }
 
 }  // namespace
@@ -40,8 +47,7 @@ Arming default_arming(const Targets& hosts, const CorosyncConf& conf) {
       return arm ? Arming::yes : Arming::no;
     }
   }
-  const auto has_two_links = [](const CorosyncNode& node) { return node.addresses.size() >= 2; };
-  return std::ranges::all_of(conf.nodes(), has_two_links) ? Arming::yes : Arming::undecided;
+  return has_second_link(conf) ? Arming::yes : Arming::undecided;
 }
 
 void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
@@ -73,6 +79,7 @@ void add_watchdogs(Plan& plan, const Options& options, const Targets& hosts,
     plan.inform(notice::setup_watchdog_undecided(notice::setup_watchdog_risk()));
   }
   if (!chosen.empty()) plan.inform(notice::setup_watchdog_chosen(chosen));
+  if (!chosen.empty() && !has_second_link(conf)) plan.inform(notice::setup_watchdog_risk());
   if (!declined.empty()) plan.inform(notice::setup_watchdog_declined(declined));
 }
 

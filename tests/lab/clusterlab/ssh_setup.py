@@ -90,6 +90,8 @@ def check_watchdog_choices(scenario):
     setup, names = ["cluster", "setup", "prod"], ["n1", "n2", "n3"]
     links = [linked(cluster, name) for name in names]
     for words, code in ((names, "setup_watchdog_undecided"),
+                        ([*names, "--yes"], "setup_watchdog_undecided"),
+                        ([*names, "--watchdog", "yes"], "setup_watchdog_risk"),
                         ([*names, "--watchdog", "yes"], "setup_watchdog_chosen"),
                         ([*links, "--watchdog", "no"], "setup_watchdog_declined"),
                         (links[:2], "setup_watchdog_few_nodes")):

@@ -78,8 +78,11 @@ std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant 
 bool self_fences(const ClusterState& state, NodeId node) {
   const OnQuorumLoss policy = state.config.cluster.on_quorum_loss;
   if (policy != OnQuorumLoss::automatic) return policy == OnQuorumLoss::self_fence;
-  return state.nodes.at(node).facts.watchdog.chosen && state.view.votes.size() >= 3 &&
-         state.view.votes.contains(node);
+  if (!state.nodes.at(node).facts.watchdog.chosen || !state.view.votes.contains(node)) return false;
+  // While a third node is only listed, the loss of one of the other two would reset the second.
+  return std::ranges::count_if(state.nodes, [&](const auto& other) {
+           return other.second.boot != BootId{} && state.view.votes.contains(other.first);
+         }) >= 3;
 }
 
 bool self_fences(const ClusterState& state) {

@@ -62,7 +62,7 @@ struct LeaseTracker {
 };
 
 // Returns whether the node is to fence itself: always with `on_quorum_loss: self_fence`, and with
-// `auto` if it has `arm_watchdog` and is one of at least three nodes (decision 0124).
+// `auto` if it has `arm_watchdog` and at least three of the nodes have ever joined (decision 0124).
 [[nodiscard]] bool self_fences(const ClusterState& state, NodeId node);
 // Returns whether that is true of any node. All nodes must then acknowledge pings.
 [[nodiscard]] bool self_fences(const ClusterState& state);

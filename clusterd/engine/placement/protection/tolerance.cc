@@ -136,7 +136,8 @@ std::vector<std::string> power_loss_gaps(const ClusterState& state,
     const FailureOutcome crashed = crash.outcome(down);
     if (crashed.halted) continue;
     for (const auto& [id, cause] : outcome.unconfirmed) {
-      if (down.contains(id) && crash.hosts_vms(id) && !crashed.unconfirmed.contains(id)) {
+      const bool matters = outcome.halted || crash.hosts_vms(id);
+      if (down.contains(id) && matters && !crashed.unconfirmed.contains(id)) {
         names.insert(node_name(state, id));
       }
     }

@@ -144,6 +144,8 @@ TEST_CASE("lease: by default, only a chosen node of at least three needs its wat
   CHECK(needs_watchdog(cluster.node("n3").state(), n1));
   CHECK_FALSE(needs_watchdog(cluster.state(), n2));
   CHECK(cluster_ping_interval(cluster.state()));
+  cluster.node_state("n3").boot = {};
+  CHECK_FALSE(needs_watchdog(cluster.state(), n1));
 }
 
 }  // namespace lease_test

@@ -89,6 +89,15 @@ TEST_CASE("tolerance: a loss of power needs a fencing level that survives it, or
   }
 }
 
+TEST_CASE("tolerance: one of two nodes halts the other by a loss of power, even if it is empty") {
+  Cluster cluster(2);
+  cluster.votes({1, 1});
+  cluster.state().view.wait_for_all = true;
+  cluster.vm_state("vm2").holders.clear();
+  cluster.node_state("n2").maintenance = true;
+  CHECK(cluster.what_if({NodeId(2)}).power_loss == std::vector<std::string>{"n2"});
+}
+
 TEST_CASE("tolerance: watchdogs do not cover a loss of power on half of the nodes") {
   Cluster cluster(4);
   cluster.votes({1, 3, 1, true});
