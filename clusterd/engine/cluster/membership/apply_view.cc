@@ -211,7 +211,9 @@ void suspend_fence(ClusterState& state, NodeState& node) {
 Notice daemon_down_event(const ClusterState& state, NodeId id, bool was_member) {
   const std::string name = node_name(state, id);
   if (!was_member) return notice::node_daemon_not_started(name);
-  const Notice outlook = daemon_loss_outlook(state, id);
+  const Notice outlook = awaits_watchdog_reset(state, id, state.time)
+                             ? notice::daemon_left_for_reset()
+                             : daemon_loss_outlook(state, id);
   return state.config.cluster.on_daemon_death == OnDaemonDeath::fence ||
                  announced_fence(state, id, state.time) || daemon_down_fence(state, id, state.time)
              ? notice::node_daemon_died(name, outlook)
