@@ -192,6 +192,10 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
                                                               !has_timeout(report.problems)) {
       state.nodes.at(entry.sender).storage_recovered_at = state.time;
     }
+    // After a power loss of all hosts, a check that hangs could not repeat this finding.
+    if (!report.problems.empty() && report.problems[0].cause == CheckCause::different_storage) {
+      demand_durable(state);
+    }
     if (report.problems.empty()) {
       known.unready.erase(entry.sender);
       known.ready.insert(entry.sender);
