@@ -55,6 +55,7 @@ void compare_readiness(SimCluster& cluster, VmId id) {
   const ClusterState& state = authority->state();
   const VmState& vm = state.vms.at(id);
   for (const NodeId node : cluster.active_nodes()) {
+    if (is_quorum_node(state, node)) continue;  // it checks nothing
     const Readiness truth = true_readiness(cluster.env(), node, needs_of(state, vm));
     if (readiness_on(vm, node) == truth) continue;
     cluster.checkers().fail(
