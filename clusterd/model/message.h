@@ -133,7 +133,7 @@ struct MessageProperties {
   Logging logging;
   DedupKey key;
   // Set if the entry changes only this VM: no other VM, no declaration, neither the view nor a
-  // fencing confirmation. A completed migration may still end the migration back-off of other VMs.
+  // fencing confirmation.
   std::optional<VmId> only_vm;
 };
 
