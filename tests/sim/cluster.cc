@@ -82,6 +82,8 @@ SimCluster::SimCluster(SimOptions options)
     checkers_->on_applied(node.id(), node.process(), node.state());
     choices_.on_applied(node.id(), node.process(), node.state());
     mirrors_->on_applied(node.state());
+    yielding_.erase(node.id());
+    if (yields_split(node.state(), node.id())) yielding_[node.id()] = node.host().session;
     if (node.state().feature_level > node.feature_level()) {
       checkers_->fail("R29", name_of(node.id()) + " follows a state that is too new for it");
     }
@@ -130,7 +132,8 @@ SimCluster::SimCluster(SimOptions options)
     if (options_.facts) options_.facts(number, nodes_[host.id]->hypervisor().facts());
   }
   network_.fails_heuristic = [this](NodeId id) {
-    return node(id).running() && yields_split(node(id).state(), id);
+    const auto file = yielding_.find(id);
+    return file != yielding_.end() && file->second == node(id).host().session;
   };
   waits_.start();
 }

@@ -150,6 +150,8 @@ class SimCluster {
   ChoiceChecker choices_{env_};
   WaitChecker waits_{*this};
   std::set<NodeId> shutting_down_;
+  // The SimHost::session in which a daemon has left the file for the quorum device's heuristic.
+  std::map<NodeId, std::uint64_t> yielding_;
   SimDevices devices_;
   std::unique_ptr<SimMirrors> mirrors_;
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;

@@ -51,6 +51,7 @@ std::string describe_record(const Mirror& mirror) {
 MirrorDeclaration& declare_mirror(Declarations& all, const std::string& name,
                                   std::vector<std::string> nodes) {
   for (auto& [node_name, node] : all.nodes) {
+    if (node.role == NodeRole::quorum) continue;
     node.mirroring = NodeMirroring{"vg", "192.0.2." + node_name.substr(1)};
   }
   MirrorDeclaration& mirror = all.mirrors[name];

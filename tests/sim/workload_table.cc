@@ -270,16 +270,19 @@ void draw_quorum_node(SimOptions& sim) {
   sim.network.two_node = false;
   sim.network.wait_for_all = prng.chance(300);
   if (last == 3 && prng.chance(800) && !sim.lease) draw_watchdogs(sim, prng);
-  sim.facts = [before = std::move(sim.facts), last](std::uint32_t number, HostFacts& facts) {
+  // Such a node has the role, but must be treated like any other (R5).
+  const bool has_libvirt = prng.chance(200);
+  sim.facts = [before = std::move(sim.facts), last, has_libvirt](std::uint32_t number,
+                                                                 HostFacts& facts) {
     if (before) before(number, facts);
-    if (number != last) return;
+    if (number != last || has_libvirt) return;
     facts.total = {};
     facts.no_hypervisor = true;
   };
-  add_adjustment(sim, [last](Declarations& all) {
+  add_adjustment(sim, [last, has_libvirt](Declarations& all) {
     NodeDeclaration& node = all.nodes.at(name_of(NodeId(last)));
     node.role = NodeRole::quorum;
-    node.fencing.clear();
+    if (!has_libvirt) node.fencing.clear();
     node.provides.clear();
     node.mirroring.reset();
   });

@@ -18,15 +18,15 @@ bool is_better(const PathQuality& a, const PathQuality& b) {
 
 // Returns the node with the most unusable connections among `nodes`, or nullopt if none has any. Of
 // two nodes that only lack each other, all nodes choose the same one, and spare the only copy of a
-// mirror.
+// mirror, and then a node with VMs.
 std::optional<NodeId> worst_node(const Reports& nodes) {
-  std::tuple<std::ptrdiff_t, bool, NodeId> worst{0, false, NodeId{}};
+  std::tuple<std::ptrdiff_t, bool, bool, NodeId> worst{0, false, false, NodeId{}};
   for (const auto& node : nodes) {
     const auto faults = std::ranges::count_if(nodes, [&](const auto& other) {
       return node.second.unusable.contains(other.first) ||
              other.second.unusable.contains(node.first);
     });
-    worst = std::max(worst, {faults, !node.second.has_only_copy, node.first});
+    worst = std::max(worst, {faults, !node.second.has_only_copy, node.second.vms == 0, node.first});
   }
   return std::get<0>(worst) == 0 ? std::nullopt : std::optional(std::get<NodeId>(worst));
 }

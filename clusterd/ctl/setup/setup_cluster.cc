@@ -81,7 +81,7 @@ Plan plan_cluster(const Options& options, const ClusterRequest& request) {
   for (const std::string& argument : request.hosts) {
     if (auto host = inspect_argument(plan, argument, false)) hosts.push_back(std::move(*host));
   }
-  // It comes last, because the highest node id is the first to leave the ring in a tie (R37).
+  // It comes last, because the first host creates the migration certificates.
   if (!request.quorum_node.empty()) {
     auto host = inspect_argument(plan, request.quorum_node, true);
     if (host) hosts.push_back(std::move(*host));

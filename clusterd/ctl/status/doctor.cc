@@ -279,7 +279,7 @@ void examine_isolation(const StatusReport& status, const corosync::CorosyncSetti
 }
 
 // Skips storage that the node has lost and watchdogs that are not trusted: both raise an alarm.
-void examine_node(const NodeReport& node, Checks& checks) {
+void examine_node(const NodeReport& node, bool has_mirrors, Checks& checks) {
   for (const NodeReport::Storage& storage : node.storages) {
     if (storage.problem) continue;
     if (const auto& missing = storage.missing_heartbeats; missing.empty()) {
@@ -298,7 +298,10 @@ void examine_node(const NodeReport& node, Checks& checks) {
                notice::doctor_watchdog_unsafe(node.name, render(node.watchdog->problem)));
   }
   if (!node.watchdog || !node.watchdog->armed) return;
-  if (!node.watchdog->paths.storage) {
+  // Hosts with local disks cannot have that path. A second link takes its place.
+  const auto listed = CorosyncConf::of_this_host().node(node.name);
+  const bool has_second_link = listed && listed->addresses.size() >= 2;
+  if (!node.watchdog->paths.storage && !(has_mirrors && node.storages.empty() && has_second_link)) {
     checks.add("cluster", CheckResult::warning, notice::doctor_lease_without_storage(node.name));
   }
   if (!node.watchdog->paths.network) {
@@ -543,7 +546,7 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
   examine_downtime(status.vms, checks);
   examine_readiness(status.vms, outdated, checks);
   examine_configuration(options, status, corosync, checks);
-  for (const NodeReport& node : status.nodes) examine_node(node, checks);
+  for (const NodeReport& node : status.nodes) examine_node(node, !status.mirrors.empty(), checks);
   if (const auto& reserve = status.reserve; reserve && !reserve->ok) {
     const auto warn = [&](const LimitReport& limit) {
       checks.add(

@@ -47,8 +47,9 @@ std::set<std::string> provided_everywhere(const ClusterState& state) {
 
 // Most VMs may run on every node. They are skipped without the slower lookup of their state.
 void add_node_violations(const ClusterState& state, std::vector<Violation>& found) {
-  const bool exclusive = std::ranges::any_of(
-      state.config.nodes, [](const auto& node) { return node.second.exclusive; });
+  const bool exclusive = std::ranges::any_of(state.config.nodes, [](const auto& node) {
+    return node.second.exclusive || node.second.role == NodeRole::quorum;
+  });
   const std::set<std::string> provided = provided_everywhere(state);
   for (const auto& [name, vm] : state.config.vms) {
     const VmPolicy* profile = profile_of(state.config, vm);

@@ -361,6 +361,18 @@ TEST_CASE("links: of a pair, the node with the only copy of a mirror stays") {
   CHECK(mesh.leavers() == Numbers{1});
 }
 
+TEST_CASE("links: of a pair that loses packets, the node without VMs leaves") {
+  SplitMesh mesh(3);
+  mesh.vms = {{1, 0}, {2, 1}, {3, 1}};
+  mesh.drops = [&](const LinkProbe& probe) {
+    return !Mesh::touches(probe, 3) && mesh.prng.chance(300);
+  };
+  mesh.run(20);
+  mesh.ring.late = true;
+  mesh.run(20);
+  CHECK(mesh.leavers() == Numbers{1});
+}
+
 TEST_CASE("links: of a split into two groups, only one group leaves") {
   SplitMesh mesh(5);
   mesh.vms = {{1, 0}, {2, 1}, {4, 1}, {5, 1}};
