@@ -1,11 +1,9 @@
 #include "clusterd/engine/placement/migration/apply_migration.h"
 
-#include <algorithm>
 #include <tuple>
 #include <utility>
 
 #include "clusterd/engine/kernel/hold.h"
-#include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/balance/balance_guard.h"
 #include "clusterd/engine/placement/scheduler/make_room.h"
@@ -165,9 +163,7 @@ void close_finish(ClusterState& state, const VmOperationResult& body, VmState& v
     release_holder(state, body.vm, target);
     return;
   }
-  const bool had_failed = std::ranges::count(vm.migration.failed_targets, target.node) != 0;
   vm.migration = {.home = vm.migration.home, .cooldown_until = vm.migration.cooldown_until};
-  if (had_failed) retry_drains(state, target.node);
   std::optional<std::string> source;
   if (vm.last_host) {
     source = node_name(state, vm.last_host->node);
