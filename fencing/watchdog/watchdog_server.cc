@@ -125,16 +125,19 @@ void WatchdogServer::apply_request(const WatchdogRequest& request) {
     return;
   }
   const std::string problem = problem_;
+  const WatchdogRequest before = std::exchange(request_, request);
+  // A new daemon renews an open watchdog before it knows which timeout to request. Hardware would
+  // reject a timeout of 0, and the device would then be stopped although it is logged as armed.
+  if (request_.timeout_s == 0) request_.timeout_s = before.timeout_s;
   const bool is_saved =
-      was_open && request.lease_ms == request_.lease_ms && request.timeout_s == request_.timeout_s;
-  request_ = request;
+      was_open && request_.lease_ms == before.lease_ms && request_.timeout_s == before.timeout_s;
   resumes_ = false;
   if (request.close != 0 && unlink(request_file().c_str()) != 0 && errno != ENOENT) {
     std::perror(request_file().c_str());
   }
   // A close request first opens the device if necessary: after an earlier server has died, the
   // hardware timer keeps running until the device is opened and closed again.
-  if (!was_open && boottime() < instant(request.until_ms)) open();
+  if (!was_open && request_.timeout_s > 0 && boottime() < instant(request.until_ms)) open();
   if (request.close != 0) close();
   const bool is_open = device_ != nullptr && !unstoppable_;
   if (is_open && !is_saved) save_request();

@@ -182,6 +182,20 @@ TEST_CASE("watchdog server: without a daemon, only a valid lease reopens an arme
   CHECK(is_fed_after_extension(boottime() + kTimeout) != was_closed);
 }
 
+TEST_CASE("watchdog server: a renewal without a timeout keeps the earlier one across a restart") {
+  Bench bench;
+  auto server = std::make_unique<RunningServer>(WatchdogServer::create(bench.server));
+  WatchdogClient port(*bench.loop, *bench.queue, bench.options);
+  port.renew(renewal_for(kTimeout));
+  bench.until([&] { return bench.is_open(); });
+  port.renew({boottime() + kTimeout, Duration(5000), Duration(0)});
+  server.reset();
+  bench.until([&] { return !bench.events.back().problem.empty(); });
+  server = std::make_unique<RunningServer>(WatchdogServer::create(bench.server));
+  bench.until([&] { return bench.is_open() && bench.events.back().problem.empty(); });
+  CHECK(bench.events.back().timeout == std::chrono::seconds(1));
+}
+
 TEST_CASE("watchdog server: a restarted server closes the device that its predecessor opened") {
   Bench bench;
   auto server = std::make_unique<RunningServer>(WatchdogServer::create(bench.server));
