@@ -58,9 +58,11 @@ TEST_CASE("recovery bound: the bound is the sum of the worst-case waits") {
   const Duration confirmation = s(100 + 5 + (20 + 20 + 25) * 3 + 50 + 10);
   const Duration stop = s((45 + 15) * 2 + 30);
   const Duration start = s(60 + 60 + 40);
-  const Duration disk = s(60);  // the longest interval between attempts to resume a guest
+  const Duration disk = s(60);        // the longest interval between attempts to resume a guest
   const Duration hang = s(60 + 300);  // of QEMU processes that hang together
-  CHECK(recovery_bound(example()) == agreement + confirmation + stop + start + hang + disk);
+  const Duration watchdogs = 2 * Duration(41100);  // the default policy may arm them
+  CHECK(recovery_bound(example()) ==
+        agreement + confirmation + stop + start + hang + disk + watchdogs);
 }
 
 TEST_CASE("recovery bound: a limit on parallel starts adds one timeout for each wave") {
