@@ -57,12 +57,13 @@ def body(scenario):
             no_reset_for(LATEST_RESET)
         with common_faults.daemons_down(cluster):
             no_reset_for(LATEST_RESET)
+            # A process that is blocked on the storage cannot be killed.
+            for name in cluster.nodes:
+                san.unblock(name)
             for service in ("heartbeat", "watchdog"):
                 scenario.step(f"clusterd-{service} restarts on all hosts meanwhile")
                 common_faults.restart_service(cluster, service)
                 no_reset_for(LATEST_RESET)
-        for name in cluster.nodes:
-            san.unblock(name)
         wait_online(cluster)
         wait_paths(cluster, network=True, storage=True)
 
