@@ -176,6 +176,8 @@ def full_disks(lab):
 
 def blocked_libvirt(lab):
     trial = lab.set_up(neighbor={}, placement={"allow": ["n1", "n2"]})
+    # A container boots within seconds, and would be a second target long before a real host.
+    lab.cluster.node("n1").shell("systemctl disable clusterd corosync")
     with trial.observed():
         guest_faults.block_libvirt(lab.cluster, NEIGHBOR)
         trial.crash("n1")

@@ -444,7 +444,7 @@ def partial(scenario, options):
         start_vms(cluster, witness, **PARTIAL_CLUSTER, watchdog=watchdog,
                   bmcs=not options.watchdogs, hardware=storage.disks(HOMES))
         with (Client(cluster, HOMES, witness.records) as client,
-              HealthCheck(cluster, client) as health):
+              HealthCheck(cluster, client, interval=1.5) as health):
             PartialRunner(scenario, witness, DiskSwitches(cluster, ()), health, storage,
                           state_disks).run_all(options)
     scenario.require_no_duplicates(witness)
