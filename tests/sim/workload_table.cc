@@ -70,6 +70,8 @@ void draw_host_rule(VmDeclaration& vm, std::uint32_t nodes, Prng& prng) {
     placement.avoid = {any()};
   } else if (kind == 4) {
     placement.allow = {any(), any()};
+  } else if (kind == 5) {
+    vm.domain.machine = "pc";
   }
   vm.domain.virt_type = "kvm";
 }
@@ -78,7 +80,7 @@ void draw_host_rule(VmDeclaration& vm, std::uint32_t nodes, Prng& prng) {
 void draw_host_rules(SimOptions& sim, Prng& prng) {
   sim.node.size.total.memory = sim.vm_size.memory * sim.vms;
   sim.facts = [](std::uint32_t number, HostFacts& facts) {
-    facts.machines = {"pc-q35-7.2"};
+    facts.machines = {"pc", "pc-q35-7.2"};
     facts.cpu_models = {"EPYC"};
     if (number % 2 == 1) facts.machines.insert("pc-q35-9.0");
     if (number % 3 == 1) facts.cpu_models.insert("EPYC-Milan");
