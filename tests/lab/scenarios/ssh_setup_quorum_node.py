@@ -22,6 +22,7 @@ systemctl stop 'libvirt*' 'virt*'
 apt-get purge -y libvirt-daemon libvirt-daemon-system libvirt-clients
 ! getent group libvirt || groupdel libvirt
 rm -rf /run/libvirt
+mkdir -p /var/log/libvirt  # the lab cannot copy the overlay's marker of a deleted directory
 apt-get reinstall -y --no-install-recommends /srv/shared/packages/clusterd_*.deb
 """
 
@@ -46,6 +47,7 @@ def body(scenario):
     cluster.ctl("n1", "cluster", "replace-certificates", timeout=DEADLINE)
     cluster.ctl("n1", "node", "remove", "n3", timeout=DEADLINE)
     cluster.ctl("n1", "node", "add", "n3", "--quorum-node", timeout=DEADLINE)
+    cluster.ctl("n1", "node", "undrain", "n3")
     wait_online(cluster)
 
 
