@@ -407,7 +407,10 @@ void close_status_query(ApplyContext& entry, const PowerOperationResult& body, N
   }
   if (node.boot != target.boot) return;
   const bool responded = body.outcome == Outcome::done;
-  const bool off = all_off(body) && !is_off_contradicted(state, body);
+  const bool contradicted = all_off(body) && is_off_contradicted(state, body);
+  // The device that has found power may not respond to the next query.
+  if (contradicted) distrust_devices(state, target, body.level);
+  const bool off = all_off(body) && !contradicted;
   const Power status = !responded ? Power::unknown : off ? Power::off : Power::on;
   if (node.loss) record_status_of_lost_node(state, body, status, *node.loss);
   if (is_absent_and_unconfirmed(state, target.node) && !is_replaced(state, target.node)) {
