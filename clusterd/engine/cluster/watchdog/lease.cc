@@ -37,15 +37,13 @@ bool is_staying(const ClusterState& state, NodeId id) {
 // Returns whether the cluster has a quorum node, and one more loss would end the leases of all
 // other nodes. Two hosts must not depend on a small machine to stay up (decision 0125).
 bool would_reset_survivors(const ClusterState& state) {
-  std::size_t renewing = state.view.members.size();
-  bool has_quorum_node = false;
-  for (const auto& [id, node] : state.nodes) {
-    if (!state.view.votes.contains(id)) continue;
-    // A renewer outlives its daemon, but acknowledges nothing before one has configured it.
-    if (node.daemon_died && !node.clean_shutdown) ++renewing;
+  // A renewer outlives its daemon, but then ignores every host that has rebooted since.
+  const std::size_t renewing = state.view.members.size();
+  const bool has_quorum_node = std::ranges::any_of(state.nodes, [&](const auto& node) {
     // The report covers the time until the role is declared. A disarm needs no proof.
-    has_quorum_node = has_quorum_node || is_quorum_node(state, id) || node.facts.no_hypervisor;
-  }
+    return state.view.votes.contains(node.first) &&
+           (is_quorum_node(state, node.first) || node.second.facts.no_hypervisor);
+  });
   return has_quorum_node &&
          2 * renewing < std::max(state.view.votes.size(), state.config.nodes.size()) + 2;
 }
