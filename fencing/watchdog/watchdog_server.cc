@@ -60,16 +60,24 @@ WatchdogServer::WatchdogServer(WatchdogServerOptions options, int listener)
     std::memcpy(static_cast<void*>(&request_), bytes.data(),
                 std::min(bytes.size(), sizeof request_));
     resumes_ = true;
+    // A restarted clusterd-heartbeat may need longer for a renewal than the hardware waits.
+    if (boottime() < deadline()) open();
   }
 }
 
 // The file is in memory like the socket, so this does not block, and it ends with the boot.
 void WatchdogServer::save_request() const {
   WatchdogRequest saved = request_;
-  saved.until_ms = 0;
+  saved.until_ms = deadline().time_since_epoch().count();
   const Status written = publish_file(request_file(), request_file() + ".new",
                                       {reinterpret_cast<const char*>(&saved), sizeof saved});
-  if (!written) std::fprintf(stderr, "%s\n", written.error().message.c_str());
+  if (written) return;
+  std::fprintf(stderr, "%s\n", written.error().message.c_str());
+  remove_request();  // it may have a later deadline
+}
+
+void WatchdogServer::remove_request() const {
+  if (unlink(request_file().c_str()) != 0 && errno != ENOENT) std::perror(request_file().c_str());
 }
 
 bool WatchdogServer::run_once(Duration timeout) {
@@ -120,7 +128,10 @@ void WatchdogServer::apply_request(const WatchdogRequest& request) {
     // Opening feeds the device, so it needs a lease like any other feeding.
     const bool reopens = resumes_ && !was_open && boottime() < instant(request.until_ms);
     if (reopens) open();
-    if (device_ && !unstoppable_) extended_ = std::max(extended_, instant(request.until_ms));
+    if (device_ && !unstoppable_) {
+      extended_ = std::max(extended_, instant(request.until_ms));
+      save_request();
+    }
     if (reopens) broadcast_status();
     return;
   }
@@ -129,18 +140,14 @@ void WatchdogServer::apply_request(const WatchdogRequest& request) {
   // A new daemon renews an open watchdog before it knows which timeout to request. Hardware would
   // reject a timeout of 0, and the device would then be stopped although it is logged as armed.
   if (request_.timeout_s == 0) request_.timeout_s = before.timeout_s;
-  const bool is_saved =
-      was_open && request_.lease_ms == before.lease_ms && request_.timeout_s == before.timeout_s;
   resumes_ = false;
-  if (request.close != 0 && unlink(request_file().c_str()) != 0 && errno != ENOENT) {
-    std::perror(request_file().c_str());
-  }
+  if (request.close != 0) remove_request();
   // A close request first opens the device if necessary: after an earlier server has died, the
   // hardware timer keeps running until the device is opened and closed again.
   if (!was_open && request_.timeout_s > 0 && boottime() < instant(request.until_ms)) open();
   if (request.close != 0) close();
   const bool is_open = device_ != nullptr && !unstoppable_;
-  if (is_open && !is_saved) save_request();
+  if (is_open) save_request();
   if (request.close != 0 || is_open != was_open || problem != problem_) broadcast_status();
 }
 

@@ -26,7 +26,8 @@ struct WatchdogServerOptions {
 class WatchdogServer {
  public:
   // Fails if the socket cannot be created. The device is opened by the daemon's first request. If
-  // an earlier server has left it open, a renewal by clusterd-heartbeat opens it too.
+  // an earlier server has left it open, it is opened at once while that lease lasts, and later by a
+  // renewal from clusterd-heartbeat.
   [[nodiscard]] static Result<std::unique_ptr<WatchdogServer>> create(
       WatchdogServerOptions options);
   WatchdogServer(const WatchdogServer&) = delete;
@@ -43,9 +44,10 @@ class WatchdogServer {
   };
 
   WatchdogServer(WatchdogServerOptions options, int listener);
-  // Holds `request_` while the device is open, for the next server.
+  // Holds `request_` and deadline() while the device is open, for the next server.
   [[nodiscard]] std::string request_file() const { return options_.socket + ".request"; }
   void save_request() const;
+  void remove_request() const;
   void accept_client();
   void receive_requests(int client);
   void apply_request(const WatchdogRequest& request);

@@ -60,10 +60,10 @@ def body(scenario):
             # A process that is blocked on the storage cannot be killed.
             for name in cluster.nodes:
                 san.unblock(name)
+            scenario.step("clusterd-heartbeat and clusterd-watchdog restart on all hosts meanwhile")
             for service in ("heartbeat", "watchdog"):
-                scenario.step(f"clusterd-{service} restarts on all hosts meanwhile")
                 common_faults.restart_service(cluster, service)
-                no_reset_for(LATEST_RESET)
+            no_reset_for(LATEST_RESET)
         wait_online(cluster)
         wait_paths(cluster, network=True, storage=True)
 

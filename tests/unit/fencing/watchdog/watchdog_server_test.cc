@@ -165,8 +165,13 @@ TEST_CASE("watchdog server: without a daemon, only a valid lease reopens an arme
     WatchdogClient port(*bench.loop, *bench.queue, bench.options);
     port.renew(renewal_for(kTimeout));
     bench.until([&] { return bench.is_open(); });
-    if (was_closed) port.close();
-    bench.until([&] { return bench.is_open() != was_closed; });
+    if (was_closed) {
+      port.close();
+      bench.until([&] { return !bench.is_open(); });
+    } else {
+      port.renew(renewal_for(Duration(0)));
+      bench.until([&] { return std::filesystem::exists(bench.server.reason_file); });
+    }
   }
   REQUIRE_FALSE(bench.fed().empty());
   const auto server = std::move(WatchdogServer::create(bench.server)).value();
@@ -180,6 +185,20 @@ TEST_CASE("watchdog server: without a daemon, only a valid lease reopens an arme
   };
   CHECK_FALSE(is_fed_after_extension(boottime()));
   CHECK(is_fed_after_extension(boottime() + kTimeout) != was_closed);
+}
+
+TEST_CASE("watchdog server: a restarted server feeds for the rest of the lease without a client") {
+  Bench bench;
+  {
+    const RunningServer server(WatchdogServer::create(bench.server));
+    WatchdogClient port(*bench.loop, *bench.queue, bench.options);
+    port.renew(renewal_for(10 * kTimeout));
+    bench.until([&] { return bench.is_open(); });
+  }
+  static_cast<void>(bench.fed());
+  const auto server = std::move(WatchdogServer::create(bench.server)).value();
+  server->run_once(Duration(0));
+  CHECK_FALSE(bench.fed().empty());
 }
 
 TEST_CASE("watchdog server: a renewal without a timeout keeps the earlier one across a restart") {
