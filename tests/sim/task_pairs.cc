@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <map>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -564,10 +565,16 @@ class PairTest {
     }
     for (const Operation& first : operations) {
       if (!first.kind) continue;
-      Run alone(first, trace_lines(), setup_for(first, first));
-      const auto phases = alone.list_phases();
-      report(first.name + " alone", alone);
+      // A mirror changes the timing, and with it which of the short phases can be observed.
+      std::map<bool, std::vector<std::pair<Phase, SimTime>>> phases_if_mirrored;
       for (const Operation& second : operations) {
+        const bool mirrored = setup_for(first, second).mirrored;
+        auto& phases = phases_if_mirrored[mirrored];
+        if (phases.empty()) {
+          Run alone(first, trace_lines(), {.mirrored = mirrored});
+          phases = alone.list_phases();
+          report(first.name + " alone", alone);
+        }
         for (std::size_t phase = 0; second.start && phase < phases.size(); ++phase) {
           run_pair(first, phase, phases[phase], second);
         }
