@@ -182,6 +182,7 @@ std::optional<FlatSet<NodeId>> LinkTable::ring_without_self(const RingFacts& rin
     return !node.second.votes || ring.unwritable.contains(node.first);
   });
   nodes[self_] = own_reachability();
+  nodes[self_].vms = ring.vms;
   nodes[self_].has_only_copy = ring.has_only_copy;
   while (const auto worst = worst_node(nodes)) nodes.erase(*worst);
   if (nodes.contains(self_) || !are_all_connected(nodes) || !ring.has_quorum(nodes)) {
