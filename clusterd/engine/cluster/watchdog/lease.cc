@@ -48,6 +48,13 @@ bool would_reset_survivors(const ClusterState& state) {
          2 * renewing < std::max(state.view.votes.size(), state.config.nodes.size()) + 2;
 }
 
+// Returns whether the node is to stay unarmed for now. Two members cannot confirm each other's
+// death, and the loss of one would reset the other.
+bool awaits_third_member(const ClusterState& state, NodeId node) {
+  return state.config.cluster.on_quorum_loss == OnQuorumLoss::automatic &&
+         state.view.members.size() < 3 && !may_be_armed(state.nodes.at(node));
+}
+
 }  // namespace
 
 void LeaseTracker::receive(NodeId sender, const Ping& ping, const NodeBoot& self, Instant now) {
@@ -83,11 +90,8 @@ std::optional<Instant> LeaseTracker::silent_since(const NodeBoot& host, Instant 
 bool self_fences(const ClusterState& state, NodeId node) {
   const OnQuorumLoss policy = state.config.cluster.on_quorum_loss;
   if (policy != OnQuorumLoss::automatic) return policy == OnQuorumLoss::self_fence;
-  if (!state.nodes.at(node).facts.watchdog.chosen || !state.view.votes.contains(node)) return false;
-  // While a third node is only listed, the loss of one of the other two would reset the second.
-  return std::ranges::count_if(state.nodes, [&](const auto& other) {
-           return other.second.boot != BootId{} && state.view.votes.contains(other.first);
-         }) >= 3;
+  return state.nodes.at(node).facts.watchdog.chosen && state.view.votes.contains(node) &&
+         state.view.votes.size() >= 3;
 }
 
 bool self_fences(const ClusterState& state) {
@@ -116,7 +120,7 @@ std::optional<Duration> cluster_ping_interval(const ClusterState& state) {
 bool needs_watchdog(const ClusterState& state, NodeId node) {
   if (!self_fences(state, node) || !state.is_armed() || !state.is_accepted()) return false;
   if (node_declaration(state, node) == nullptr || state.vms.empty()) return false;
-  if (would_reset_survivors(state)) return false;
+  if (would_reset_survivors(state) || awaits_third_member(state, node)) return false;
   const bool takes_vms =
       !state.nodes.at(node).maintenance && !state.shut_down && !is_quorum_node(state, node);
   return takes_vms || !state.vms.on(node).empty();

@@ -62,7 +62,7 @@ struct LeaseTracker {
 };
 
 // Returns whether the node is to fence itself: always with `on_quorum_loss: self_fence`, and with
-// `auto` if it has `arm_watchdog` and at least three of the nodes have ever joined (decision 0124).
+// `auto` if it has `arm_watchdog` and Corosync lists at least three nodes (decision 0124).
 [[nodiscard]] bool self_fences(const ClusterState& state, NodeId node);
 // Returns whether that is true of any node. All nodes must then acknowledge pings.
 [[nodiscard]] bool self_fences(const ClusterState& state);
@@ -71,7 +71,8 @@ struct LeaseTracker {
 // Returns the ping interval for the shortest lease in use, or nullopt if no node needs pings.
 [[nodiscard]] std::optional<Duration> cluster_ping_interval(const ClusterState& state);
 // Returns whether the node must arm its watchdog, because it holds a VM or could receive one.
-// In a cluster with a quorum node, no node is armed while one more loss would reset it.
+// In a cluster with a quorum node, no node is armed while one more loss would reset it. With
+// `auto`, a node arms only while the view has three members.
 [[nodiscard]] bool needs_watchdog(const ClusterState& state, NodeId node);
 // Returns whether more than half of the nodes are synced and have not announced a shutdown.
 // Fewer nodes can neither disarm their watchdogs nor confirm a death by one.

@@ -144,8 +144,15 @@ TEST_CASE("lease: by default, only a chosen node of at least three needs its wat
   CHECK(needs_watchdog(cluster.node("n3").state(), n1));
   CHECK_FALSE(needs_watchdog(cluster.state(), n2));
   CHECK(cluster_ping_interval(cluster.state()));
-  cluster.node_state("n3").boot = {};
-  CHECK_FALSE(needs_watchdog(cluster.state(), n1));
+  SECTION("and it does not arm while the third is absent") {
+    CHECK_FALSE(needs_watchdog(cluster.record_death("n3").state(), n1));
+  }
+  SECTION("but it stays armed") {
+    auto& watchdog = cluster.node_state("n1").watchdog.emplace();
+    watchdog.boot = cluster.node_state("n1").boot;
+    watchdog.armed = true;
+    CHECK(needs_watchdog(cluster.lose("n3").state(), n1));
+  }
 }
 
 }  // namespace lease_test
