@@ -132,6 +132,8 @@ CLUSTERD_NOTICE(doctor_heartbeats_ok, (node, storage),
 CLUSTERD_NOTICE(doctor_heartbeats_missing, (node, storage, missing),
                 "{node} finds no heartbeat of {missing} on {storage}. Check that these nodes "
                 "have the same storage there, and that clusterd-heartbeat is running");
+CLUSTERD_NOTICE(doctor_pools_unchecked, (error),
+                "Cannot check whether libvirt's storage pools need a heartbeat device: {error}");
 CLUSTERD_NOTICE(doctor_locks_unchecked, (vm, cause),
                 "The disk locks of {vm} were not checked: {cause}");
 CLUSTERD_NOTICE(doctor_migration_ok, (nodes), "Live migration to {nodes} is possible");

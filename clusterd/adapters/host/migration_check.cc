@@ -13,13 +13,13 @@
 #include <system_error>
 #include <tuple>
 
+#include "clusterd/adapters/host/virsh.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/migration_ports.h"
 #include "clusterd/os/settings_file.h"
-#include "clusterd/os/tool.h"
 
 namespace clusterd::host {
 namespace {
@@ -27,21 +27,6 @@ namespace {
 bool exists(const std::string& path) {
   std::error_code ignored;
   return std::filesystem::exists(path, ignored);
-}
-
-// libvirt has no connection timeout, so each call runs in a process that can be killed.
-Result<std::string> run_virsh(const std::string& uri, std::vector<std::string> words,
-                              Duration timeout = Duration(30'000)) {
-  const std::string verb = words.front();
-  words.insert(words.begin(), {"virsh", "--connect", uri});
-  const auto virsh = run_tool(std::move(words), timeout, ToolStderr::captured);
-  if (!virsh) return virsh.error();
-  if (virsh.value().succeeded) return virsh.value().output;
-  const std::string last = last_lines(virsh.value().output, 300);
-  const std::string prefix = "error: ";  // the last such line has the cause
-  const std::size_t cause = last.rfind(prefix);
-  if (cause != std::string::npos) return Error{last.substr(cause + prefix.size())};
-  return Error{fmt::format("`virsh --connect \"{}\" {}` failed", uri, verb)};
 }
 
 // Returns the attribute for the newest machine type of that libvirt, or nothing if it is unknown.

@@ -16,6 +16,7 @@
 #include "clusterd/adapters/host/pacemaker.h"
 #include "clusterd/adapters/host/sleep.h"
 #include "clusterd/adapters/host/systemd_units.h"
+#include "clusterd/adapters/host/virsh.h"
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/config/node_settings.h"
@@ -389,6 +390,22 @@ void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms
   }
 }
 
+// The types of the pools are known only to libvirt, which answers only root.
+void examine_heartbeat_gap(const Configuration& config, bool runs_vms, Checks& checks) {
+  std::set<std::string> pools;
+  if (runs_vms && ::geteuid() == 0) {
+    if (auto listed = host::block_pools("qemu:///system")) {
+      pools = std::move(listed).value();
+    } else {
+      checks.add("storage", CheckResult::warning,
+                 notice::doctor_pools_unchecked(listed.error().message));
+    }
+  }
+  if (const auto gap = heartbeat_gap(config, pools)) {
+    checks.add("storage", CheckResult::warning, *gap);
+  }
+}
+
 void examine_programs(const Configuration& config, Checks& checks) {
   const auto loaded = config::load_node_settings(config::kNodeSettingsFile);
   const auto* settings = std::get_if<config::NodeSettings>(&loaded);
@@ -501,7 +518,7 @@ void examine_configuration(const Options& options, const StatusReport& status,
   for (const SharedTarget& shared : resolve_shared_targets(config)) {
     checks.add("fencing", CheckResult::problem, finding_of(shared).notice);
   }
-  if (const auto gap = heartbeat_gap(config)) checks.add("storage", CheckResult::warning, *gap);
+  examine_heartbeat_gap(config, runs_vms, checks);
   examine_programs(config, checks);
   for (const NodeReport& node : status.nodes) {
     if (node.id == corosync.self) examine_mirroring(config, node.name, checks);

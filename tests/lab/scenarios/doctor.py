@@ -8,6 +8,7 @@ boot without authentication: the cluster works, and `doctor` reports a problem.
 In between, the daemon and `doctor` must notice a libvirt that does not call the hook (rule R23).
 """
 
+import json
 import os
 import signal
 import sys
@@ -15,6 +16,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
+from clusterlab import bare_guest  # noqa: E402
 from clusterlab.configs import corosync_conf  # noqa: E402
 from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -62,6 +64,7 @@ def body(scenario):
     exposed = find(doctor(cluster, "n1")[1], "doctor_libvirt_socket_exposed")
     expect([check["result"] for check in exposed] == ["warning"], f"one warning: {exposed}")
 
+    check_pools(scenario)
     check_hook(scenario)
     check_status_files(scenario)
 
@@ -94,6 +97,22 @@ def body(scenario):
     code, checks = doctor(cluster, "n1")
     problems = [notice["code"] for notice in with_result(checks, "problem", "corosync")]
     expect(code == 1 and problems == ["corosync_not_authenticated"], f"exit code {code}: {checks}")
+
+
+def check_pools(scenario):
+    scenario.step("a volume needs a heartbeat device only if its pool has block devices")
+    cluster, folder = scenario.cluster, scenario.cluster.topology.directory
+    write_file(f"{folder}/volume.xml", bare_guest.domain_xml(
+        "<disk type='volume'><source pool='vms' volume='one'/><target dev='vda'/></disk>"))
+    write_file(f"{folder}/volume.yaml",
+               json.dumps({"vms": {"vm1": {"domain": "volume.xml", "state": "stopped"}}}))
+    cluster.ctl("n1", "apply", "-f", f"{folder}/volume.yaml")
+    for kind in ("dir", "logical"):
+        cluster.node("n1").run(["virsh", f"pool-define-as vms {kind} --target /dev/vms"])
+        checks = doctor(cluster, "n1")[1]
+        expect(has(checks, "config_heartbeat_missing") == (kind == "logical"), f"{kind}: {checks}")
+        cluster.node("n1").run(["virsh", "pool-undefine", "vms"])
+    cluster.ctl("n1", "delete", "vm", "vm1")
 
 
 def check_hook(scenario):

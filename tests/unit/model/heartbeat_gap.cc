@@ -33,4 +33,16 @@ TEST_CASE("heartbeat gap: a VM on a LUN or on RBD needs a heartbeat device") {
   CHECK_FALSE(heartbeat_gap(config));
 }
 
+TEST_CASE("heartbeat gap: a volume counts if its pool has block devices") {
+  Configuration config;
+  config.nodes["n1"];
+  config.nodes["n2"];
+  auto& needs = config.vms["db"].domain.devices["disk/vda"].needs;
+  needs = {{NeedKind::pool_volume, "san/db", {{need_detail::kWritable, "yes"}}}};
+  CHECK(heartbeat_gap(config, {"san"}) == notice::config_heartbeat_missing);
+  CHECK_FALSE(heartbeat_gap(config, {"other"}));
+  needs = {{NeedKind::pool_volume, "san/iso"}};
+  CHECK_FALSE(heartbeat_gap(config, {"san"}));
+}
+
 }  // namespace heartbeat_gap_test
