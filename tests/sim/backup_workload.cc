@@ -15,6 +15,7 @@
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/backup.h"
 #include "tests/sim/devices.h"
+#include "tests/sim/rule_workload.h"
 
 namespace clusterd::sim {
 namespace {
@@ -74,16 +75,6 @@ void undrain_for_jobs(SimCluster& cluster) {
     if (!(lacks_node || restore_waits) || !node.maintenance) continue;
     cluster.send(best->id(), NodeCommand{name_of(id), NodeCommandKind::undrain, false});
   }
-}
-
-// Admission control rejects `vm manage` for a VM that the reserve cannot cover, and advises this.
-void relax_admission(SimCluster& cluster, const SimNode& via) {
-  const Configuration& config = via.state().config;
-  if (config.cluster.admission != Admission::enforce) return;
-  ApplyConfiguration change{.base = config.version};
-  change.upsert.cluster = config.cluster;
-  change.upsert.cluster->admission = Admission::warn;
-  cluster.send(via.id(), std::move(change));
 }
 
 // Fails the run if the status calls the VM's backup or copy `ok` for too long after `lost_at`.
@@ -383,6 +374,8 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
     // The cluster does not resume an unmanaged guest after an I/O error.
     const auto host = active_on(known);
     if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;
+    // With `on_unhealthy: alert`, a guest that has panicked waits for an operator.
+    if (host && known.holders.at(*host).state == DomainState::crashed) continue;
     const SimPoint* point = world_.repositories[kVault].find(vm, "");
     if (point == nullptr || point->taken < since) return name + " has no new restore point";
   }

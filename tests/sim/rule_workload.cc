@@ -99,8 +99,9 @@ std::string broken_rule(const SimWorld& world, const ClusterState& state, VmId i
     // Manually started VMs are not the cluster's decision.
     if (domain == domains.end() || domain->second.started_by == OpId{}) continue;
     const auto shares = [&](const std::string& key) {
-      return !key.empty() &&
-             label_of(config, host, key) == label_of(config, node_name(state, there->node), key);
+      // The nodes of a recovery site may lack the label.
+      const std::string value = label_of(config, host, key);
+      return !value.empty() && value == label_of(config, node_name(state, there->node), key);
     };
     if (there->node == node || (names && shares(own.anti_affinity_by)) ||
         (is_named && shares(theirs->anti_affinity_by))) {
@@ -281,6 +282,15 @@ void RuleWorkload::check_changes() {
       }
     }
   }
+}
+
+void relax_admission(SimCluster& cluster, const SimNode& via) {
+  const Configuration& config = via.state().config;
+  if (config.cluster.admission != Admission::enforce) return;
+  ApplyConfiguration change{.base = config.version};
+  change.upsert.cluster = config.cluster;
+  change.upsert.cluster->admission = Admission::warn;
+  cluster.send(via.id(), std::move(change));
 }
 
 void finish_repairs(SimCluster& cluster) {

@@ -50,6 +50,10 @@ class RuleWorkload final : public Actor {
   int denials_ = 0;  // how often admission control has rejected the change of wind_up()
 };
 
+// Sets `admission: warn` through `via`, without waiting for the reply. Admission control advises
+// that when it rejects `vm manage` for a VM that the reserve cannot cover.
+void relax_admission(SimCluster& cluster, const SimNode& via);
+
 // Requires all repairs to end (L4), and then checks the violations that remain.
 void finish_repairs(SimCluster& cluster);
 

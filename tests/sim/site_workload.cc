@@ -16,6 +16,7 @@
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/mirror_workload.h"
+#include "tests/sim/rule_workload.h"
 #include "tests/sim/site_replication.h"
 
 namespace clusterd::sim {
@@ -58,6 +59,7 @@ void manage_commanded_vms(SimCluster& cluster) {
   if (best == nullptr) return;
   for (const auto& [id, vm] : best->state().vms) {
     if (vm.tombstone || !vm.commanded) continue;
+    if (desired(vm) == DesiredState::unmanaged) relax_admission(cluster, *best);
     cluster.send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
   }
 }

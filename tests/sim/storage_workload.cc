@@ -50,7 +50,13 @@ std::map<VmId, OpId> running_guests(const SimWorld& world) {
 
 void settle_after_hang(SimCluster& cluster) {
   cluster.run_for(seconds(90));
-  if (!cluster.settle(minutes(30)) && !cluster.violated()) {
+  if (!cluster.settle(minutes(30))) {
+    // A VM that ran against an added rule may fit nowhere once it has stopped.
+    RuleWorkload rules(cluster);
+    for (int attempt = 0; attempt < 10 && !rules.wind_up(); ++attempt) {
+    }
+  }
+  if (!cluster.settle(minutes(1)) && !cluster.violated()) {
     cluster.checkers().fail("L1", "after the storage returned: " + cluster.unsettled());
   }
   if (!cluster.violated()) finish_repairs(cluster);
