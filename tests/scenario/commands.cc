@@ -299,6 +299,7 @@ void Player::add_world() {
                    either(word(w, 4), "begins", "ends"));
   };
   add_libvirt();
+  add_migration_faults();
   add_firmware();
   add_resources();
   add_load();
@@ -410,6 +411,12 @@ void Player::add_libvirt() {
   commands_["shutdowns"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_shutdowns_ignored(either(word(w, 2), "ignored", "random"));
   };
+  commands_["slow-queries"] = [this](const Words& w) {
+    node(word(w, 1)).hypervisor().set_query_delay(span(word(w, 2)));
+  };
+}
+
+void Player::add_migration_faults() {
   // migration-time n1 60s: the duration of the node's next outgoing migration.
   commands_["migration-time"] = [this](const Words& w) {
     node(word(w, 1)).hypervisor().set_next_copy(span(word(w, 2)));
@@ -428,9 +435,6 @@ void Player::add_libvirt() {
   // The source's libvirt dies during every handover, and the guest stays paused on both hosts.
   commands_["interrupt-handovers"] = [this](const Words&) {
     cluster().env().faults.handover_interrupted = 1000;
-  };
-  commands_["slow-queries"] = [this](const Words& w) {
-    node(word(w, 1)).hypervisor().set_query_delay(span(word(w, 2)));
   };
 }
 

@@ -53,6 +53,7 @@ class Player {
   void add_device_changes();
   void add_firmware();
   void add_libvirt();
+  void add_migration_faults();
   void add_resources();
   void add_load();
   [[nodiscard]] std::string check_resource(const Words& condition) const;
