@@ -97,6 +97,7 @@ KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off nokaslr cryptomgr.notests"
     " panic=-1 no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600"
     " tsc=reliable"  # a busy machine would make the kernel change to a much slower clock
+    " norandmaps"  # the emulator would translate the libraries again for each process
     " sysctl.kernel.printk_ratelimit=0")  # the limit would drop denials of AppArmor
 
 
@@ -269,7 +270,7 @@ class LeanHost(EmulatedHost):
     """An emulated host without AppArmor and NFS, for tests with many boots. Its journal and the
     kernel's messages are in `init_log`, where they survive a power cut."""
 
-    _kernel_arguments = (f"{KERNEL_ARGUMENTS} apparmor=0 audit=0 init_on_alloc=0 norandmaps"
+    _kernel_arguments = (f"{KERNEL_ARGUMENTS} apparmor=0 audit=0 init_on_alloc=0"
                          " randomize_kstack_offset=0"
                          " systemd.journald.forward_to_console=1 sysctl.kernel.printk=7")
     _unused_files = UNUSED_FILES

@@ -102,7 +102,7 @@ class MirrorTutorial:
             command += f" <<<{self.lab.cluster.topology.bmc_password}"
         if " migrate " in command:
             self.lab.wait_write()
-        print(node.shell(f"{self._for_lab(command)} 2>&1"), end="", flush=True)
+        print(node.shell(f"{self._for_lab(command)} 2>&1", mirrors.DEADLINE), end="", flush=True)
 
     def _pull_cords(self, name):
         """Takes the power from the VM's host until the guest writes on the other one."""

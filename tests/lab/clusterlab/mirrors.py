@@ -191,7 +191,8 @@ class MirrorLab:
         if self.home is target:
             return
         boots = self.records.boots()
-        self.ctl("vm", "migrate", self.vm, target.name)
+        self.cluster.ctl(self._powered()[0].name, "vm", "migrate", self.vm, target.name,
+                         "--timeout", f"{DEADLINE:g}s", timeout=DEADLINE)
         self.wait_write()
         expect(self.home is target and self.records.boots() == boots, "the migration was live")
         self.wait_one_primary()
