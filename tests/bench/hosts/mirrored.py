@@ -14,7 +14,7 @@ from clusterlab.view import wait_armed
 
 from .trial import Trial
 
-LAB = {"node_count": 3, "tier": "emulated", "programs": mirrors.PROGRAMS}
+LAB = {"node_count": 3, "tier": "lean", "programs": mirrors.PROGRAMS}
 DROP_DRBD = ("table inet no_drbd { chain input { type filter hook input priority -1;"
              " tcp dport 7800-8055 drop; tcp sport 7800-8055 drop; }; }")
 
