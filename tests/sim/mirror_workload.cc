@@ -424,7 +424,12 @@ void MirrorWorkload::unblock() {
       if (!is_usable(state, mirror, id)) {
         if (is_usable(state, mirror, peer) || !drbd.ends.at(id).has_disk()) continue;
         if (is_current(mirror, peer) && !is_current(mirror, id) && is_sound(drbd, other)) continue;
-
+        // The stale copy of a replica is not accepted, so the operator puts the other disk back.
+        if (copy.stale_since && receiving_plan(state, mirror) != nullptr && !other.volume &&
+            mirrors_.at(name).removed.contains(peer)) {
+          mirrors_.replace_disk(name, peer, true);
+          break;
+        }
         command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
       } else if (mirror.copies.at(peer).state == CopyState::diverged ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
