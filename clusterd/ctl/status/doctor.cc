@@ -390,10 +390,19 @@ void examine_disk_locks(const Options& options, const std::vector<VmReport>& vms
   }
 }
 
+bool uses_pools(const Configuration& config) {
+  for (const auto& [name, vm] : config.vms) {
+    for (const auto& [key, device] : vm.domain.devices) {
+      if (std::ranges::count(device.needs, NeedKind::pool_volume, &Need::kind) != 0) return true;
+    }
+  }
+  return false;
+}
+
 // The types of the pools are known only to libvirt, which answers only root.
 void examine_heartbeat_gap(const Configuration& config, bool runs_vms, Checks& checks) {
   std::set<std::string> pools;
-  if (runs_vms && ::geteuid() == 0) {
+  if (runs_vms && ::geteuid() == 0 && uses_pools(config)) {
     if (auto listed = host::block_pools("qemu:///system")) {
       pools = std::move(listed).value();
     } else {
