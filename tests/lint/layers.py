@@ -112,6 +112,7 @@ LAYERS = {
                            "clusterd/adapters/host/sleep.h",
                            "clusterd/adapters/host/pacemaker.h",
                            "clusterd/adapters/host/systemd_units.h",
+                           "clusterd/adapters/host/virsh.h",
                            "clusterd/adapters/host/virtual_machine.h",
                            "clusterd/adapters/control/protocol.h",
                            "clusterd/os/child_process.h",
