@@ -64,6 +64,19 @@ void manage_commanded_vms(SimCluster& cluster) {
   }
 }
 
+// A VM with resources is replicated only while it runs, so the operator starts one that has shut
+// itself down before its first recovery point.
+void start_unreplicated_vms(SimSite& site, const SimNode& via, const std::string& plan) {
+  const PlanState* other = plan_at(site.peer(), plan);
+  if (other == nullptr || other->is_owner()) return;
+  for (const auto& [id, member] : other->vms) {
+    if (member.has_point || !via.state().vms.contains(id)) continue;
+    const VmState& vm = via.state().vms.at(id);
+    if (!vm.guest_off || vm.definition.resources.empty()) continue;
+    site.cluster().send(via.id(), VmCommand{vm.name, VmCommandKind::start, false});
+  }
+}
+
 }  // namespace
 
 void draw_plans(SimOptions& sim, std::uint64_t seed) {
@@ -573,6 +586,7 @@ void SiteWorkload::unblock() {
     }
     for (const auto& [name, plan] : best->state().sites.plans) {
       if (plan.home && plan.generation.value > 0) declare_members(*best, name);
+      start_unreplicated_vms(*site, *best, name);
       const std::optional<SiteOpKind> kind = remedy(*site, name);
       if (!kind) continue;
       const ClientId client = order(*site, *best,
