@@ -305,7 +305,19 @@ void SimMirrors::on_applied(const ClusterState& state) {
     MirrorChecker& checker = entry.second.checker;
     const auto found = state.mirrors.find(entry.first);
     const Mirror record = found == state.mirrors.end() ? Mirror{} : found->second;
-    if (record.revision == checker.record().revision) continue;
+    if (record.revision == checker.record().revision) {
+      // The checker also needs to know which copies are only consistent.
+      const auto are_alike = [](const auto& a, const auto& b) {
+        const auto is_consistent = [](const MirrorCopy& copy) {
+          return copy.observed && copy.observed->facts.disk == MirrorDisk::consistent;
+        };
+        return is_consistent(a.second) == is_consistent(b.second);
+      };
+      if (!std::ranges::equal(record.copies, checker.record().copies, are_alike)) {
+        checker.follow(record);
+      }
+      continue;
+    }
     env.sim.trace.log([&] { return "mirror  " + entry.first + ": " + describe_record(record); });
     checker.follow(record);
   }

@@ -43,6 +43,21 @@ bool is_safe_with_permit(const Mirror& mirror, const LocalMirror& local) {
   return facts.primary || facts.disk == MirrorDisk::up_to_date || mirror.awaits_forced_promotion();
 }
 
+// M4: returns whether DRBD may have declared a consistent copy up to date only because the peer had
+// no disk. `before` is the disk of the previous observation. A new daemon takes it from the log.
+bool is_unproven(const StepContext& context, const MirrorObserved& event, MirrorDisk before) {
+  const MirrorFacts& facts = event.facts;
+  const NodeId self = context.self().node;
+  const auto found = context.state().mirrors.find(event.mirror);
+  if (found == context.state().mirrors.end() || !found->second.copies.contains(self)) return false;
+  const Mirror& mirror = found->second;
+  if (mirror.phase != MirrorPhase::mirrored && mirror.phase != MirrorPhase::undecided) return false;
+  const CopyObservation* logged = last_observation(context.state(), mirror, self);
+  if (before <= MirrorDisk::diskless && logged != nullptr) before = logged->facts.disk;
+  return before == MirrorDisk::consistent && facts.disk == MirrorDisk::up_to_date &&
+         !facts.primary && facts.peer_disk <= MirrorDisk::diskless;
+}
+
 void run_first_due(StepContext& context, const std::string& name, LocalMirror& local,
                    const std::vector<MirrorAction>& actions) {
   for (const MirrorAction action : actions) {
@@ -114,7 +129,9 @@ void operate_copy(StepContext& context, const std::string& name, const Mirror& m
 
 void MirrorManager::on(StepContext& context, const MirrorObserved& event) {
   LocalMirror& local = mirrors_[event.mirror];
+  const bool unproven = is_unproven(context, event, local.seen.facts.disk);
   local.seen.facts = event.facts;
+  if (unproven) local.seen.facts.disk = MirrorDisk::consistent;
   local.observed = event.serial == local.watch.serial;
   if (!event.action_ended || !local.running) return;
   const MirrorAction action = *std::exchange(local.running, std::nullopt);

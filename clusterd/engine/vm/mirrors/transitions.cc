@@ -210,7 +210,9 @@ void MirrorTransitions::follow_failed_disk(NodeId reporter) {
   if (seen->disk == MirrorDisk::up_to_date && lacks_data(seen->peer_disk)) {
     keep_only(reporter);
   } else if (seen->peer_disk == MirrorDisk::up_to_date && lacks_data(seen->disk)) {
-    keep_only(peer_of(mirror_, reporter));
+    // The peer may be up to date only because this secondary had no disk when they connected.
+    const NodeId peer = peer_of(mirror_, reporter);
+    if (seen->primary || is_usable(state_, mirror_, peer)) keep_only(peer);
   }
 }
 
