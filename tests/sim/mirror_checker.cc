@@ -35,8 +35,10 @@ std::optional<Violation> MirrorChecker::check_copies() const {
   for (const auto& [id, copy] : record_.copies) {
     const DrbdEnd& end = drbd_.ends.at(id);
     if (copy.state != CopyState::current || end.disk != MirrorDisk::up_to_date) continue;
-    // M4: no VM starts on a copy that its node reports as only consistent.
-    if (copy.observed && copy.observed->facts.disk == MirrorDisk::consistent) continue;
+    // M4: no VM starts on a copy that its node reports as only consistent. A primary would
+    // use it nevertheless.
+    const bool is_unproven = copy.observed && copy.observed->facts.disk == MirrorDisk::consistent;
+    if (is_unproven && !end.primary && !end.peer_primary) continue;
     if (drbd_.is_complete(*end.volume)) continue;
     return Violation{"M2", name_of(id) + " is current and up to date, but lacks a write"};
   }
