@@ -21,6 +21,7 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/definition.h"
+#include "clusterd/model/vm/disk_ids.h"
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
@@ -228,8 +229,10 @@ struct BackupSubject {
   // The VM with its profile, domain XML, resources and repositories, for the point's manifest.
   Declarations declarations;
   ChangeRecord changed_blocks{};  // of a stopped VM
+  KnownDisks disks{};
 
-  CLUSTERD_FIELDS(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks);
+  CLUSTERD_FIELDS(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks,
+                  s.disks);
 };
 
 // Runs a job on this node. The reply is BackupJobEnded.
@@ -250,6 +253,7 @@ struct RunBackupJob {
   // at any time (D7). Its point is therefore sealed only after DisksRead and SealPoint.
   bool active = false;
   Quiesce quiesce = Quiesce::never;  // backup: anything else means that the intent is durable (D3)
+  // backup: by target, only for disks without a source. The others have KnownDisk::excluded.
   std::set<std::string> exclude_disks;
   std::optional<RestoreTask> restore;
   HealthPolicy health;                  // test

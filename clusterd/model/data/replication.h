@@ -25,8 +25,9 @@ struct ReplicatedVm {
   std::string xml;
   DeviceChanges changes;
   FirmwareFiles firmware;
+  KnownDisks disks{};
 
-  CLUSTERD_FIELDS(s.name, s.xml, s.changes, s.firmware);
+  CLUSTERD_FIELDS(s.name, s.xml, s.changes, s.firmware, s.disks);
   friend bool operator==(const ReplicatedVm&, const ReplicatedVm&) = default;
 };
 

@@ -10,6 +10,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/vm/change_record.h"
+#include "clusterd/model/vm/disk_ids.h"
 #include "clusterd/model/vm/disks.h"
 #include "clusterd/model/vm/firmware.h"
 
@@ -24,9 +25,10 @@ struct DiskRecord {
   FirmwareState snapshots{};      // libvirt's metadata of snapshots and checkpoints
   std::uint64_t lineage = 0;      // rises when a restore or another site replaces the content
   std::uint64_t run_lineage = 0;  // `lineage` when the VM was last started
+  KnownDisks known{};
 
   CLUSTERD_FIELDS(s.watched, s.restore, s.tracking_ended, s.changed_blocks, s.snapshots, s.lineage,
-                  s.run_lineage);
+                  s.run_lineage, s.known);
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };
 

@@ -15,6 +15,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/domain/running_devices.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/helper/sandbox.h"
 #include "clusterd/os/helper/supervise.h"
@@ -104,6 +105,17 @@ std::vector<WritableDisk> writable_disks(const std::string& xml) {
                      device == "lun" || xml_value(disk, "type") == "vhostuser"});
   }
   return found;
+}
+
+std::map<std::string, KnownDisk> identified_disks(const KnownDisks& known, const std::string& xml) {
+  pugi::xml_document document;
+  document.load_buffer(xml.data(), xml.size());
+
+  auto disks = identify_disks(known, domain::read_signatures(document.child("domain")));
+  for (const WritableDisk& disk : writable_disks(xml)) {
+    disks.try_emplace(disk.target, KnownDisk{new_disk_id({}, disk.target), "", disk.target, true});
+  }
+  return disks;
 }
 
 Result<DiskImage> find_disk_image(libvirt::Session& session, const std::string& xml,

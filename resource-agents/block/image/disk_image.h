@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/vm/disk_ids.h"
 #include "clusterd/os/child_process.h"
 #include "resource-agents/block/guest/qmp.h"
 #include "resource-agents/block/image/storage_user.h"
@@ -24,6 +25,12 @@ struct WritableDisk {
 
 // Returns the disks of a domain's XML that the guest can write to; none if the XML is invalid.
 [[nodiscard]] std::vector<WritableDisk> writable_disks(const std::string& xml);
+
+// Returns each of writable_disks() with its id, by target, as identify_disks() does. A disk that
+// writes to no image, such as a transient or a vhost-user disk, has an empty `source`, and its id
+// depends on its target.
+[[nodiscard]] std::map<std::string, KnownDisk> identified_disks(const KnownDisks& known,
+                                                                const std::string& xml);
 
 struct DiskImage {
   std::string target;

@@ -39,6 +39,7 @@ BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
   BackupSubject subject{id, vm.name, config.domain_xml.at(declaration.domain.xml).text(),
                         vm.definition.changes, vm.firmware.files};
   subject.changed_blocks = vm.disks.changed_blocks;
+  subject.disks = vm.disks.known;
   Declarations& declared = subject.declarations;
   declared.vms[vm.name] = declaration;
   declared.domain_xml[declaration.domain.xml] = config.domain_xml.at(declaration.domain.xml);

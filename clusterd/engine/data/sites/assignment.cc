@@ -51,7 +51,7 @@ std::optional<NodeId> sending_node(const ClusterState& state, const VmId& id, co
 ReplicatedVm replicated_vm(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
   return {vm.name, state.config.domain_xml.at(vm_declaration(state, vm)->domain.xml).text(),
-          vm.definition.changes, vm.firmware.files};
+          vm.definition.changes, vm.firmware.files, vm.disks.known};
 }
 
 KeptPlan kept_plan(const ClusterState& state, const RecoveryPlan& declaration,
