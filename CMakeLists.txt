@@ -186,9 +186,11 @@ clusterd_layer(site_storage resource-agents/site/storage
 clusterd_layer(site_plan_test resource-agents/site/plan_test
   DEPENDS ${edge} agent_libvirt agent_probes block site_journal site_storage
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
+# The simulator runs the decisions about journals too.
+clusterd_layer(site_journal_rules resource-agents/site/journal/rules DEPENDS base model)
 # clusterctl reads journals too.
 clusterd_layer(site_journal_files resource-agents/site/journal/files
-  DEPENDS base model os)
+  DEPENDS base model os site_journal_rules)
 clusterd_layer(site_journal resource-agents/site/journal
   DEPENDS ${edge} domain os agent_libvirt block site_delta
           site_journal_files
@@ -257,7 +259,8 @@ add_custom_target(node_programs
           clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
 
 # The simulator without main(), so that the unit tests can link it.
-clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime EXCLUDE main.cc)
+clusterd_layer(simlib tests/sim HOT DEPENDS ${edge} engine codec runtime site_journal_rules
+  EXCLUDE main.cc)
 target_compile_definitions(clusterd_simlib PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")
 clusterd_program(clusterd-sim tests/sim/main.cc ALONE DEPENDS simlib)
 clusterd_program(scenario_tests tests/scenario/main.cc DEPENDS simlib)

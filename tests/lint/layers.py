@@ -190,8 +190,12 @@ LAYERS = {
                                                   "resource-agents/libvirt",
                                                   "resource-agents/site/delta"], system=True),
     "resource-agents/site/journal/files": Layer(PURE + ["clusterd/os",
+                                                        "resource-agents/site/journal/rules",
                                                         "resource-agents/site/delta/delta.h"],
                                                 system=True),
+    "resource-agents/site/journal/rules": Layer(PURE + ["resource-agents/site/delta/delta.h"],
+                                                forbidden=IO | THREADS | NONDETERMINISTIC,
+                                                clocks=False),
     "resource-agents/site/pairing": Layer(PURE, ["gnutls/"], system=True),
     "resource-agents/site/https": Layer(PURE + HEADER_ONLY + ["resource-agents/site/pairing"],
                                         ["curl/", "gnutls/", "microhttpd.h"], system=True),
@@ -216,7 +220,8 @@ LAYERS = {
                                      "fencing/watchdog/watchdog_protocol.h",
                                      "clusterd/adapters/corosync/knet_links.h"],
                              ["gnutls/"], system=True),
-    "tests/sim": Layer(CORE + ["tests/support"], ["CLI/"], system=True),
+    "tests/sim": Layer(CORE + ["tests/support", "resource-agents/site/journal/rules"], ["CLI/"],
+                       system=True),
 }
 
 # The namespaces that are not named after their component's folder. The longest match decides.

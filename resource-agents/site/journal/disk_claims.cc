@@ -55,22 +55,6 @@ void set_path(ReplicaDisk& disk, const std::string& path) {
 
 }  // namespace
 
-bool has_content(const JournalContent& content, const std::string& target) {
-  const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(target); };
-  return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk) ||
-         std::ranges::any_of(content.history, has_disk);
-}
-
-const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk) {
-  for (const auto& claim : record.claims) {
-    if (claim.second.location == disk.identity.location) return &claim.second;
-  }
-  for (const DiskClaim& claim : record.spare) {
-    if (claim.location == disk.identity.location) return &claim;
-  }
-  return nullptr;
-}
-
 Error missing_replica_disk(const std::string& location, const std::string& journal) {
   return Error{fmt::format(
       "the replica disk {} is missing. If it is lost, remove {} and the VM's other replica disks",
@@ -79,7 +63,7 @@ Error missing_replica_disk(const std::string& location, const std::string& journ
 
 Status DiskClaims::provide(const std::string& target, const ReplicaDisk& disk,
                            std::uint64_t size) const {
-  const auto occupant = occupant_of(journal_.read(), disk.identity.location);
+  const auto occupant = occupant_of(journal_.content(), disk.identity.location);
   if (occupant && *occupant != target) return occupied_location(disk.identity.location, *occupant);
   return prepare(disk, size, [&] { return assign(target, disk.identity); });
 }
@@ -87,7 +71,7 @@ Status DiskClaims::provide(const std::string& target, const ReplicaDisk& disk,
 Status DiskClaims::follow(const ReplicaDisks& declared) const {
   if (Status removed = remove_spare_files(); !removed) return removed;
   for (const auto& [target, disk] : declared) {
-    const JournalContent content = journal_.read();
+    const JournalContent content = journal_.content();
     const auto claim = content.record.claims.find(target);
     if (claim == content.record.claims.end() || claim->second.location == disk.identity.location ||
         !has_content(content, target) || content.record.outdated.contains(target)) {
@@ -113,8 +97,8 @@ Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
   if (const auto fits = block::check_destination(disk.destination(true), size); !fits) {
     return fits.error();
   }
-  const ReplicaRecord current = journal_.read().record;
-  const DiskClaim* claimed = find_claim(current, disk);
+  const ReplicaRecord current = journal_.record();
+  const DiskClaim* claimed = find_claim(current, disk.identity);
   if (claimed == nullptr) return create_replica_disk(context_, disk, size, claim);
   if (*claimed != disk.identity) {
     const Status created = block::create_image(context_, disk.destination(true), size);
@@ -126,7 +110,7 @@ Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
 
 // Makes `claim` the only one on its location. The target's former disk becomes a spare one.
 Status DiskClaims::assign(const std::string& target, const DiskClaim& claim) const {
-  const Status saved = journal_.change([&](ReplicaRecord& next) {
+  const Status saved = journal_.change_record([&](ReplicaRecord& next) {
     if (next.claims.contains(target)) add_spare(next, next.claims.at(target));
     std::erase_if(next.spare, [&](const auto& other) { return other.location == claim.location; });
     std::erase_if(next.claims,
@@ -154,14 +138,14 @@ Result<ReplicaDisk> DiskClaims::open(const DiskClaim& claim) const {
 }
 
 Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const {
-  const JournalContent content = journal_.read();
+  const JournalContent content = journal_.content();
   const auto opened = open(content.record.claims.at(target));
   if (!opened) return opened.error();
   const ReplicaDisk& from = opened.value();
   if (!block::destination_exists(context_, from.destination(true))) {
     // Without a recovery point, the journal can begin again.
     if (!content.oldest_time()) return ok_status();
-    return missing_replica_disk(from.identity.location, journal_.path);
+    return missing_replica_disk(from.identity.location, path_);
   }
   // At the VM's home site, the former disk is the operator's.
   const bool is_overlay = from.lists_backing_chain();
@@ -179,7 +163,7 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
 }
 
 Status DiskClaims::move_aside(const std::string& target) const {
-  const auto opened = open(journal_.read().record.claims.at(target));
+  const auto opened = open(journal_.record().claims.at(target));
   if (!opened) return opened.error();
   ReplicaDisk disk = opened.value();
   const Error occupied = occupied_location(disk.identity.location, target);
@@ -195,7 +179,7 @@ Status DiskClaims::move_aside(const std::string& target) const {
 
 Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
                         const ReplicaDisk& to) const {
-  const JournalContent content = journal_.read();
+  const JournalContent content = journal_.content();
   const auto source = block::inspect_image(context_, from.image);
   if (!source) return source.error();
   // A device may be larger than the disk. Every later application of deltas sets the size again if
@@ -209,7 +193,7 @@ Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
     if (sizes.contains(target)) largest = std::max(largest, sizes.at(target));
   }
   const auto reserve = [&] {
-    return journal_.change([&](ReplicaRecord& next) { add_spare(next, to.identity); });
+    return journal_.change_record([&](ReplicaRecord& next) { add_spare(next, to.identity); });
   };
   if (Status prepared = prepare(to, size, reserve); !prepared) return prepared;
   if (const auto fits = block::check_destination(to.destination(true), largest); !fits) {
@@ -232,7 +216,7 @@ Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
 // Devices and RBD images stay spare, and so do the disks at a VM's home site.
 Status DiskClaims::remove_spare_files() const {
   if (!plan_.declaration.received) return ok_status();
-  const ReplicaRecord current = journal_.read().record;
+  const ReplicaRecord current = journal_.record();
   for (const DiskClaim& claim : current.spare) {
     if (!claim.location.starts_with('/') || claim.location.starts_with("/dev/")) continue;
     const auto disk = open(claim);
@@ -245,7 +229,8 @@ Status DiskClaims::remove_spare_files() const {
         return system_error("cannot remove the former replica disk " + claim.location, errno);
       }
     }
-    Status saved = journal_.change([&](ReplicaRecord& next) { std::erase(next.spare, claim); });
+    Status saved =
+        journal_.change_record([&](ReplicaRecord& next) { std::erase(next.spare, claim); });
     if (!saved) return saved;
   }
   return ok_status();

@@ -5,30 +5,20 @@
 #include <cstdint>
 #include <functional>
 #include <string>
-#include <utility>
 
 #include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/replica_job.h"
 
 namespace clusterd::site {
 
-// Returns whether the disk has content in the journal's base or at one of its points.
-[[nodiscard]] bool has_content(const JournalContent& content, const std::string& target);
-// Returns the claim on the location of `disk`, for any target and in any format, or null.
-[[nodiscard]] const DiskClaim* find_claim(const ReplicaRecord& record, const ReplicaDisk& disk);
 // The error for a disk that recovery points need. `journal` is the path of their journal.
 [[nodiscard]] Error missing_replica_disk(const std::string& location, const std::string& journal);
 
 class DiskClaims {
  public:
-  struct Journal {
-    std::string path;
-    std::function<JournalContent()> read;
-    std::function<Status(const std::function<void(ReplicaRecord&)>&)> change;  // durably
-  };
-
-  // `context` and `plan` must outlive the object.
-  DiskClaims(const block::JobContext& context, const KeptPlan& plan, Journal journal)
-      : context_(context), plan_(plan), journal_(std::move(journal)) {}
+  // `job` must outlive the object.
+  explicit DiskClaims(const ReplicaJob& job)
+      : context_(job.context), plan_(job.plan), journal_(job.journal), path_(job.journal_path()) {}
 
   // Creates or reuses `disk` for a target whose content is not needed, and claims it. Fails if the
   // location has foreign data, or the content of another target.
@@ -53,7 +43,8 @@ class DiskClaims {
 
   const block::JobContext& context_;
   const KeptPlan& plan_;
-  const Journal journal_;
+  const SharedJournal& journal_;
+  const std::string path_;  // of the journal
 };
 
 }  // namespace clusterd::site

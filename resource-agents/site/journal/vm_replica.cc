@@ -9,12 +9,16 @@
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/os/wall_clock.h"
-#include "resource-agents/site/journal/retention.h"
+#include "resource-agents/site/journal/replica_activation.h"
+#include "resource-agents/site/journal/replica_preparation.h"
+#include "resource-agents/site/journal/rules/journal_rules.h"
 
 namespace clusterd::site {
 namespace {
 
 constexpr Duration kReplicaPoll{20};
+constexpr Duration kReplicaRetryPause{3000};
+constexpr Duration kLongestPinWait{2000};
 constexpr Duration kLongestServeWait{400};
 constexpr Duration kDiskCheckInterval{60'000};
 // The points of one VM, which each need memory. The second limit applies while the minimum age
@@ -48,18 +52,6 @@ bool is_idle(const PutPart& part, const PointRecord& newest) {
 }
 
 }  // namespace
-
-bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
-  return record.term == vm.term.value && record.since == vm.since;
-}
-
-bool has_journal_point(const KeptVm& vm) {
-  return vm.has_point && vm.origin != ReplicaOrigin::handed_over;
-}
-
-bool is_journal_missing(const DeltaLog& log, const KeptVm& vm) {
-  return has_journal_point(vm) && (log.is_new() || !is_journal_of(log.content().record, vm));
-}
 
 bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner) {
   while (!object.expired() && !runner.stopping()) std::this_thread::sleep_for(kReplicaPoll);
@@ -143,6 +135,118 @@ void VmReplica::end_task(const Result<ReplicationTaskEnded>& result) {
       task, sanitize_line(result.error().message, kBackupDetailLimit), std::nullopt});
 }
 
+void VmReplica::work(libvirt::Session& session) {
+  const auto has_tasks = [this] {
+    const std::lock_guard lock(control_);
+    return !orders_.tasks.empty();
+  };
+  const auto next_orders = [this]() -> std::optional<Orders> {
+    const std::lock_guard lock(control_);
+    thread_ = thread_ == Thread::woken ? Thread::running : Thread::none;
+    return thread_ == Thread::running ? std::optional(orders_) : std::nullopt;
+  };
+  if (!await_end(predecessor_, *services_.runner)) return;
+  while (const auto now = next_orders()) {
+    // An activation interrupts all other work.
+    const auto cancelled = [&] { return ended() || (now->tasks.empty() && has_tasks()); };
+    std::optional<Result<ReplicationTaskEnded>> activated;
+    Status done = Error{"this node no longer has the replica"};
+    const auto run = [&](block::JobContext& context) {
+      const KeptPlan& plan = now->plan->kept;
+      const ReplicaJob job{context, now->plan->name,  plan,
+                           vm_,     plan.vms.at(vm_), {mutex_, journal_}};
+      auto disks = prepare(job, *now);
+      done = disks ? ok_status() : disks.error();
+      if (!done) return;
+      ReplicaWriter writer(job, std::move(disks).value());
+      if (now->tasks.empty()) {
+        done = maintain(*now->plan, writer);
+      } else {
+        await_unpinned();
+        activated = activate_replica(job, writer, now->tasks.front());
+      }
+    };
+    if (!ended()) {
+      if (const Status ran = services_.runner->run_job(session, cancelled, run); !ran) done = ran;
+    }
+    const bool has_failed = !done && !cancelled();
+    std::unique_lock lock(mutex_);
+    applying_ = false;
+    failure_ = has_failed ? done.error().message : "";
+    retry_at_ = has_failed ? Clock::now() + kReplicaRetryPause : Clock::time_point();
+    if (ended()) journal_.close();
+    const bool must_repeat = journal_.prepared != now->definition && !ended();
+    publish();
+    changed_.notify_all();
+    lock.unlock();
+    if (!now->tasks.empty()) end_task(activated ? *activated : done.error());
+    if (!must_repeat) continue;
+    while (Clock::now() < retry_at_.load() && !ended() && !has_tasks() &&
+           orders().definition == now->definition) {
+      std::this_thread::sleep_for(5 * kReplicaPoll);
+    }
+    wake();
+  }
+}
+
+Result<ReplicaDisks> VmReplica::prepare(const ReplicaJob& job, const Orders& now) {
+  auto disks = prepare_replica(
+      job, {now.definition, !now.tasks.empty(), [this] { return is_pinned(); }, services_.seed});
+  if (!disks) return disks;
+  const std::lock_guard lock(mutex_);
+  report_.checked = Clock::now();
+  disks_ = disks.value();
+  if (journal_.has_failed) return Error{"the journal has failed"};
+  journal_.prepared = now.definition;
+  return disks;
+}
+
+Status VmReplica::maintain(const ReceivedPlan& plan, ReplicaWriter& writer) {
+  std::unique_lock lock(mutex_);
+  const auto sizes = journal_.needs.disks;
+  const auto due = due_work(plan);
+  applying_ = due.has_value();
+  lock.unlock();
+  const Result<GoalOutcome> outcome = due ? writer.reach(*due) : GoalOutcome::reached;
+  if (!due || due->kind != DiskGoal::Kind::advance) must_shrink_ = false;
+  if (!outcome) return outcome.error().in("cannot apply the journal");
+  if (outcome.value() == GoalOutcome::damaged) return ok_status();
+  lock.lock();
+  if (outcome.value() == GoalOutcome::oversized) oversized_ = {due->number, due->undo_limit};
+  if (Status removed = journal_.stored(journal_.log->remove_expired()); !removed) return removed;
+  if (due && due_work(plan)) wake();
+  lock.unlock();
+  return provide_needs(writer, sizes);
+}
+
+Status VmReplica::provide_needs(ReplicaWriter& writer, const std::optional<DiskSizes>& sizes) {
+  if (Status admitted = sizes ? writer.admit(*sizes) : ok_status(); !admitted) return admitted;
+  std::unique_lock lock(mutex_);
+  if (sizes) journal_.needs.admitted = *sizes;
+  if (journal_.needs.disks == sizes) journal_.needs.disks.reset();
+  applying_ = false;
+  if (!journal_.needs.hashes || journal_.needs.hashed) return ok_status();
+  const std::uint64_t last = journal_.log->content().last();
+  const QueryHashes query = *journal_.needs.hashes;
+  lock.unlock();
+  auto page = writer.hash(last, query);
+  if (!page) return page.error();
+  lock.lock();
+  if (journal_.log->content().last() == last && journal_.needs.hashes == query) {
+    journal_.needs.hashed = std::move(page).value();
+  }
+  return ok_status();
+}
+
+// An activation waits only briefly for a test.
+void VmReplica::await_unpinned() {
+  const auto deadline = Clock::now() + kLongestPinWait;
+  std::unique_lock lock(mutex_);
+  applying_ = true;
+  oversized_ = {};  // the activation may give up that batch
+  while (is_pinned() && Clock::now() < deadline) changed_.wait_for(lock, kReplicaPoll);
+}
+
 DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
   if (request.plan != orders().plan->name) return unknown_replica();
   const auto deadline = Clock::now() + kLongestServeWait;
@@ -153,16 +257,17 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
     reply = handle(request);
   }
   if (std::holds_alternative<PutPart>(request.action)) report_.bytes += size;
-  if (prepared_ != 0) {
-    reply.status = {log_->content().newest().name, log_->content().newest().disks, "", 0, ""};
-    reply.status.check = log_->content().newest().check;
-    reply.status.instants = reported_instants(log_->content(), orders().plan->kept);
-    if (upload_) {
-      reply.status.base = upload_->manifest.base;
-      reply.status.disks = upload_->base_disks;
-      reply.status.upload = upload_->manifest.point;
-      reply.status.next_part = upload_->next_part;
-      reply.status.resume = upload_->resume;
+  if (journal_.prepared != 0) {
+    reply.status = {journal_.log->content().newest().name, journal_.log->content().newest().disks,
+                    "", 0, ""};
+    reply.status.check = journal_.log->content().newest().check;
+    reply.status.instants = reported_instants(journal_.log->content(), orders().plan->kept);
+    if (journal_.upload) {
+      reply.status.base = journal_.upload->manifest.base;
+      reply.status.disks = journal_.upload->base_disks;
+      reply.status.upload = journal_.upload->manifest.point;
+      reply.status.next_part = journal_.upload->next_part;
+      reply.status.resume = journal_.upload->resume;
     }
   }
   publish();
@@ -177,9 +282,9 @@ DataReply VmReplica::handle(const DataRequest& request) {
     return {DataCode::refused, fmt::format("the plan has the generation {} at the other site",
                                            now.plan->kept.generation.value)};
   }
-  const bool is_usable = prepared_ == now.definition;
+  const bool is_usable = journal_.prepared == now.definition;
   if (!now.plan->kept.vms.at(vm_).receives || !now.tasks.empty() ||
-      (is_usable && log_->content().record.activated)) {
+      (is_usable && journal_.log->content().record.activated)) {
     return {DataCode::refused, "the other site is taking the VM over"};
   }
   if (!is_usable) return await_jobs();
@@ -196,65 +301,63 @@ DataReply VmReplica::await_jobs() {
 }
 
 DataReply VmReplica::reject(DataCode code, std::string message) {
-  rejection_ = message;
+  journal_.rejection = message;
   return {code, std::move(message)};
 }
 
-Status VmReplica::stored(Status result) {
-  if (!result) prepared_ = 0;
-  return result;
-}
-
 DataReply VmReplica::read_hashes(const QueryHashes& query) {
-  if (!log_->content().newest().disks.contains(query.target)) {
+  if (!journal_.log->content().newest().disks.contains(query.target)) {
     return {.page = {query.range.first, query.range.end}};
   }
   if (!disks_.contains(query.target)) {
     return {DataCode::refused, "the standby VM has no disk " + query.target};
   }
   // An upload asks only for blocks that it has not sent, so its own parts outdate no hash.
-  const std::string& base = upload_ ? upload_->manifest.base : log_->content().newest().name;
-  if (std::exchange(needs_.hashed_base, base) != base) needs_.hashed.reset();
-  if (std::exchange(needs_.hashes, query) != query) needs_.hashed.reset();
-  return needs_.hashed ? DataReply{.page = *needs_.hashed} : await_jobs();
+  const std::string& base =
+      journal_.upload ? journal_.upload->manifest.base : journal_.log->content().newest().name;
+  if (std::exchange(journal_.needs.hashed_base, base) != base) journal_.needs.hashed.reset();
+  if (std::exchange(journal_.needs.hashes, query) != query) journal_.needs.hashed.reset();
+  return journal_.needs.hashed ? DataReply{.page = *journal_.needs.hashed} : await_jobs();
 }
 
 DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
   const DeltaManifest& manifest = part.manifest;
   // Two captures can end the same delta of several parts, and only one of them is the point.
   if (part.last && part.index == 0 && manifest.point != manifest.base &&
-      manifest.point == log_->content().newest().name) {
+      manifest.point == journal_.log->content().newest().name) {
     return {};  // the confirmation was lost
   }
   if (part.index == 0) {
     if (auto refusal = begin_upload(manifest)) return std::move(*refusal);
-  } else if (!upload_ || upload_->manifest.point != manifest.point ||
-             upload_->manifest.base != manifest.base || upload_->manifest.disks != manifest.disks ||
-             upload_->next_part != part.index) {
+  } else if (!journal_.upload || journal_.upload->manifest.point != manifest.point ||
+             journal_.upload->manifest.base != manifest.base ||
+             journal_.upload->manifest.disks != manifest.disks ||
+             journal_.upload->next_part != part.index) {
     return {DataCode::wrong_part, "the part does not continue the unfinished delta"};
   }
   // The point of an instant is not replaced by the next one, so it needs room.
-  if (part.instant || !is_idle(part, log_->content().newest())) {
+  if (part.instant || !is_idle(part, journal_.log->content().newest())) {
     Demand demand{part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent)};
     // The passes after the first one send again what the guest has written meanwhile.
     for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
     if (auto refusal = make_room(plan, demand)) return std::move(*refusal);
   }
-  Status done = log_->append(part.part);
-  upload_ = Upload{manifest, part.index + 1, part.resume,
-                   upload_ ? upload_->base_disks : log_->content().newest().disks};
+  Status done = journal_.log->append(part.part);
+  journal_.upload = Upload{
+      manifest, part.index + 1, part.resume,
+      journal_.upload ? journal_.upload->base_disks : journal_.log->content().newest().disks};
   // A first copy may be larger than the journal. It has no point to protect, so it goes on to the
   // disks while it arrives.
   const std::uint64_t share = journal_limit(plan.kept) / (2 * plan.replicas.size());
   if (done && part.last) {
     done = commit(part);
-  } else if (done && !log_->content().newest().time &&
-             log_->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
+  } else if (done && !journal_.log->content().newest().time &&
+             journal_.log->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
     done = commit_unfinished();
   } else if (done) {
-    done = log_->keep_upload(*upload_);
+    done = journal_.log->keep_upload(*journal_.upload);
   }
-  if (!stored(done)) {
+  if (!journal_.stored(done)) {
     must_shrink_ = true;  // the file system may be full
     wake();
     return reject(DataCode::failed, done.error().message);
@@ -266,14 +369,13 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
 }
 
 std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) {
-  const PointRecord& newest = log_->content().newest();
+  const PointRecord& newest = journal_.log->content().newest();
   // This comes first, because an upload hides the base to which its committed parts have led.
-  if (upload_ && upload_->manifest.base == manifest.base) {
-    upload_.reset();
-    const Status discarded = stored(log_->discard_upload());
+  if (journal_.upload && journal_.upload->manifest.base == manifest.base) {
+    const Status discarded = journal_.discard_upload();
     if (!discarded) return reject(DataCode::failed, discarded.error().message);
   }
-  if (upload_ || manifest.base != newest.name) {
+  if (journal_.upload || manifest.base != newest.name) {
     return DataReply{DataCode::wrong_base, "the delta does not fit on the replica"};
   }
   for (const auto& disk : manifest.disks) {
@@ -281,8 +383,8 @@ std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) 
     return reject(DataCode::refused, "the standby VM has no disk " + disk.first +
                                          ". Declare the disk at the VM's home site");
   }
-  if (manifest.disks != newest.disks && manifest.disks != needs_.admitted) {
-    needs_.disks = manifest.disks;
+  if (manifest.disks != newest.disks && manifest.disks != journal_.needs.admitted) {
+    journal_.needs.disks = manifest.disks;
     return await_jobs();
   }
   return std::nullopt;
@@ -308,7 +410,8 @@ bool VmReplica::shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, 
   for (const auto& member : plan.replicas) {
     if (auto replica = member.lock()) total += replicas.emplace_back(std::move(replica))->space_;
   }
-  const bool is_too_long = log_->content().last() - log_->content().first() >= kMaxJournalPoints;
+  const bool is_too_long =
+      journal_.log->content().last() - journal_.log->content().first() >= kMaxJournalPoints;
   bool shrinks = false;
   for (const auto& replica : replicas) {
     const bool is_own = replica.get() == this;
@@ -324,8 +427,7 @@ bool VmReplica::shrink_journals(const ReceivedPlan& plan, std::uint64_t needed, 
 }
 
 DataReply VmReplica::discard_delta(std::string cause) {
-  upload_.reset();
-  const Status discarded = stored(log_->discard_upload());
+  const Status discarded = journal_.discard_upload();
   if (!discarded) return reject(DataCode::failed, discarded.error().message);
   return reject(DataCode::journal_full, std::move(cause));
 }
@@ -333,8 +435,8 @@ DataReply VmReplica::discard_delta(std::string cause) {
 // The history gives way to new points, but the newest point and those within the minimum age never
 // do. One delta may then exceed the share, if the file system has room.
 std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const Demand& demand) {
-  const JournalContent& content = log_->content();
-  const auto space = log_->free_space();
+  const JournalContent& content = journal_.log->content();
+  const auto space = journal_.log->free_space();
   if (!space) return reject(DataCode::failed, space.error().message);
   const auto [available, total] = space.value();
   const bool is_full = available < demand.bytes + kRecordReserve;
@@ -342,11 +444,12 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
   if (shrink_journals(plan, demand.bytes, is_full)) return DataReply{DataCode::busy};
   refused_.reset();
   const std::uint64_t share = own_share(plan);
-  const std::uint64_t delta = log_->upload_space() + demand.bytes;
+  const std::uint64_t delta = journal_.log->upload_space() + demand.bytes;
   const bool is_too_long = content.last() - content.first() >= kMaxYoungPoints;
-  if (!is_full && !is_too_long && log_->delta_space() + delta <= share) return std::nullopt;
-  if (upload_ && !content.newest().time && content.deltas.empty() && log_->upload_space() != 0) {
-    const Status committed = stored(commit_unfinished());
+  if (!is_full && !is_too_long && journal_.log->delta_space() + delta <= share) return std::nullopt;
+  if (journal_.upload && !content.newest().time && content.deltas.empty() &&
+      journal_.log->upload_space() != 0) {
+    const Status committed = journal_.stored(commit_unfinished());
     return committed ? await_jobs() : reject(DataCode::failed, committed.error().message);
   }
   if (delta > share + demand.largest_delta) {
@@ -360,13 +463,14 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
   // While the newest point has a disk that was removed, only another delta lets it expire.
   const bool has_removed_disk = std::ranges::any_of(
       content.newest().disks, [&](const auto& disk) { return !disks_.contains(disk.first); });
-  const bool is_within_share = has_removed_disk || (!is_too_long && log_->delta_space() <= share);
+  const bool is_within_share =
+      has_removed_disk || (!is_too_long && journal_.log->delta_space() <= share);
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
   // Points expire before their deltas are applied, but only the end of that frees their space.
   if (!is_within_share && applying_) return DataReply{DataCode::busy};
   // A smaller delta helps only if the file system is the limit. A first copy is kept.
   if (is_within_share && content.newest().time &&
-      discard_backoff_.is_due(content.newest().name, log_->upload_space(),
+      discard_backoff_.is_due(content.newest().name, journal_.log->upload_space(),
                               plan.kept.declaration.rpo, Clock::now())) {
     return discard_delta(fmt::format(
         "the file system of {} has no room for the delta, which was discarded because a new one "
@@ -390,90 +494,86 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
 Status VmReplica::commit(const PutPart& part) {
   // A clock at the other site that runs ahead must not make the replica seem fresh.
   const ClusterTime now = wall_now();
-  const PointRecord& newest = log_->content().newest();
+  const PointRecord& newest = journal_.log->content().newest();
   // A change with the time of the previous point would make that one impossible to choose (V8).
-  const Duration step(log_->upload_space() == 0 && is_idle(part, newest) ? 0 : 1);
+  const Duration step(journal_.log->upload_space() == 0 && is_idle(part, newest) ? 0 : 1);
   const ClusterTime before = std::min(now, newest.time.value_or(ClusterTime{}) + step);
-  const bool is_shared = is_new_instant(log_->content(), orders().plan->kept, part.instant, now);
+  const bool is_shared =
+      is_new_instant(journal_.log->content(), orders().plan->kept, part.instant, now);
   const ClusterTime time =
       is_shared ? *part.instant : std::max(before, std::min(part.manifest.time, now + -part.age));
-  upload_.reset();
-  rejection_.clear();
-  forget_content();
+  journal_.upload.reset();
+  journal_.rejection.clear();
+  journal_.needs = {};
   PointRecord point{part.manifest.point, time, part.manifest.disks, part.manifest.is_final};
   point.check = part.manifest.check.not_after(time);
   point.received = now;
   point.is_shared = is_shared;
-  return log_->commit(std::move(point), part.firmware);
+  return journal_.log->commit(std::move(point), part.firmware);
 }
 
 Status VmReplica::commit_unfinished() {
-  const Status committed =
-      log_->commit({new_base_name(), std::nullopt, upload_->manifest.disks}, {});
-  return committed ? log_->keep_upload(*upload_) : committed;
-}
-
-void VmReplica::forget_content() {
-  needs_ = {};
-}
-
-std::string VmReplica::new_base_name() const {
-  return fmt::format("replica-{}-{}", wall_now().ms, log_->content().last());
+  const Status committed = journal_.log->commit(
+      {new_base_name(*journal_.log), std::nullopt, journal_.upload->manifest.disks}, {});
+  return committed ? journal_.log->keep_upload(*journal_.upload) : committed;
 }
 
 // An undo delta replaces its redo delta, but can be far larger, as after a guest has discarded a
 // range. Half of the free part of the share remains for new deltas.
 std::uint64_t VmReplica::undo_limit(const ReceivedPlan& plan, std::uint64_t last) const {
-  const JournalContent& content = log_->content();
+  const JournalContent& content = journal_.log->content();
   std::uint64_t redo = 0;
   for (std::uint64_t number = content.record.applied + 1; number <= last; ++number) {
     redo += content.at(number).length;
   }
   const std::uint64_t share = own_share(plan);
-  return redo + redo / 4 + (share - std::min(share, log_->delta_space())) / 2;
+  return redo + redo / 4 + (share - std::min(share, journal_.log->delta_space())) / 2;
 }
 
-VmReplica::DueWork VmReplica::due_work(const ReceivedPlan& plan) const {
-  const JournalContent& content = log_->content();
+std::optional<DiskGoal> VmReplica::due_work(const ReceivedPlan& plan) const {
+  const JournalContent& content = journal_.log->content();
   const std::uint64_t applied = content.record.applied;
   // A failover may have chosen any of the points.
-  if (content.record.activated || is_pinned() || !plan.kept.vms.at(vm_).receives) return {};
-  if (content.record.touched > applied) return {.applied = content.record.touched};
-  const bool shrinks = must_shrink_ || log_->delta_space() > own_share(plan);
+  if (content.record.activated || is_pinned() || !plan.kept.vms.at(vm_).receives)
+    return std::nullopt;
+  if (content.record.touched > applied)
+    return DiskGoal{DiskGoal::Kind::advance, content.record.touched};
+  const bool shrinks = must_shrink_ || journal_.log->delta_space() > own_share(plan);
   const std::uint64_t oldest = oldest_to_keep(content, plan.kept, disks_, wall_now(), shrinks);
-  if (oldest > content.first()) return {.oldest = oldest};
+  if (oldest > content.first()) return DiskGoal{DiskGoal::Kind::expire, oldest};
   const std::uint64_t last = end_of_batch(content, disks_);
   // Such a batch waits until the points before it have expired, or until there is far more room.
   const bool is_oversized =
       applied < oversized_.last && undo_limit(plan, last) <= 2 * oversized_.limit;
-  return last > applied && !is_oversized ? DueWork{.applied = last} : DueWork();
+  if (last <= applied || is_oversized) return std::nullopt;
+  return DiskGoal{DiskGoal::Kind::advance, last, undo_limit(plan, last)};
 }
 
 void VmReplica::update_usage(const ReceivedPlan& plan) {
-  const JournalContent& content = log_->content();
-  space_ = log_->delta_space() + log_->upload_space();
-  can_shrink_ = prepared_ != 0 && !content.record.activated &&
+  const JournalContent& content = journal_.log->content();
+  space_ = journal_.log->delta_space() + journal_.log->upload_space();
+  can_shrink_ = journal_.prepared != 0 && !content.record.activated &&
                 oldest_to_keep(content, plan.kept, disks_, wall_now(), true) > content.first();
 }
 
 void VmReplica::publish() {
-  if (ended() || (!log_ && failure_.empty())) return;
+  if (ended() || (!journal_.log && failure_.empty())) return;
   const auto plan = orders().plan;
   // A report without a point and without an error would remove the point from the cluster state.
-  if (failure_.empty() && is_journal_missing(*log_, plan->kept.vms.at(vm_))) return;
+  if (failure_.empty() && is_journal_missing(*journal_.log, plan->kept.vms.at(vm_))) return;
   VmReplication report{plan->kept.generation, std::nullopt, std::nullopt, report_.bytes};
-  report.error =
-      DisplayText(sanitize_line(failure_.empty() ? rejection_ : failure_, kBackupDetailLimit));
-  if (log_) {
-    const JournalContent& content = log_->content();
+  report.error = DisplayText(
+      sanitize_line(failure_.empty() ? journal_.rejection : failure_, kBackupDetailLimit));
+  if (journal_.log) {
+    const JournalContent& content = journal_.log->content();
     update_usage(*plan);
-    if (is_journal_of(content.record, plan->kept.vms.at(vm_)) && !report_.lacks_disk) {
+    if (is_journal_of(content.record, plan->kept.vms.at(vm_)) && !journal_.lacks_disk) {
       report.newest = content.newest().time;
       report.oldest = content.oldest_time();
       report.check = content.newest().check;
       report.instants = reported_instants(content, plan->kept);
     }
-    report.transfer.done = log_->upload_space();
+    report.transfer.done = journal_.log->upload_space();
   }
   if (std::exchange(report_.posted, report) != report) {
     services_.post(ReplicationObserved{vm_, report});
@@ -484,15 +584,15 @@ Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
                                    const std::function<bool()>& cancelled) {
   std::unique_lock lock(mutex_);
   PinnedPoint point{.pin = pins_};
-  while (applying_ || prepared_ != orders().definition) {
+  while (applying_ || journal_.prepared != orders().definition) {
     if (!applying_ && !failure_.empty()) return Error{failure_};
     if (cancelled() || ended()) return Error{"the test was cancelled"};
     changed_.wait_for(lock, kReplicaPoll);
   }
-  const JournalContent& content = log_->content();
+  const JournalContent& content = journal_.log->content();
   const auto number = content.select(time);
   if (!number || content.record.activated) return Error{"the VM has no such recovery point"};
-  const auto firmware = log_->firmware_at(*number);
+  const auto firmware = journal_.log->firmware_at(*number);
   if (!firmware) return firmware.error();
   point.firmware = firmware.value();
   point.time = *content.at(*number).time;
@@ -501,7 +601,7 @@ Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
     point.images[target] = disks_.at(target).image;
     point.sizes[target] = size;
   }
-  point.deltas = DeltaRange(*log_, *number);
+  point.deltas = DeltaRange(*journal_.log, *number);
   return point;
 }
 

@@ -1,8 +1,9 @@
 // VmReplica: the journal and the replica disks of one standby VM during one term. Thread-safe.
 //
-// The threads that call serve() append to the journal (vm_replica.cc). All work on the disks is
-// done by one more thread, which exists only while there is such work (replica_jobs.cc). Nothing is
-// written any more once the object has been destroyed.
+// The threads that call serve() append to the journal. All work on the disks is done by one more
+// thread, which exists only while there is such work. Each of its jobs prepares the replica
+// (replica_preparation.h), and then either maintains it (replica_writer.h) or activates it
+// (replica_activation.h). Nothing is written any more once the object has been destroyed.
 #pragma once
 
 #include <atomic>
@@ -20,7 +21,7 @@
 #include "resource-agents/block/job/job_runner.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "resource-agents/site/journal/pinned_point.h"
-#include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/replica_writer.h"
 #include "resource-agents/site/journal/retention.h"
 
 namespace clusterd::site {
@@ -39,14 +40,6 @@ struct ReplicaServices {
   block::SeedDisks seed;
 };
 
-// Returns whether the journal was begun when the disks of `vm` last became a replica. The term
-// alone does not show that, because the generations begin again when a deleted plan is declared
-// again.
-[[nodiscard]] bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm);
-// Returns whether the cluster state has a recovery point of the VM that is in a journal.
-[[nodiscard]] bool has_journal_point(const KeptVm& vm);
-// Returns whether the cluster state has a recovery point of the VM that is in another journal.
-[[nodiscard]] bool is_journal_missing(const DeltaLog& log, const KeptVm& vm);
 // Waits until `object` has been destroyed. Returns false if the daemon stops first.
 [[nodiscard]] bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner);
 // The reply for a VM that is not in the plan of the request.
@@ -71,7 +64,6 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
                                         const std::function<bool()>& cancelled);
 
  private:
-  class Jobs;
   using Clock = libvirt::Clock;
 
   // What the main loop sets, under `control_`.
@@ -85,27 +77,20 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
     std::uint64_t bytes = 0;
     std::uint64_t largest_delta = 0;  // bytes to which its delta may grow beyond the plan's share
   };
-  // The next change of the disks or of the history. At most one member is set.
-  struct DueWork {
-    std::optional<std::uint64_t> oldest{};   // the points before this one expire
-    std::optional<std::uint64_t> applied{};  // the deltas up to this one are applied, reversibly
-    explicit operator bool() const { return oldest || applied; }
-  };
-  // What serve() needs from the thread for the disks.
-  struct Needs {
-    std::optional<DiskSizes> disks;
-    DiskSizes admitted;  // the last `disks` that were provided
-    std::optional<QueryHashes> hashes;
-    std::optional<HashPage> hashed;  // the reply to `hashes`, at the newest point
-    std::string hashed_base;         // the ReplicaStatus::base for which `hashed` is valid
-  };
 
   [[nodiscard]] Orders orders();
   void wake();
-  void work(libvirt::Session& session);
   void end_task(const Result<ReplicationTaskEnded>& result);  // the oldest one
   [[nodiscard]] bool ended() const { return retired_ || services_.runner->stopping(); }
   [[nodiscard]] bool is_pinned() const { return pins_.use_count() > 1; }
+
+  // These run on the thread for the disks.
+  void work(libvirt::Session& session);
+  [[nodiscard]] Result<ReplicaDisks> prepare(const ReplicaJob& job, const Orders& now);
+  // Provides what serve() waits for, and applies the deltas that are due.
+  [[nodiscard]] Status maintain(const ReceivedPlan& plan, ReplicaWriter& writer);
+  [[nodiscard]] Status provide_needs(ReplicaWriter& writer, const std::optional<DiskSizes>& sizes);
+  void await_unpinned();
 
   // The caller of the remaining functions holds `mutex_`.
   [[nodiscard]] DataReply handle(const DataRequest& request);
@@ -126,11 +111,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   [[nodiscard]] Status commit_unfinished();
   [[nodiscard]] DataReply await_jobs();
   [[nodiscard]] DataReply reject(DataCode code, std::string message);
-  // Passes on the result of a change of the journal, which is opened again after a failure.
-  [[nodiscard]] Status stored(Status result);
-  void forget_content();
-  [[nodiscard]] DueWork due_work(const ReceivedPlan& plan) const;
-  [[nodiscard]] std::string new_base_name() const;
+  // Returns the next change of the disks or of the history, if one is due.
+  [[nodiscard]] std::optional<DiskGoal> due_work(const ReceivedPlan& plan) const;
   void publish();
 
   const ReplicaServices services_;
@@ -151,10 +133,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
 
   std::mutex mutex_;  // guards the rest
   std::condition_variable changed_;
-  std::optional<DeltaLog> log_;
-  std::uint64_t prepared_ = 0;  // the definition for which the journal is usable; 0: none
+  OpenJournal journal_;
   ReplicaDisks disks_;
-  std::optional<Upload> upload_;
   std::optional<Demand> refused_;  // the sender learns that there is no room before it repeats it
   DiscardBackoff discard_backoff_;
   // The last batch whose undo deltas were too large, with their limit in bytes.
@@ -162,15 +142,12 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
     std::uint64_t last = 0;
     std::uint64_t limit = 0;
   } oversized_;
-  Needs needs_;
   bool applying_ = false;
-  std::string failure_;    // of the last work on the disks
-  std::string rejection_;  // of a part since the last point
+  std::string failure_;  // of the last work on the disks
   struct Report {
     std::uint64_t bytes = 0;
     std::optional<VmReplication> posted;
     Clock::time_point checked;  // when the disks were last searched for
-    bool lacks_disk = false;    // the recovery points are then useless
   } report_;
 };
 

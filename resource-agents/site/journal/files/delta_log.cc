@@ -16,6 +16,7 @@
 #include "clusterd/base/frames.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/os/trusted_path.h"
+#include "resource-agents/site/journal/rules/disk_steps.h"
 
 namespace clusterd::site {
 namespace {
@@ -135,34 +136,6 @@ Status check_journal_trusted(const std::string& path) {
 }
 
 }  // namespace
-
-std::optional<std::uint64_t> JournalContent::select(std::optional<ClusterTime> time) const {
-  // After a step of the clock, a later point can have an earlier time.
-  for (std::uint64_t number = first(); time && number <= last(); ++number) {
-    if (at(number).is_shared && at(number).time == time) return number;
-  }
-  for (std::uint64_t end = last() + 1; end > first(); --end) {
-    const auto& found = at(end - 1).time;
-    if (found && (!time || *found <= *time)) return end - 1;
-  }
-  return std::nullopt;
-}
-
-std::optional<ClusterTime> JournalContent::oldest_time() const {
-  for (std::uint64_t number = first(); number <= last(); ++number) {
-    if (at(number).time) return at(number).time;
-  }
-  return std::nullopt;
-}
-
-std::set<ClusterTime> JournalContent::instants(std::size_t limit) const {
-  std::set<ClusterTime> times;
-  for (std::uint64_t end = last() + 1; end > first() && times.size() < limit; --end) {
-    const PointRecord& point = at(end - 1);
-    if (point.is_shared && point.time) times.insert(*point.time);
-  }
-  return times;
-}
 
 std::string undo_name(std::uint64_t number) {
   return std::to_string(number) + ".undo";
@@ -325,10 +298,9 @@ Status DeltaLog::begin_rewind(std::uint64_t number, Rewind rewind) {
   const auto firmware = firmware_at(number);
   if (!firmware) return firmware.error();
   ReplicaRecord record = content_.record;
-  record.applied = record.touched = number;
+  end_step(record, {DiskStep::Kind::begin_rewind, number}, std::move(rewind));
   record.base = content_.at(number);
   record.firmware = firmware.value();
-  record.rewind = std::move(rewind);
   if (Status written = write_record(record); !written) return written;
   content_.history.resize(content_.history.size() - (content_.record.applied - number));
   content_.deltas.clear();
@@ -340,7 +312,7 @@ Status DeltaLog::begin_rewind(std::uint64_t number, Rewind rewind) {
 
 Status DeltaLog::end_rewind() {
   ReplicaRecord record = content_.record;
-  record.rewind.reset();
+  end_step(record, {DiskStep::Kind::finish_rewind, record.applied});
   const Status saved = save(std::move(record));
   return saved ? remove_stale_files() : saved;
 }

@@ -11,12 +11,8 @@
 // durable (D2). An undo delta counts only when the record covers it.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
-#include <deque>
-#include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -26,97 +22,9 @@
 #include "clusterd/model/ids.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/site/delta/delta.h"
+#include "resource-agents/site/journal/rules/journal_content.h"
 
 namespace clusterd::site {
-
-// The content of a replica after a delta.
-struct PointRecord {
-  std::string name;
-  std::optional<ClusterTime> time{};  // nullopt: this content is not a recovery point
-  DiskSizes disks{};
-  bool is_final = false;       // the VM was stopped for a switchover
-  bool unchanged = false;      // the content equals that before the delta
-  bool has_firmware = false;   // the delta has firmware files
-  std::uint64_t length = 0;    // of the delta's parts, in bytes
-  ReplicaCheck check{};        // from the sender; content that is no point keeps the previous one
-  ClusterTime received{};      // by this site's clock; it has superseded the point before it
-  std::uint64_t unpacked = 0;  // the bytes of memory that the changes of the delta need
-  bool is_shared = false;      // `time` names an instant of the plan, whose content this is (V9)
-
-  CLUSTERD_FIELDS(s.name, s.time, s.disks, s.is_final, s.unchanged, s.has_firmware, s.length,
-                  s.check, s.received, s.unpacked, s.is_shared);
-};
-
-// A disk that belongs to the replica, and may therefore be overwritten.
-struct DiskClaim {
-  std::string location;
-  std::string format;
-  std::string definition{};  // domain XML with only this disk; opens it when it is not declared
-
-  CLUSTERD_FIELDS(s.location, s.format, s.definition);
-  friend bool operator==(const DiskClaim& one, const DiskClaim& other) {
-    return one.location == other.location && one.format == other.format;
-  }
-};
-
-// The undo deltas that lead the disks back to ReplicaRecord::base, in their order.
-struct Rewind {
-  DiskSizes from;
-  std::vector<DeltaFile> deltas;
-
-  CLUSTERD_FIELDS(s.from, s.deltas);
-};
-
-struct ReplicaRecord {
-  std::uint64_t term = 0;  // with `since`, as in KeptVm
-  ClusterTime since;
-  std::map<std::string, DiskClaim> claims;  // by target
-  std::uint64_t applied = 0;  // the number of the last delta that the disks certainly have
-  std::uint64_t touched = 0;  // of the last one that they may have
-  PointRecord base;           // the content after the delta `applied`
-  PackedFirmware firmware;    // likewise
-  bool awaits_seed = false;
-  bool damaged = false;              // confirmed deltas were lost, and no point has arrived since
-  bool activated = false;            // the disks belong to the VM now
-  std::set<std::string> outdated{};  // targets that have missed a delta while not declared
-  std::vector<DiskClaim> spare{};    // former disks and unfinished copies; no point needs them
-  // Earlier points are gone. Each later delta up to `touched` has a durable undo delta.
-  std::uint64_t oldest = 0;
-  // Reverts an unfinished application, so that a delta that cannot be applied blocks no earlier
-  // point. It is set if `touched` exceeds both `applied` and `oldest`.
-  std::optional<Rewind> reversal{};
-  std::optional<Rewind> rewind{};  // must be completed before anything else uses the disks
-
-  CLUSTERD_FIELDS(s.term, s.since, s.claims, s.applied, s.touched, s.base, s.firmware,
-                  s.awaits_seed, s.damaged, s.activated, s.outdated, s.spare, s.oldest, s.reversal,
-                  s.rewind);
-};
-
-struct JournalContent {
-  ReplicaRecord record;
-  std::deque<PointRecord> deltas;  // from the number `record.applied + 1`
-  // The points just before `record.applied`. Their `length` and `has_firmware` are those of the
-  // undo delta that leads to them.
-  std::deque<PointRecord> history{};
-
-  // Returns the number of the oldest point. It exceeds `record.oldest` if an undo delta is damaged.
-  [[nodiscard]] std::uint64_t first() const {
-    return std::max<std::uint64_t>(record.oldest, record.applied - history.size());
-  }
-  [[nodiscard]] std::uint64_t last() const { return record.applied + deltas.size(); }
-  // Precondition: `number` is from first() or `record.applied` to last().
-  [[nodiscard]] const PointRecord& at(std::uint64_t number) const {
-    if (number < record.applied) return history.at(history.size() - (record.applied - number));
-    return number == record.applied ? record.base : deltas.at(number - record.applied - 1);
-  }
-  [[nodiscard]] const PointRecord& newest() const { return at(last()); }
-  // Returns the number of the newest recovery point that is not later than `time`, if there is one.
-  // The point of a shared instant takes precedence for its exact time.
-  [[nodiscard]] std::optional<std::uint64_t> select(std::optional<ClusterTime> time) const;
-  [[nodiscard]] std::optional<ClusterTime> oldest_time() const;
-  // Returns the times of the newest `limit` points of shared instants.
-  [[nodiscard]] std::set<ClusterTime> instants(std::size_t limit) const;
-};
 
 struct StoredJournal {
   std::optional<JournalContent> content;  // nullopt: the VM has no journal

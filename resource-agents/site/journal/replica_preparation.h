@@ -1,0 +1,26 @@
+// Brings the journal and the replica disks of a VM into agreement with its declaration.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+
+#include "resource-agents/block/image/seed.h"
+#include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/replica_job.h"
+
+namespace clusterd::site {
+
+struct PreparationRequest {
+  std::uint64_t definition = 0;  // counts the changes of the VM's declaration
+  bool activates = false;        // an activation follows
+  std::function<bool()> is_pinned;
+  const block::SeedDisks& seed;
+};
+
+// Opens the journal, begins it again in a new term, moves and seeds disks, and completes an
+// interrupted rewind. Returns the disks that may be written. Blocks. Fails if the journal or a disk
+// is missing, foreign or unusable, and may then be repeated.
+[[nodiscard]] Result<ReplicaDisks> prepare_replica(const ReplicaJob& job,
+                                                   const PreparationRequest& request);
+
+}  // namespace clusterd::site

@@ -1,0 +1,65 @@
+#include "resource-agents/site/journal/rules/journal_rules.h"
+
+#include <algorithm>
+
+#include "clusterd/base/rfc3339.h"
+
+namespace clusterd::site {
+
+bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
+  return record.term == vm.term.value && record.since == vm.since;
+}
+
+bool is_later_journal(const ReplicaRecord& record, const KeptVm& vm) {
+  return record.term >= vm.term.value && record.since >= vm.since && !is_journal_of(record, vm);
+}
+
+bool has_journal_point(const KeptVm& vm) {
+  return vm.has_point && vm.origin != ReplicaOrigin::handed_over;
+}
+
+bool must_begin_again(const JournalContent& content, const DeclaredDisks& declared) {
+  const ReplicaRecord& record = content.record;
+  const auto has_moved = [&](const auto& disk) {
+    return (!is_claimed_as(record, disk.first, disk.second) ||
+            record.outdated.contains(disk.first)) &&
+           has_content(content, disk.first);
+  };
+  return !record.activated &&
+         (record.base.name.empty() || std::ranges::any_of(declared, has_moved));
+}
+
+std::optional<OutdatedDisks> find_outdated_disks(const JournalContent& content,
+                                                 const DeclaredDisks& declared) {
+  OutdatedDisks found{{}, content.last()};
+  for (const std::string& target : content.record.outdated) {
+    if (declared.contains(target) && has_content(content, target)) found.targets.insert(target);
+  }
+  const auto is_valid = [&](std::uint64_t number) {
+    return std::ranges::none_of(content.at(number).disks, [&](const auto& disk) {
+      return found.targets.contains(disk.first);
+    });
+  };
+  if (found.targets.empty() || !is_valid(content.last())) return std::nullopt;
+  while (found.oldest > content.first() && is_valid(found.oldest - 1)) --found.oldest;
+  return found;
+}
+
+Result<std::uint64_t> select_point(const JournalContent& content, const RunReplicationTask& task) {
+  const ReplicaRecord& record = content.record;
+  if (record.activated) {
+    if (!task.point || record.base.time <= task.point) return record.applied;
+    return Error{"the disks already have a later recovery point than " + format_time(*task.point)};
+  }
+  const auto number = content.select(task.point);
+  if (!number) {
+    return Error{"the VM has no recovery point" +
+                 (task.point ? " at or before " + format_time(*task.point) : "")};
+  }
+  if (task.planned && (record.damaged || !content.at(*number).is_final)) {
+    return Error{"the journal lacks the final delta, so the VM would lose writes"};
+  }
+  return *number;
+}
+
+}  // namespace clusterd::site

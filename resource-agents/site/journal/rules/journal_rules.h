@@ -1,0 +1,45 @@
+// Whether a journal fits the cluster state and the VM's disks, and which point an activation uses.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "clusterd/base/result.h"
+#include "clusterd/model/data/replication.h"
+#include "resource-agents/site/journal/rules/journal_content.h"
+
+namespace clusterd::site {
+
+using DeclaredDisks = std::map<std::string, DiskClaim>;  // by target
+
+// Returns whether the journal was begun when the disks of `vm` last became a replica. The term
+// alone does not show that, because the generations begin again when a deleted plan is declared
+// again.
+[[nodiscard]] bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm);
+// Returns whether the journal is neither that of `vm` nor an earlier one, and so must not be used.
+[[nodiscard]] bool is_later_journal(const ReplicaRecord& record, const KeptVm& vm);
+// Returns whether the cluster state has a recovery point of the VM that is in a journal.
+[[nodiscard]] bool has_journal_point(const KeptVm& vm);
+
+// Returns whether a journal of the current term must begin again, because its deltas no longer fit
+// the disks.
+[[nodiscard]] bool must_begin_again(const JournalContent& content, const DeclaredDisks& declared);
+
+// A disk that is declared again after it has missed deltas invalidates the points that have it.
+struct OutdatedDisks {
+  std::set<std::string> targets;  // they must not be written until those points have expired
+  std::uint64_t oldest = 0;       // the first point from which on none has such a disk
+};
+// Returns nullopt if there is no such disk, or if even the newest point has one.
+[[nodiscard]] std::optional<OutdatedDisks> find_outdated_disks(const JournalContent& content,
+                                                               const DeclaredDisks& declared);
+
+// Returns the number of the point that the activation `task` gives to the VM. Fails if there is no
+// such point, or if a switchover would lose writes. Activated disks keep their point.
+[[nodiscard]] Result<std::uint64_t> select_point(const JournalContent& content,
+                                                 const RunReplicationTask& task);
+
+}  // namespace clusterd::site
