@@ -106,6 +106,7 @@ struct Describer {
         std::string(kClusterVerbs[static_cast<std::size_t>(r.kind)]), "", {{"reason", r.reason}}};
   }
   AuditAction operator()(const BackupCommand& r) const {
+    if (r.damaged) return {"backup damage", r.repository, {{"point", r.point}}};
     return {words("backup", r.kind == BackupJobKind::backup ? "now" : yaml_value(r.kind)),
             r.vm.empty() ? r.repository : r.vm,
             {{"repository", r.repository},

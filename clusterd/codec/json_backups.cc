@@ -20,10 +20,18 @@ static void describe(JsonObject& out, const DiskDifference& difference) {
   out("bytes", difference.bytes);
 }
 
+static void describe(JsonObject& out, const PointDisk& disk) {
+  out("id", to_string(disk.id));
+  out("target", disk.target);
+  out("size", disk.size, "In bytes. 0 unless the disk is stored.");
+  out("state", disk.state);
+}
+
 static void describe(JsonObject& out, const BackupResult& result) {
   out("error", result.error);
   out("detail", or_null(result.detail));
   out("point", or_null(result.point));
+  out("disks", result.disks, "The disks of the point that a backup has stored.");
   out("bytes_read", result.bytes_read);
   out("bytes_written", result.bytes_written);
   out("quiesced", result.quiesced);

@@ -243,9 +243,14 @@ class Validator {
     text(r.point, kPointNameLimit);
     text(r.parent, kPointNameLimit);
     at_most(r.checks.size(), kTestCheckLimit, "checks");
+    at_most(r.disks.size(), kRestoreDiskLimit, "disks");
   }
   void rules(const DiskDifference& d) { text(d.disk, limits::kName); }
-  void rules(const RemainingPoint& p) { text(p.id, kPointNameLimit); }
+  void rules(const PointDisk& d) { text(d.target, limits::kName); }
+  void rules(const RemainingPoint& p) {
+    text(p.id, kPointNameLimit);
+    at_most(p.disks.size(), kRestoreDiskLimit, "disks");
+  }
   void rules(const CopyMark& m) { text(m.repository_id, kPointNameLimit); }
   void rules(const ScannedPoints& p) { text(p.missing, kPointNameLimit); }
   void rules(const RepositoryScan& s) { at_most(s.blobs.value_or(0), limits::kMemory, "blobs"); }
@@ -356,6 +361,7 @@ class Validator {
   void rules(const RestoreDestination& d) {
     not_empty(d.source.empty(), "source");
     text(d.source, limits::kDetail);
+    text(d.from, limits::kName);
   }
   void offer_notices(const std::vector<Notice>& problems, const std::vector<Notice>& omissions) {
     at_most(std::max(encoded_size(problems), encoded_size(omissions)), kOfferNoticesSize,

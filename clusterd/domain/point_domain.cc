@@ -6,6 +6,7 @@
 #include "clusterd/domain/foreign_domain.h"
 #include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/restore.h"
 
 namespace clusterd::domain {
@@ -17,7 +18,7 @@ class PointBindings final : public HostBindings {
 
   PointBindings(const DomainAdaptation& adaptation, const PointAllowance& allowance,
                 std::vector<Notice>& problems)
-      : adaptation_(adaptation), bridges_(allowance.bridges), problems_(problems) {
+      : adaptation_(adaptation), allowance_(allowance), problems_(problems) {
     // Only adapt_domain() for a copy moves the disks away from those of the original.
     if (adaptation.copy) document_.load_string(allowance.original.c_str());
     original_ = document_.child("domain");
@@ -25,13 +26,12 @@ class PointBindings final : public HostBindings {
 
   bool attach_disk(Node disk, const Node& from, const Device& device) override {
     const std::string target = target_of(from);
-    const Node own = original_.child("devices").find_child([&](const Node& other) {
-      return std::string_view(other.name()) == "disk" && target_of(other) == target;
-    });
     if (device.facts.writes.empty()) {
-      const bool is_shared =
-          own.child("readonly") || own.child("transient") || attribute_of(own, "device") == "cdrom";
-      if (!is_shared || !own.child("source")) return false;
+      const Node own = find_own_disk([&](const Node&, const DeviceFacts& facts) {
+        return facts.writes.empty() && !facts.reads.empty() && !device.facts.reads.empty() &&
+               is_same_disk(facts.reads.front(), device.facts.reads.front());
+      });
+      if (!own) return false;
       copy_storage(disk, own);
       for (const char* name : {"backingStore", "transient"}) disk.append_copy(own.child(name));
       return true;
@@ -39,7 +39,18 @@ class PointBindings final : public HostBindings {
     const auto named = adaptation_.sources.find(target);
     const bool restored = adaptation_.restored.contains(target);
     if (!restored && named == adaptation_.sources.end()) return false;
-    if (const auto known = read_device(own); known && !known->facts.writes.empty()) {
+    const auto matched = allowance_.targets.find(target);
+    Node own = find_own_disk([&](const Node& other, const DeviceFacts& facts) {
+      return matched != allowance_.targets.end() && target_of(other) == matched->second &&
+             !facts.writes.empty();
+    });
+    // The copy of a disk that the original no longer has is placed beside another one.
+    if (!own && named == adaptation_.sources.end() && !encryption_in_chain(from)) {
+      own = find_own_disk([](const Node& other, const DeviceFacts& facts) {
+        return !facts.writes.empty() && !other.child("source").attribute("dev");
+      });
+    }
+    if (own) {
       copy_storage(disk, own);
       if (restored && !encryption_of(own)) disk.append_copy(encryption_in_chain(own));
       return true;
@@ -81,7 +92,8 @@ class PointBindings final : public HostBindings {
       }
       return true;
     }
-    if (!bridges_.contains(network)) return refuse(notice::ctl_restore_bridge_untrusted(network));
+    if (!allowance_.bridges.contains(network))
+      return refuse(notice::ctl_restore_bridge_untrusted(network));
     const char* kind = from.child("source").attribute("network") ? "network" : "bridge";
     add_attribute(interface, "type", kind);
     add_attribute(interface.append_child("source"), kind, network);
@@ -111,6 +123,15 @@ class PointBindings final : public HostBindings {
   }
 
  private:
+  template <class Predicate>
+  [[nodiscard]] Node find_own_disk(Predicate accept) const {
+    return original_.child("devices").find_child([&](const Node& other) {
+      const auto known =
+          std::string_view(other.name()) == "disk" ? read_device(other) : std::nullopt;
+      return known && accept(other, known->facts);
+    });
+  }
+
   static std::string target_of(const Node& disk) {
     return attribute_of(disk.child("target"), "dev");
   }
@@ -142,7 +163,7 @@ class PointBindings final : public HostBindings {
   }
 
   const DomainAdaptation& adaptation_;
-  const std::set<std::string>& bridges_;
+  const PointAllowance& allowance_;
   std::vector<Notice>& problems_;
   pugi::xml_document document_;
   Node original_;

@@ -1,6 +1,7 @@
 // Filters the domain XML of a restore point, which anyone with the repository's password can forge.
 #pragma once
 
+#include <map>
 #include <set>
 #include <string>
 #include <vector>
@@ -14,6 +15,8 @@ namespace clusterd::domain {
 struct PointAllowance {
   std::string original;           // the declared XML of the VM that is copied; empty: none
   std::set<std::string> bridges;  // the operator has allowed these bridges and libvirt networks
+  // The targets that the point's writable disks have in `original`, by their own.
+  std::map<std::string, std::string> targets{};
 };
 
 struct PointDomain {

@@ -295,6 +295,48 @@ void apply_change(xml_node domain, xml_node declared, const RunningDevice& devic
   devices.remove_child(declared);
 }
 
+// ---- The domain of a run -----------------------------------------------------------------------
+
+bool has_disks_of(const Signatures& devices, const Signatures& other) {
+  return std::ranges::all_of(other, [&](const auto& device) {
+    return !device.first.starts_with(kDiskKey) || device.second.hotplug == Hotplug::medium ||
+           is_same_device(find_device(devices, device.first), &device.second);
+  });
+}
+
+bool boots_with_uefi(const xml_node& os) {
+  return attribute_of(os, "firmware") == "efi" ||
+         attribute_of(os.child("loader"), "type") == "pflash";
+}
+
+void replace_children(xml_node to, const xml_node& from, const char* name) {
+  while (to.remove_child(name)) {
+  }
+  for (const xml_node& child : from.children(name)) to.append_copy(child);
+}
+
+// Undoes what libvirt has chosen for this run on this host.
+void make_declarable(xml_node live, const xml_node& declared) {
+  live.remove_attribute("id");
+  for (const auto& [key, element] : followed_elements(live)) remove_transient(element);
+  for (const auto& alias : live.select_nodes("devices/*/alias[not(starts-with(@name, 'ua-'))]")) {
+    alias.parent().remove_child(alias.node());
+  }
+  for (const char* name : {"metadata", "seclabel", "resource", "on_crash"}) {
+    replace_children(live, declared, name);
+  }
+  // The live XML lacks the passwords of a display.
+  for (const char* name : {"emulator", "graphics"}) {
+    replace_children(live.child("devices"), declared.child("devices"), name);
+  }
+  const xml_node os = declared.child("os");
+  if (boots_with_uefi(live.child("os")) != boots_with_uefi(os)) return;
+  copy_attribute(live.child("os"), os, "firmware");
+  for (const char* name : {"firmware", "loader", "nvram"}) {
+    replace_children(live.child("os"), os, name);
+  }
+}
+
 }  // namespace
 
 bool is_added_memory(const xml_node& element) {
@@ -431,6 +473,19 @@ Result<std::string> apply_changes(const std::string& declared, const DeviceChang
     if (device) apply_change(domain, elements[key], *device);
   }
   return print(document, "  ", pugi::format_indent);
+}
+
+Result<std::string> running_domain(const std::string& next, const std::string& live, bool pending) {
+  pugi::xml_document declared;
+  pugi::xml_document running;
+  if (!declared.load_string(next.c_str()) || !running.load_string(live.c_str())) {
+    return Error{"the domain XML is malformed"};
+  }
+  const Signatures wanted = read_signatures(declared.child("domain"));
+  const Signatures found = read_signatures(running.child("domain"));
+  if (!pending && has_disks_of(wanted, found) && has_disks_of(found, wanted)) return next;
+  make_declarable(running.child("domain"), declared.child("domain"));
+  return print(running, "  ", pugi::format_indent);
 }
 
 }  // namespace clusterd::domain

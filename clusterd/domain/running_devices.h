@@ -47,4 +47,10 @@ inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
 [[nodiscard]] Result<std::string> apply_changes(const std::string& declared,
                                                 const DeviceChanges& changes);
 
+// Returns a domain XML that starts the guest as it runs now. `next` is the XML of its next start,
+// `live` is libvirt's migratable XML, and `pending` is LiveChanges::pending. The result is `next`
+// itself unless a change is pending or the disks differ. Fails if either XML is malformed.
+[[nodiscard]] Result<std::string> running_domain(const std::string& next, const std::string& live,
+                                                 bool pending);
+
 }  // namespace clusterd::domain

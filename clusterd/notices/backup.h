@@ -79,6 +79,12 @@ CLUSTERD_NOTICE(backup_job_abandoned, (kind, subject, reason),
 CLUSTERD_NOTICE(backup_point_stored, (vm, point, repository, read, added),
                 "{vm} has the new restore point {point} in {repository}: {read} read, {added} "
                 "added");
+CLUSTERD_NOTICE(backup_point_incomplete, (point, disks),
+                "The restore point {point} lacks declared disks that the guest did not have: "
+                "{disks}");
+CLUSTERD_NOTICE(backup_damage_reported, (repository, point),
+                "clusterctl has found damaged data in {repository}{point:? while it read the point "
+                "%}");
 CLUSTERD_NOTICE(backup_full_read, (vm, reason),
                 "The backup of {vm} has read a disk in full ({reason})");
 CLUSTERD_NOTICE(backup_not_quiesced, (vm, detail),

@@ -15,6 +15,9 @@ CLUSTERD_NOTICE(backup_job_overdue, (kind, vm, repository, age, cause),
 CLUSTERD_NOTICE(backup_failing, (kind, vm, repository, cause, detail, failures, advice),
                 "The {kind}{vm:? of %} in {repository} has failed{failures:? % times in a row} "
                 "({cause}){detail:?: %}{advice:?. %}");
+CLUSTERD_NOTICE(alarm_backup_incomplete, (kind, vm, repository, cause, disks),
+                "The newest {kind} of {vm} in {repository} is {cause}: the guest lacked declared "
+                "disks ({disks})");
 CLUSTERD_NOTICE(alarm_repository_damaged, (repository), "The repository {repository} is damaged");
 CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
                 "The backups of {vm} may not be usable. {reason}");

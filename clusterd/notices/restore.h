@@ -108,8 +108,26 @@ CLUSTERD_NOTICE(ctl_restore_uuid_taken, (vm),
                 "The point belongs to the VM that is now named {vm}. Restore that VM, or a copy "
                 "with --as");
 CLUSTERD_NOTICE(ctl_restore_disk_missing, (vm, target),
-                "The point has the disk {target}, but {vm} has no such writable disk. Declare the "
-                "disk, or add --skip {target}");
+                "The point has the disk {target}, which {vm} no longer declares. Declare the disk "
+                "again, restore a copy with --as, or omit it with --skip {target}");
+CLUSTERD_NOTICE(ctl_restore_keep_unconfirmed, (vm, target),
+                "Nothing was restored. {vm} has the disk {target}, which its guest did not have at "
+                "the point. Remove it from the declaration, or add --keep {target} to leave it "
+                "attached as it is");
+CLUSTERD_NOTICE(ctl_restore_cannot_keep, (vm, target),
+                "Invalid --keep {target}: {vm} has no such disk, or the point has its content. To "
+                "leave such a disk as it is, use --skip");
+CLUSTERD_NOTICE(ctl_restore_disk_kept, (target, source),
+                "The disk {target} ({source}) is not restored, and keeps its current content");
+CLUSTERD_NOTICE(ctl_restore_disk_omitted, (target),
+                "The restored VM lacks the disk that was {target} at the point");
+CLUSTERD_NOTICE(ctl_restore_disk_retargeted, (target, now),
+                "The disk that was {target} at the point is now attached as {now}");
+CLUSTERD_NOTICE(ctl_restore_read_only_differs, (target),
+                "The read-only disk {target} was added, removed or replaced since the point");
+CLUSTERD_NOTICE(ctl_restore_point_incomplete, (vm, point, disks),
+                "Nothing was restored. The newest point of {vm}, {point}, lacks declared disks "
+                "({disks}). Choose a point from `clusterctl backup list {vm}`, and pass its id");
 CLUSTERD_NOTICE(ctl_restore_other_disk, (vm, target, source, original),
                 "The disk {target} of {vm} is {source}, but the point was taken from {original}. "
                 "To overwrite {source}, add --disk {target}={source}. To keep it, add --skip "

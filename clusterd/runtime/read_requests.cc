@@ -48,8 +48,9 @@ ControlReply domain_reply(const ExportDomain& request, const ClusterState& state
     return {ReplyCode::rejected, {notice::unknown_vm(request.name)}};
   }
   const DomainFacts& domain = declared->second.domain;
+  const VmState& vm = state.vms.at(domain.uuid);
   return payload_reply(serialized(ExportedDomain{state.config.domain_xml.at(domain.xml).text(),
-                                                 state.vms.at(domain.uuid).definition.changes}));
+                                                 vm.definition.changes, vm.disks.known}));
 }
 
 ControlReply status_reply(const GetStatus& request, const ClusterState& state,

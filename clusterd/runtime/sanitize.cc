@@ -102,6 +102,13 @@ void sanitize(SiteTestResult& result) {
   }
 }
 
+// They can come from a forged point. The missing ones come first, so that the limit hides none.
+void sanitize(PointDisks& disks) {
+  std::ranges::stable_sort(disks, {}, &PointDisk::state);
+  if (disks.size() > kRestoreDiskLimit) disks.resize(kRestoreDiskLimit);
+  for (PointDisk& disk : disks) disk.target = sanitize_line(disk.target, limits::kName);
+}
+
 // The details of a test can come from the guest.
 void sanitize(BackupResult& result) {
   result.detail = sanitize_line(result.detail, kBackupDetailLimit);
@@ -113,9 +120,12 @@ void sanitize(BackupResult& result) {
     time = std::clamp(time, ClusterTime{}, limits::kLatest);
   };
   if (result.remaining) bound(result.remaining->id, result.remaining->time);
+  if (result.remaining) sanitize(result.remaining->disks);
+  sanitize(result.disks);
   for (auto& [vm, found] : result.scan.vms) {
     bound(found.missing, found.count.until);
     if (found.remaining) bound(found.remaining->id, found.remaining->time);
+    if (found.remaining) sanitize(found.remaining->disks);
   }
   if (result.copied) bound(result.copied->repository_id, result.copied->until);
   const auto clamp = [](Duration& d) { d = std::clamp(d, Duration(0), limits::kDuration); };

@@ -71,6 +71,18 @@ Json series_view(const Json& owner, const char* kind, ClusterTime now) {
           {"when", when}};
 }
 
+// Returns, for example, "vda, vdb (missing)" for the point of a backup job, which may be null.
+std::string point_disks_text(const Json& job) {
+  std::string text;
+  if (job.is_null()) return text;
+  for (const Json& disk : job.at("result").at("disks")) {
+    text += (text.empty() ? "" : ", ") + text_at(disk, "target");
+    if (disk.at("state") == yaml_value(PointDiskState::stored)) continue;
+    text += " (" + text_at(disk, "state") + ")";
+  }
+  return text;
+}
+
 Json backup_row(const Json& owner, std::initializer_list<const char*> kinds, ClusterTime now) {
   Json row{{"name", owner.at("name")}, {"cells", Json::array()}, {"reasons", Json::array()}};
   for (const char* kind : kinds) {
@@ -90,6 +102,7 @@ Json vm_backup_view(const Json& status, const std::string& name) {
     Json view = backup_row(vm, {"backup", "test", "copy"}, time_of_status(status));
     const std::string next = text_at(vm, "next");
     view["repository"] = vm.at("repository");
+    view["disks"] = point_disks_text(vm.at("backup").at("success"));
     view["next"] = next.empty() ? "" : day_of(next) + " " + clock_of(next);
     return view;
   }

@@ -13,6 +13,7 @@
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/capture.h"
 #include "resource-agents/block/capture/capture_record.h"
+#include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/disk_image.h"
 
@@ -76,7 +77,7 @@ class BackupRun {
     if (Status up = session.ensure(libvirt::Clock::now() + kLibvirtConnectTimeout); !up) return up;
     const auto declared = domain::apply_changes(job_.vm.xml, job_.vm.changes);
     if (!declared) return declared.error();
-    xml_ = declared.value();
+    xml_ = request_.files[mover::kDomainFile] = declared.value();
     const libvirt::Domain found = libvirt::find_domain(session, job_.vm.id);
     if (!found && libvirt::last_error_code() != VIR_ERR_NO_DOMAIN) {
       return libvirt::last_error("cannot find the domain");
@@ -85,13 +86,21 @@ class BackupRun {
       return Error{job_.active ? "the VM has stopped" : "the VM has started"};
     }
     if (job_.active) {
-      const libvirt::Text live(virDomainGetXMLDesc(found.get(), 0));
+      const libvirt::Text live(virDomainGetXMLDesc(found.get(), VIR_DOMAIN_XML_MIGRATABLE));
       if (!live) return libvirt::last_error("cannot read the domain's XML");
-      xml_ = live.get();
-      request_.files[mover::kRunningDomainFile] = xml_;
+      const auto running = domain::running_domain(xml_, live.get(), job_.vm.pending);
+      if (!running) return running.error();
+      request_.files[mover::kDomainFile] = running.value();
+      const auto resolved = block::running_xml(session, job_.vm.id);
+      if (!resolved) return resolved.error();
+      xml_ = resolved.value();
+      if (Status same = check_disks_are_those_of(live.get()); !same) return same;
     }
+    request_.point.disks = disks_of_point(
+        job_.vm.disks, block::identified_disks(job_.vm.disks, xml_), job_.exclude_disks);
+    const auto stored = targets_of(request_.point.disks, PointDiskState::stored);
     for (const block::WritableDisk& disk : block::writable_disks(xml_)) {
-      if (job_.exclude_disks.contains(disk.target)) continue;
+      if (!stored.contains(disk.target)) continue;
       if (disk.passthrough) {
         return Error{"QEMU does not see the writes to the disk " + disk.target +
                      "; add it to exclude_disks"};
@@ -108,11 +117,21 @@ class BackupRun {
     request_.point.time_ms = job_.date.ms;
     request_.point.order = job_.time.ms;
     request_.point.cluster = job_.cluster.str();
-    request_.files[mover::kDomainFile] = declared.value();
     request_.files[mover::kDeclarationFile] = config::write_vm_declaration(job_.vm.declarations);
     request_.seal = job_.active;
     request_.comparison = job_.comparison;
     return ok_status();
+  }
+
+  // A backup can wait long for its capture. The point must not describe other disks than it has.
+  [[nodiscard]] Status check_disks_are_those_of(const std::string& xml) const {
+    const auto described = block::identified_disks(job_.vm.disks, xml_);
+    const auto found = block::identified_disks(job_.vm.disks, xml);
+    const auto is_same = [](const auto& a, const auto& b) {
+      return a.first == b.first && a.second.id == b.second.id;
+    };
+    if (std::ranges::equal(described, found, is_same)) return ok_status();
+    return Error{"the domain's disks have changed while the backup was prepared"};
   }
 
   EarlyEnd capture_guest() {
@@ -128,6 +147,8 @@ class BackupRun {
         block::CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point,
                               targets_, shared_, context_.options.scratch_reserve});
     if (EarlyEnd end = end_unless(capture.inspect(), BackupError::capture_failed)) return end;
+    const Status same = check_disks_are_those_of(capture.xml());
+    if (EarlyEnd end = end_unless(same, BackupError::capture_failed)) return end;
     if (EarlyEnd end = end_unless(capture.reserve(), BackupError::scratch_full)) return end;
     if (EarlyEnd end = end_unless(capture.track(), BackupError::capture_failed)) return end;
     if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
@@ -227,6 +248,7 @@ class BackupRun {
     request_.point = stored.point;
     result_.bytes_read = stored.point.bytes_read;
     result_.bytes_written = stored.point.bytes_added;
+    result_.disks = stored.point.disks;
     result_.parent = stored.parent;
     result_.bytes_compared = stored.bytes_compared;
     result_.difference = stored.difference;

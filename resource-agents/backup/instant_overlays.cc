@@ -174,6 +174,7 @@ Status InstantOverlays::merge_stopped(const std::vector<block::Destination>& dis
     const block::DiskImage chain = disk.as_overlay(path(disk)).image;
     const auto merged = block::run_qemu_img(context_, chain, "commit", {"-q", "-d", chain.name()});
     if (!merged) return merged.error();
+    if (Status usable = block::allocate_first_block(disk.image); !usable) return usable;
   }
   // Until now, any node could repeat the work. This order keeps the remaining interval short.
   for (const block::Destination& disk : disks) {

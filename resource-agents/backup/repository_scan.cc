@@ -24,10 +24,10 @@ BackupResult scan_once(const RunBackupJob& job, const mover::MoverOptions& optio
   std::map<std::string, std::vector<ListedPoint>> by_vm;
   const std::string cluster = job.cluster.str();
   for (const mover::Point& point : points.points) {
-    by_vm[point.vm].push_back(
-        {{point.id, ClusterTime{point.time_ms}, point.consistency != mover::kCrashConsistent},
-         ClusterTime{point.order != 0 ? point.order : point.time_ms},
-         point.cluster == cluster});
+    by_vm[point.vm].push_back({{point.id, ClusterTime{point.time_ms},
+                                point.consistency != mover::kCrashConsistent, point.disks},
+                               ClusterTime{point.order != 0 ? point.order : point.time_ms},
+                               point.cluster == cluster});
   }
   BackupResult result;
   for (const auto& [vm, expected] : job.expected) {

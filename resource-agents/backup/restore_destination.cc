@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
+#include <algorithm>
 #include <map>
 #include <pugixml.hpp>
 #include <sstream>
@@ -158,7 +159,11 @@ Result<bool> seed_disks(const block::JobContext& context, const RepositoryAccess
   mover::Restore request{vm.str(), point.point.id, {}};
   std::vector<block::Destination> destinations;
   for (const mover::ManifestDisk& disk : point.manifest.disks) {
-    const auto destination = provide(disk.target, disk.size);
+    const auto listed = std::ranges::find_if(point.point.disks, [&](const PointDisk& one) {
+      return one.state == PointDiskState::stored && one.target == disk.target;
+    });
+    const DiskId id = listed == point.point.disks.end() ? DiskId() : listed->id;
+    const auto destination = provide(id, disk.target, disk.size);
     if (!destination) return destination.error();
     if (!destination.value()) continue;
     destinations.push_back(*destination.value());

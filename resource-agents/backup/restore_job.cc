@@ -107,17 +107,23 @@ class RestoreJob {
     if (const auto* failure = std::get_if<mover::Failure>(&read)) return failed_job(*failure);
     point_ = std::move(std::get<mover::PointContent>(read));
     for (const block::Destination& disk : disks_) {
-      if (point_.manifest.find_disk(disk.image.target) != nullptr) continue;
+      if (point_.manifest.find_disk(saved_as(disk)) != nullptr) continue;
       return failed_job(BackupError::point_not_found,
-                        "the restore point has no disk " + disk.image.target);
+                        "the restore point has no disk " + saved_as(disk));
     }
     return std::nullopt;
   }
 
   [[nodiscard]] bool had_guest() const { return !guest_xml_.empty(); }
 
+  // Returns the target that the disk has in the point.
+  [[nodiscard]] const std::string& saved_as(const block::Destination& disk) const {
+    const auto ordered = task_.order.disks.find(disk.image.target);
+    return ordered->second.from.empty() ? ordered->first : ordered->second.from;
+  }
+
   [[nodiscard]] std::uint64_t size_of(const block::Destination& disk) const {
-    return point_.manifest.find_disk(disk.image.target)->size;
+    return point_.manifest.find_disk(saved_as(disk))->size;
   }
 
   [[nodiscard]] block::FirmwareContents restored_firmware() const {
@@ -194,6 +200,8 @@ class RestoreJob {
         return one.image.target == running.target;
       });
       if (running.shared || running.passthrough || disk == disks_.end()) continue;
+      // Points can be compared with each other only under one target.
+      if (saved_as(*disk) != running.target) continue;
       const auto image = block::find_disk_image(context_.session, guest_xml_, running.target);
       if (!image || !can_roll_back(*disk, image.value())) continue;
       disk->image = image.value();
@@ -234,7 +242,8 @@ class RestoreJob {
       if (Failed failed = check(discard_staged(disk))) return failed;
       const std::uint64_t data = disk.image.is_raw_luks()
                                      ? size_of(disk)
-                                     : point_.manifest.find_disk(disk.image.target)->data_bytes();
+                                     : point_.manifest.find_disk(saved_as(disk))->data_bytes() +
+                                           block::table_bytes(disk, size_of(disk));
       if ((overlay && !disk.takes_overlay) || !can_stage(disk, bytes + data)) continue;
       bytes += data;
       const StagedDisk& staged = staged_.emplace_back(disk, kind);
@@ -243,7 +252,7 @@ class RestoreJob {
     }
     std::vector<mover::TargetDisk> targets;
     for (const block::Destination& file : files) {
-      targets.push_back({file.image.target, {}, overlay, changes_.disks[file.image.target]});
+      targets.push_back({saved_as(file), {}, overlay, changes_.disks[file.image.target]});
     }
     return copy_point(context, files, std::move(targets));
   }
@@ -257,13 +266,18 @@ class RestoreJob {
       return std::nullopt;
     }
     mover::Verify request{.vm = serve_.vm, .point = point_.point.id};
-    for (const block::Destination& disk : disks) request.targets.push_back(disk.image.target);
+    for (const block::Destination& disk : disks) request.targets.push_back(saved_as(disk));
     const auto read =
         mover::run_mover(repository_, request, mover_options(context_), context_.cancelled);
     if (const auto* failure = std::get_if<mover::Failure>(&read)) return failed_job(*failure);
     // An image that is created again must also hold the data of its former backing files.
-    mover::Verified data = std::get<mover::Verified>(read);
-    for (const std::string& target : rolled_back_) data.allocated.erase(target);
+    auto allocated = std::get<mover::Verified>(read).allocated;
+    mover::Verified data;
+    for (const block::Destination& disk : disks) {
+      if (rolled_back_.contains(disk.image.target)) continue;
+      data.allocated[disk.image.target] =
+          allocated[saved_as(disk)] + block::table_bytes(disk, size_of(disk));
+    }
     return check(check_room_in_place(disks, data));
   }
 
@@ -307,10 +321,10 @@ class RestoreJob {
       const auto prepared = prepare(context, disk);
       if (!prepared) return check(prepared);
       mover::TargetDisk& target = targets.emplace_back();
-      target.target = disk.image.target;
+      target.target = saved_as(disk);
       target.compare = prepared.value() != block::PreparedDisk::created;
       if (prepared.value() == block::PreparedDisk::kept)
-        target.changes = changes_.disks[target.target];
+        target.changes = changes_.disks[disk.image.target];
     }
     Failed failed = copy_point(context, direct, std::move(targets));
     if (!failed) failed = check_staged_unlocked();
@@ -370,7 +384,7 @@ class RestoreJob {
       pugi::xml_document element;
       element.load_string(disk.xml.c_str());
       block::attach_overlay(element.first_child(), overlays_.path(disk),
-                            server_.socket(disk.image.target));
+                            server_.socket(saved_as(disk)));
       element.print(elements);
     }
     return check(libvirt::record_instant_disks(context_.options.run_dir, vm_.id, elements.str()),

@@ -79,7 +79,7 @@ Status StagedDisk::install(const block::JobContext& context) const {
   if (kind_ == Kind::overlay) {
     const auto merged =
         block::run_qemu_img(context, staged_.image, "commit", {"-q", "-d", staged_.image.name()});
-    return merged ? ok_status() : merged.error();
+    return merged ? block::allocate_first_block(disk_.image) : merged.error();
   }
   const block::ActingAs acting(disk_.image.user);
   const std::string& path = disk_.image.path;

@@ -55,4 +55,12 @@ struct SelectedRepository {
 [[nodiscard]] Notice describe_failure(const SelectedRepository& repository,
                                       const mover::Failure& failure);
 
+// Returns the reply for a failure to read `point`. Reports damage to the cluster, which declares
+// the repository as `declared`, so that it raises an alarm. `declared` is empty if there is no
+// cluster.
+[[nodiscard]] ControlReply report_failure(const Options& options,
+                                          const SelectedRepository& repository,
+                                          const std::string& declared, const std::string& point,
+                                          const mover::Failure& failure);
+
 }  // namespace clusterd::ctl

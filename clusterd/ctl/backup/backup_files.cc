@@ -12,6 +12,7 @@
 #include "clusterd/ctl/core/new_file.h"
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_files.h"
 #include "resource-agents/backup/files/extract.h"
 #include "resource-agents/backup/files/point_files.h"
@@ -58,6 +59,9 @@ class FilesCommand {
     }
     if (point_.consistency == mover::kCrashConsistent && !arguments_.replay_journal) {
       notes_.push_back(notice::ctl_files_crash_consistent(point_.id));
+    }
+    if (const auto missing = missing_targets(point_.disks); !missing.empty()) {
+      notes_.push_back(notice::backup_point_incomplete(point_.id, missing));
     }
     std::vector<std::string> names;
     for (const auto& filesystem : opened.filesystems()) names.push_back(filesystem->name);
@@ -163,7 +167,8 @@ int run_backup_files(const Options& options, const FilesArguments& arguments) {
   const auto started = mover::PointServer::start(
       repository.access, {repository.vm, arguments.point, directory.value(), files::kParserId});
   if (const auto* failure = std::get_if<mover::Failure>(&started)) {
-    return reject(options, describe_failure(repository, *failure));
+    return finish(options,
+                  report_failure(options, repository, repository.name, arguments.point, *failure));
   }
   const auto& server = std::get<mover::PointServer>(started);
   files::PointFiles opened(server, directory.value(), options.timeout);

@@ -50,6 +50,13 @@ const std::string& label_of(const SelectedRepository& repository) {
 }
 
 Json point_json(const SelectedRepository& repository, const mover::Point& point) {
+  Json disks = Json::array();
+  for (const PointDisk& disk : point.disks) {
+    disks.push_back({{"id", to_string(disk.id)},
+                     {"target", disk.target},
+                     {"size", disk.size},
+                     {"state", yaml_value(disk.state)}});
+  }
   return {{"repository", label_of(repository)},
           {"id", point.id},
           {"vm", point.vm_name},
@@ -58,9 +65,21 @@ Json point_json(const SelectedRepository& repository, const mover::Point& point)
           {"time", format_time(ClusterTime{point.time_ms})},
           {"consistency", point.consistency},
           {"size", point.size},
+          {"disks", disks},
+          {"complete", missing_targets(point.disks).empty()},
           {"bytes_read", point.bytes_read},
           {"bytes_added", point.bytes_added},
           {"snapshot", point.snapshot}};
+}
+
+// Returns, for example, "vda, vdb (missing)".
+std::string format_point_disks(const PointDisks& disks) {
+  std::string text;
+  for (const PointDisk& disk : disks) {
+    text += (text.empty() ? "" : ", ") + disk.target;
+    if (disk.state != PointDiskState::stored) text += " (" + text_of(disk.state) + ")";
+  }
+  return or_dash(text);
 }
 
 // Returns the local time of `zone`, with its offset from UTC.
@@ -81,7 +100,8 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
   if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
   ControlReply reply;
   Json points = Json::array();
-  Table table({"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY"});
+  Table table(
+      {"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY", "DISKS"});
   for (const SelectedRepository& repository : std::get<Selections>(found)) {
     const auto listed = mover::run_mover(repository.access, mover::List{});
     if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
@@ -101,7 +121,8 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
       const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
       table.add({point.vm_name, point.id, format_in_zone(ClusterTime{point.time_ms}, zone),
                  or_dash(point.name), point.consistency, format_size(point.size),
-                 format_size(point.bytes_added), label_of(repository)});
+                 format_size(point.bytes_added), label_of(repository),
+                 format_point_disks(point.disks)});
     }
   }
   // A location is read without a cluster, so its names cannot be checked.
@@ -228,6 +249,19 @@ std::variant<SelectedRepository, ControlReply> find_repository(const Options& op
 Notice describe_failure(const SelectedRepository& repository, const mover::Failure& failure) {
   return notice::ctl_repository_failed(label_of(repository),
                                        yaml_value(mover::error_of(failure.code)), failure.message);
+}
+
+ControlReply report_failure(const Options& options, const SelectedRepository& repository,
+                            const std::string& declared, const std::string& point,
+                            const mover::Failure& failure) {
+  ControlReply reply{ReplyCode::rejected, {describe_failure(repository, failure)}};
+  if (failure.code != mover::FailureCode::repository_damaged || declared.empty()) return reply;
+  const ControlReply reported = send_request(
+      options,
+      BackupCommand{
+          .kind = BackupJobKind::check, .repository = declared, .point = point, .damaged = true});
+  reply.notices.insert(reply.notices.end(), reported.notices.begin(), reported.notices.end());
+  return reply;
 }
 
 Command backup_list_command() {

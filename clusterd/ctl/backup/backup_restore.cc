@@ -17,7 +17,9 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
+#include "clusterd/domain/source.h"
 #include "clusterd/notices/admin.h"
+#include "clusterd/notices/backup.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/restore.h"
@@ -34,6 +36,7 @@ struct RestoreArguments {
   std::string copy;
   std::set<std::string> disks;  // each is TARGET=SOURCE
   std::set<std::string> skip;
+  std::set<std::string> keep;
   bool with_firmware = false;
   bool instant = false;
   bool overwrite = false;
@@ -58,8 +61,14 @@ Uuid random_uuid() {
   return uuid;
 }
 
-// Returns the domain XML with which the declared VM would start next.
-std::variant<std::string, ControlReply> fetch_xml(const Options& options, const std::string& vm) {
+struct NextStart {
+  std::string xml;
+  KnownDisks disks;
+};
+
+// Returns how the declared VM would start next.
+std::variant<NextStart, ControlReply> fetch_next_start(const Options& options,
+                                                       const std::string& vm) {
   const ControlReply reply = send_request(options, ExportDomain{vm});
   if (reply.code != ReplyCode::done) return reply;
   ExportedDomain exported;
@@ -68,7 +77,7 @@ std::variant<std::string, ControlReply> fetch_xml(const Options& options, const 
   if (!reader.complete()) return refusal(notice::ctl_reply_unreadable());
   const auto xml = domain::apply_changes(exported.declared, exported.changes);
   if (!xml) return refusal(notice::ctl_vm_export_failed(vm, xml.error().message));
-  return xml.value();
+  return NextStart{xml.value(), exported.disks};
 }
 
 ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
@@ -119,7 +128,8 @@ std::optional<ControlReply> review_declaration(const Options& options, const New
 }
 
 bool confirm_overwrite(const Options& options, const std::string& vm, const mover::Point& point,
-                       const RestoreOrder& order, const DomainFacts& domain) {
+                       const RestoreOrder& order, const DomainFacts& domain,
+                       const std::vector<Notice>& differences) {
   std::string text =
       fmt::format("This replaces the following data of {} with the point {} of {}:\n", vm, point.id,
                   format_time(ClusterTime{point.time_ms}));
@@ -127,6 +137,7 @@ bool confirm_overwrite(const Options& options, const std::string& vm, const move
   if (domain.firmware_state && !order.keep_firmware) {
     text += "  its UEFI variables and its TPM state\n";
   }
+  for (const Notice& difference : differences) text += sanitize_line(render(difference)) + ".\n";
   text += "Everything written since then is lost, and a running guest is powered off.";
   return ask_to_confirm(options, text, vm);
 }
@@ -160,29 +171,41 @@ std::optional<ControlReply> parse_sources(const RestoreArguments& arguments,
 ControlReply restore_in_place(const Options& options, const RestoreArguments& arguments,
                               const mover::PointContent& content, RestoreOrder order) {
   const std::string& vm = arguments.vm;
-  std::map<std::string, std::string> named;
-  if (auto invalid = parse_sources(arguments, named)) return *invalid;
-  const auto fetched = fetch_xml(options, vm);
+  DiskChoice choice{arguments.skip, arguments.keep};
+  if (auto invalid = parse_sources(arguments, choice.named)) return *invalid;
+  for (auto& [target, source] : choice.named) {
+    if (source.starts_with('/')) source = domain::path_identity(source);
+  }
+  const auto fetched = fetch_next_start(options, vm);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
-  const DomainFacts domain = domain::read(std::get<std::string>(fetched)).facts;
+  const NextStart& next = std::get<NextStart>(fetched);
+  const DomainFacts domain = domain::read(next.xml).facts;
   if (domain.uuid != order.origin) {
     return refusal(notice::ctl_restore_other_uuid(vm, order.origin.str()));
   }
-  auto disks = find_destinations(content.manifest, arguments.skip, vm, domain);
-  if (const auto* problem = std::get_if<Notice>(&disks)) return refusal(*problem);
-  order.disks = std::get<RestoreDestinations>(std::move(disks));
-  if (auto problem = check_same_disks(content.manifest, order.disks, named, vm, domain)) {
-    return refusal(*problem);
-  }
+  auto planned = plan_restore_in_place(vm, saved_disks(content.manifest, content.point.disks),
+                                       {next.disks, domain.signatures}, choice);
+  if (const auto* problem = std::get_if<Notice>(&planned)) return refusal(*problem);
+  InPlacePlan& plan = std::get<InPlacePlan>(planned);
+  order.disks = plan.disks;
   // A skipped disk may be the system disk, whose keys and boot entries are in the firmware state.
-  order.keep_firmware = !arguments.skip.empty() && !arguments.with_firmware;
-  std::vector<Notice> kept;
+  order.keep_firmware = plan.skips_disk && !arguments.with_firmware;
+  std::vector<Notice>& kept = plan.differences;
   if (order.keep_firmware && domain.firmware_state) {
     kept.push_back(notice::ctl_restore_keeps_firmware(vm));
   }
   if (arguments.dry_run) return describe_order(vm, order, kept);
-  if (!arguments.overwrite && !confirm_overwrite(options, vm, content.point, order, domain)) {
-    return refusal(notice::ctl_restore_not_confirmed(vm));
+  // --overwrite is given in advance, and so cannot confirm a disk that the operator has not seen.
+  const bool confirmed = arguments.overwrite
+                             ? plan.unconfirmed.empty()
+                             : confirm_overwrite(options, vm, content.point, order, domain, kept);
+  if (!confirmed) {
+    ControlReply refused{ReplyCode::rejected};
+    if (!arguments.overwrite) refused.notices.push_back(notice::ctl_restore_not_confirmed(vm));
+    for (const std::string& target : plan.unconfirmed) {
+      refused.notices.push_back(notice::ctl_restore_keep_unconfirmed(vm, target));
+    }
+    return refused;
   }
   for (auto& [target, disk] : order.disks) disk.overwrite = true;
   order.overwrite_firmware = !order.keep_firmware;
@@ -234,21 +257,23 @@ void undo_declaration(const Options& options, const NewVm& vm, const VmDeclarati
 }
 
 ControlReply restore_new_vm(const Options& options, const RestoreArguments& arguments,
-                            const Configuration& config, const mover::Manifest& manifest,
+                            const Configuration& config, const mover::PointContent& content,
                             RestoreOrder order, Json& details) {
   NewVmOptions wanted{.skip = arguments.skip,
                       .overwrite = arguments.overwrite,
                       .trust_point = arguments.trust_point,
                       .bridges = arguments.bridges,
-                      .selected = arguments.vm};
+                      .selected = arguments.vm,
+                      .point_disks = content.point.disks};
   if (const std::string original = find_original(config, arguments.vm); !original.empty()) {
-    const auto fetched = fetch_xml(options, original);
+    const auto fetched = fetch_next_start(options, original);
     if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
-    wanted.original_xml = std::get<std::string>(fetched);
+    wanted.original_xml = std::get<NextStart>(fetched).xml;
+    wanted.original_disks = std::get<NextStart>(fetched).disks;
   }
   if (!arguments.copy.empty()) wanted.copy = {arguments.copy, random_uuid()};
   if (auto invalid = parse_sources(arguments, wanted.sources)) return *invalid;
-  auto planned = plan_new_vm(manifest, config, wanted);
+  auto planned = plan_new_vm(content.manifest, config, wanted);
   if (const auto* problem = std::get_if<Notice>(&planned)) return refusal(*problem);
   NewVm& vm = std::get<NewVm>(planned);
   const bool hold = !wanted.copy && !arguments.original_is_off;
@@ -325,19 +350,25 @@ ControlReply restore_vm(const Options& options, const RestoreArguments& argument
   const auto read =
       mover::run_mover(repository.access, mover::ReadPoint{repository.vm, arguments.point});
   if (const auto* failure = std::get_if<mover::Failure>(&read)) {
-    return refusal(describe_failure(repository, *failure));
+    return report_failure(options, repository, *name, arguments.point, *failure);
   }
   const auto& content = std::get<mover::PointContent>(read);
   const auto origin = Uuid::parse(content.point.vm);
   if (!origin) return refusal(notice::ctl_restore_invalid_name(content.point.vm));
+  const std::set<std::string> missing = missing_targets(content.point.disks);
+  if (!missing.empty() && arguments.point.empty()) {
+    return refusal(notice::ctl_restore_point_incomplete(arguments.vm, content.point.id, missing));
+  }
   const RestoreOrder order{.repository = *name,
                            .origin = VmId{*origin},
                            .point = content.point.id,
                            .instant = arguments.instant};
-  if (arguments.copy.empty() && config.vms.contains(arguments.vm)) {
-    return restore_in_place(options, arguments, content, order);
-  }
-  return restore_new_vm(options, arguments, config, content.manifest, order, details);
+  ControlReply reply = arguments.copy.empty() && config.vms.contains(arguments.vm)
+                           ? restore_in_place(options, arguments, content, order)
+                           : restore_new_vm(options, arguments, config, content, order, details);
+  if (!missing.empty())
+    reply.notices.push_back(notice::backup_point_incomplete(order.point, missing));
+  return reply;
 }
 
 }  // namespace
@@ -353,7 +384,11 @@ Command backup_restore_command() {
        {"--instant", &given.instant, "Start the VM from the repository while its disks are copied"},
        {"--overwrite", &given.overwrite, "Confirm that the existing disks may be overwritten"},
        {"--disk", &given.disks, "TARGET=SOURCE: the disk to write for this target (repeatable)"},
-       {"--skip", &given.skip, "Do not restore the disk with this target (repeatable)"},
+       {"--skip", &given.skip, "Do not restore the point's disk with this target (repeatable)"},
+       {.name = "--keep",
+        .target = &given.keep,
+        .help = "Confirm that this disk, which the point lacks, stays as it is (repeatable)",
+        .excludes = {"--as"}},
        {"--with-firmware", &given.with_firmware,
         "Replace the UEFI variables and the TPM state even if a disk is skipped"},
        {.name = "--original-is-off",
@@ -370,7 +405,7 @@ Command backup_restore_command() {
        {.name = "--accept-disks",
         .target = &given.accept_disks,
         .help = "Restore nothing, and confirm that partly restored disks were repaired otherwise",
-        .excludes = {"point", "--as", "--instant", "--disk", "--skip", "--dry-run"}}},
+        .excludes = {"point", "--as", "--instant", "--disk", "--skip", "--keep", "--dry-run"}}},
       [](const Options& options) {
         Json details = Json::object();
         const ControlReply reply = restore_vm(options, given, details);

@@ -45,7 +45,9 @@ std::string format_backup_problems(const BackupReport& backups, ClusterTime now,
   };
   const auto add_series = [&](const BackupSeriesReport& series) {
     using enum BackupStatus;
-    if (series.reason) add(series.state <= failing, *series.reason);
+    if (series.reason)
+      add(series.state <= failing || *series.reason == notice::alarm_backup_incomplete,
+          *series.reason);
   };
   for (const VmBackupReport& vm : backups.vms) {
     if (vm.frozen_since) {

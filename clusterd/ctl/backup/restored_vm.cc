@@ -3,8 +3,6 @@
 #include "clusterd/config/declarations_file.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/point_domain.h"
-#include "clusterd/domain/source.h"
-#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/foreign_policy.h"
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
@@ -132,7 +130,7 @@ void filter_saved_policy(const Configuration& config, const NewVmOptions& option
   }
 }
 
-std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,
+std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest, const SavedDisks& disks,
                                          const NewVmOptions& options, NewVm& vm) {
   const auto invalid = [&](const std::string& reason) {
     return notice::ctl_restore_invalid_domain(vm.name, reason);
@@ -145,8 +143,11 @@ std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,
   }
   std::string xml = saved->second;
   if (!options.trust_point) {
+    const CurrentDisks original{options.original_disks,
+                                domain::read(options.original_xml).facts.signatures};
     domain::PointDomain filtered =
-        domain::point_domain(vm.name, xml, adaptation, {options.original_xml, options.bridges});
+        domain::point_domain(vm.name, xml, adaptation,
+                             {options.original_xml, options.bridges, match_disks(disks, original)});
     if (!filtered.problems.empty()) return filtered.problems.front();
     xml = std::move(filtered.xml);
     vm.dropped.merge(filtered.dropped);
@@ -163,57 +164,49 @@ std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest,
   return std::nullopt;
 }
 
-}  // namespace
-
-std::variant<RestoreDestinations, Notice> find_destinations(const mover::Manifest& manifest,
-                                                            const std::set<std::string>& skip,
-                                                            const std::string& vm,
-                                                            const DomainFacts& domain) {
-  for (const std::string& target : skip) {
-    if (manifest.find_disk(target) == nullptr) return notice::ctl_restore_unknown_target(target);
+// The new VM has the point's targets.
+std::optional<Notice> choose_destinations(const PointDisks& saved, const NewVmOptions& options,
+                                          NewVm& vm) {
+  const std::set<std::string> stored = targets_of(saved, PointDiskState::stored);
+  for (const std::string& target : options.skip) {
+    if (!stored.contains(target)) return notice::ctl_restore_unknown_target(target);
   }
-  RestoreDestinations disks;
-  for (const mover::ManifestDisk& disk : manifest.disks) {
-    if (skip.contains(disk.target)) continue;
-    const auto device = domain.devices.find(std::string(kDiskKey) + disk.target);
-    if (device == domain.devices.end() || device->second.writes.empty()) {
-      return notice::ctl_restore_disk_missing(vm, disk.target);
+  const Devices& devices = vm.declaration.domain.devices;
+  for (const PointDisk& disk : saved) {
+    if (disk.state != PointDiskState::stored || options.skip.contains(disk.target)) continue;
+    const auto device = devices.find(std::string(kDiskKey) + disk.target);
+    if (device == devices.end() || device->second.writes.empty()) {
+      return notice::ctl_restore_disk_missing(vm.name, disk.target);
     }
-    disks[disk.target].source = device->second.writes;
+    vm.disks[disk.target] = {
+        .source = device->second.writes,
+        .overwrite = options.overwrite && options.sources.contains(disk.target),
+        .id = disk.id};
+    // The point's declaration may have been meant for a pending disk with the same target.
+    if (auto& policy = vm.declaration.policy.backup) policy->exclude_disks.erase(disk.target);
   }
-  if (disks.empty()) return notice::ctl_restore_no_disk();
-  return disks;
+  return vm.disks.empty() ? std::optional(notice::ctl_restore_no_disk()) : std::nullopt;
 }
 
-std::optional<Notice> check_same_disks(const mover::Manifest& manifest,
-                                       const RestoreDestinations& disks,
-                                       const std::map<std::string, std::string>& named,
-                                       const std::string& vm, const DomainFacts& domain) {
-  for (const auto& [target, source] : named) {
-    const auto disk = disks.find(target);
-    const std::string identity = source.starts_with('/') ? domain::path_identity(source) : source;
-    if (disk == disks.end() || !is_same_disk(disk->second.source, identity)) {
-      return notice::ctl_restore_declared(vm);
+}  // namespace
+
+SavedDisks saved_disks(const mover::Manifest& manifest, const PointDisks& listed) {
+  SavedDisks saved;
+  std::map<std::string, DiskId> ids;
+  for (const PointDisk& disk : listed) {
+    if (disk.state == PointDiskState::stored) {
+      ids[disk.target] = disk.id;
+    } else if (disk.state == PointDiskState::missing || !manifest.find_disk(disk.target)) {
+      saved.disks.push_back(disk);
     }
   }
-  auto saved = manifest.files.find(mover::kRunningDomainFile);
-  if (saved == manifest.files.end()) saved = manifest.files.find(mover::kDomainFile);
-  Devices captured;
-  if (saved != manifest.files.end()) captured = domain::read(saved->second).facts.devices;
-  const auto is_above = [](const DeviceFacts& upper, const DeviceFacts& lower) {
-    return std::ranges::any_of(
-        upper.reads, [&](const std::string& layer) { return is_same_disk(layer, lower.writes); });
-  };
-  for (const auto& [target, disk] : disks) {
-    const std::string key = std::string(kDiskKey) + target;
-    const DeviceFacts& now = domain.devices.at(key);
-    const DeviceFacts then = captured.contains(key) ? captured.at(key) : DeviceFacts{};
-    if (named.contains(target) || is_same_disk(now.writes, then.writes)) continue;
-    if (is_above(now, then) || is_above(then, now)) continue;
-    return notice::ctl_restore_other_disk(vm, target, std::string(without_servers(now.writes)),
-                                          then.writes);
+  for (const mover::ManifestDisk& disk : manifest.disks) {
+    saved.disks.push_back({ids[disk.target], disk.target, disk.size});
   }
-  return std::nullopt;
+  if (const auto xml = manifest.files.find(mover::kDomainFile); xml != manifest.files.end()) {
+    saved.devices = domain::read(xml->second).facts.signatures;
+  }
+  return saved;
 }
 
 std::string find_original(const Configuration& config, const std::string& selected) {
@@ -238,7 +231,8 @@ std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
   auto saved = saved_declaration(manifest, config, options);
   if (!saved) return notice::ctl_restore_invalid_domain(vm.name, saved.error().message);
   vm.declaration = std::move(saved).value();
-  if (const auto problem = adapt_saved_domain(manifest, options, vm)) return *problem;
+  const SavedDisks disks = saved_disks(manifest, options.point_disks);
+  if (const auto problem = adapt_saved_domain(manifest, disks, options, vm)) return *problem;
   const DomainFacts& domain = vm.declaration.domain;
   for (const auto& [name, other] : config.vms) {
     if (other.domain.uuid == domain.uuid) return notice::ctl_restore_uuid_taken(name);
@@ -251,12 +245,7 @@ std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
   if (options.copy) detach_from_original(vm.declaration.policy);
   omit_unknown_names(config, vm.declaration.policy, vm.omissions);
 
-  auto disks = find_destinations(manifest, options.skip, vm.name, domain);
-  if (const auto* problem = std::get_if<Notice>(&disks)) return *problem;
-  vm.disks = std::get<RestoreDestinations>(std::move(disks));
-  for (auto& [target, disk] : vm.disks) {
-    disk.overwrite = options.overwrite && options.sources.contains(target);
-  }
+  if (const auto problem = choose_destinations(disks.disks, options, vm)) return *problem;
   // libvirt names its default firmware files after the name and the UUID of the domain. A forged
   // point could choose those of a domain outside the cluster, except for a copy.
   vm.overwrite_firmware = options.overwrite && (options.copy || options.trust_point) &&

@@ -14,6 +14,7 @@
 
 #include "clusterd/domain/restored_domain.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/restore.h"
 #include "resource-agents/backup/protocol/manifest.h"
 
@@ -21,19 +22,9 @@ namespace clusterd::ctl {
 
 using RestoreDestinations = std::map<std::string, RestoreDestination>;
 
-// Returns the disks of the domain that receive the point's disks, except the targets in `skip`.
-// None of them may be overwritten yet. Fails if the domain lacks one, or if no disk remains.
-[[nodiscard]] std::variant<RestoreDestinations, Notice> find_destinations(
-    const mover::Manifest& manifest, const std::set<std::string>& skip, const std::string& vm,
-    const DomainFacts& domain);
-
-// Returns why `disks` of the declared VM must not be overwritten. Each one must be the disk from
-// which the point was taken, be above or below it in a backing chain, or be in `named`, which maps
-// targets to the sources that the operator has given. Fails if the VM lacks a named disk.
-[[nodiscard]] std::optional<Notice> check_same_disks(
-    const mover::Manifest& manifest, const RestoreDestinations& disks,
-    const std::map<std::string, std::string>& named, const std::string& vm,
-    const DomainFacts& domain);
+// Returns the disks of a point. Its manifest decides which ones are stored, and `listed`, which
+// comes from its seal, adds their ids and the other disks. Accepts a forged point.
+[[nodiscard]] SavedDisks saved_disks(const mover::Manifest& manifest, const PointDisks& listed);
 
 struct NewVmOptions {
   std::optional<domain::CopyIdentity> copy;    // unset: the VM keeps its identity
@@ -46,6 +37,8 @@ struct NewVmOptions {
   // declared VM of that name uses. Empty: the point's name is not checked.
   std::string selected;
   std::string original_xml;  // the domain XML of that VM, if it is declared
+  KnownDisks original_disks{};
+  PointDisks point_disks{};  // see saved_disks()
 };
 
 // Returns the declared VM with that name or UUID, or an empty string if there is none.

@@ -48,7 +48,7 @@ enum class BackupStatus : std::uint8_t {
   lost,        // the newest point has vanished from the repository
   overdue,     // no job has succeeded in time, whether or not one has failed
   failing,     // the latest job has failed
-  incomplete,  // see BackupJobStatus
+  incomplete,  // see BackupJobStatus; or the newest point lacks a declared disk
   unknown,     // the reporting node is not synced, or no scan has verified the point in time
   no_policy,   // neither the VM nor its profile has the key `backup`
   pending,     // a job is expected, and is not late yet
@@ -96,6 +96,7 @@ struct VmBackupReport {
 [[nodiscard]] inline bool is_backed_up(const VmBackupReport& vm) {
   const BackupSeriesReport& backup = vm.backup;
   return backup.success && backup.deadline &&
+         (!backup.success->result || missing_targets(backup.success->result->disks).empty()) &&
          (backup.state == BackupStatus::ok || backup.state == BackupStatus::failing);
 }
 

@@ -161,7 +161,8 @@ struct BackupCommand {
   std::string point;       // test, delete: its id or name; empty: the newest one
   std::string point_name;  // backup: the name of the new point; may be empty
   bool wait = false;
-  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.point, s.point_name, s.wait);
+  bool damaged = false;  // queues no job, but reports that the client has found `point` damaged
+  CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.point, s.point_name, s.wait, s.damaged);
 };
 // Cancels a waiting or running job, and replies when that request is durable.
 struct CancelBackup {

@@ -17,6 +17,7 @@
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/utc_offsets.h"
 #include "clusterd/model/data/backup_comparison.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/change_record.h"
@@ -117,8 +118,9 @@ struct RemainingPoint {
   std::string id;
   ClusterTime time;
   bool quiesced = false;
+  PointDisks disks{};
 
-  CLUSTERD_FIELDS(s.id, s.time, s.quiesced);
+  CLUSTERD_FIELDS(s.id, s.time, s.quiesced, s.disks);
   friend bool operator==(const RemainingPoint&, const RemainingPoint&) = default;
 };
 
@@ -192,11 +194,12 @@ struct BackupResult {
   std::uint64_t bytes_compared = 0;            // backup: the part of `bytes_read` that was compared
   std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
   RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
+  PointDisks disks{};                          // backup: those of its point
 
   CLUSTERD_FIELDS(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced,
                   s.frozen_for, s.full_read, s.points_removed, s.healthy_after, s.checks,
                   s.untouched, s.devices, s.remaining, s.copied, s.parent, s.bytes_compared,
-                  s.difference, s.scan);
+                  s.difference, s.scan, s.disks);
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
 
@@ -230,9 +233,10 @@ struct BackupSubject {
   Declarations declarations;
   ChangeRecord changed_blocks{};  // of a stopped VM
   KnownDisks disks{};
+  bool pending = false;  // its run lacks a declared change
 
   CLUSTERD_FIELDS(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks,
-                  s.disks);
+                  s.disks, s.pending);
 };
 
 // Runs a job on this node. The reply is BackupJobEnded.

@@ -137,6 +137,17 @@ struct PointLoss {
   friend bool operator==(const PointLoss&, const PointLoss&) = default;
 };
 
+// Missing or corrupt data that a restore has found. It stays recorded until the same restore has
+// succeeded, or until checks have read all data of the repository.
+struct FoundDamage {
+  std::string point{};        // empty if it is not known, or if several points were affected
+  std::uint32_t disks = 0;    // how many of its disks were to be restored
+  std::uint32_t checked = 0;  // the percentage of the data that checks have read since
+
+  CLUSTERD_FIELDS(s.point, s.disks, s.checked);
+  friend bool operator==(const FoundDamage&, const FoundDamage&) = default;
+};
+
 struct RepositoryState {
   std::string location;                   // the record starts afresh when this changes
   std::optional<ClusterTime> used_since;  // the first successful job; prunes and checks follow it
@@ -152,9 +163,10 @@ struct RepositoryState {
   std::uint64_t blobs = 0;          // the last count, plus an estimate for the backups since
   std::optional<ClusterTime> blobs_counted{};
   std::map<NodeId, RepositoryCheck> nodes{};
+  std::optional<FoundDamage> damage{};
 
   CLUSTERD_FIELDS(s.location, s.used_since, s.prune, s.check, s.checks_passed, s.scan, s.removed,
-                  s.removed_at, s.loss, s.blobs, s.blobs_counted, s.nodes);
+                  s.removed_at, s.loss, s.blobs, s.blobs_counted, s.nodes, s.damage);
   friend bool operator==(const RepositoryState&, const RepositoryState&) = default;
 };
 
@@ -196,8 +208,9 @@ struct BackupCommandEntry {
   std::uint64_t command = 0;
   std::string by;
   std::optional<ConfigVersion> authorized_for{};
+  bool damaged = false;  // see BackupCommand
 
-  CLUSTERD_FIELDS(s.task, s.cancel, s.command, s.by, s.authorized_for);
+  CLUSTERD_FIELDS(s.task, s.cancel, s.command, s.by, s.authorized_for, s.damaged);
 };
 
 // Log entry: the coordinator gives a job its executor. For a backup that may freeze the guest, it

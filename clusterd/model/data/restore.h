@@ -18,6 +18,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/disk_ids.h"
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
@@ -31,8 +32,10 @@ inline constexpr std::string_view kOverlaySuffix = ".clusterd-overlay";
 struct RestoreDestination {
   std::string source;      // DeviceSignature::source of the VM's disk, as the operator saw it
   bool overwrite = false;  // otherwise the restore creates the disk, and fails if it exists (D8)
+  std::string from{};      // the target that the disk has in the point; empty: its current one
+  DiskId id{};             // that it has in the point, and gets with the content
 
-  CLUSTERD_FIELDS(s.source, s.overwrite);
+  CLUSTERD_FIELDS(s.source, s.overwrite, s.from, s.id);
   friend bool operator==(const RestoreDestination&, const RestoreDestination&) = default;
 };
 
@@ -41,7 +44,7 @@ struct RestoreOrder {
   std::string repository;  // the name of a declared repository
   VmId origin;             // the VM of which the point was taken; another one for a copy
   std::string point;       // its exact id
-  std::map<std::string, RestoreDestination> disks;  // by target, such as "vda"
+  std::map<std::string, RestoreDestination> disks;  // by target in the VM's next start
   bool overwrite_firmware = false;                  // existing UEFI and TPM files may be replaced
   bool instant = false;        // the guest boots from the repository during the copy
   bool keep_firmware = false;  // the VM keeps its UEFI and TPM state, and the point's is not used

@@ -14,6 +14,7 @@
 #include "clusterd/base/time.h"
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/ids.h"
+#include "clusterd/model/vm/disk_ids.h"
 
 namespace clusterd {
 
@@ -110,8 +111,9 @@ struct ReportDevices {
 struct ExportedDomain {
   std::string declared;
   DeviceChanges changes;
+  KnownDisks disks{};
 
-  CLUSTERD_FIELDS(s.declared, s.changes);
+  CLUSTERD_FIELDS(s.declared, s.changes, s.disks);
 };
 
 // Saves devices that are not in the log yet on this node's disk, so that a power cut does not hide

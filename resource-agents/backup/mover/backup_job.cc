@@ -32,7 +32,8 @@ Stamp new_stamp() {
 }
 
 bool is_valid_point(const Point& point) {
-  return is_safe_name(point.id) && Uuid::parse(point.vm) && point.time_ms >= 0;
+  return is_safe_name(point.id) && Uuid::parse(point.vm) && point.time_ms >= 0 &&
+         std::ranges::all_of(point.disks, is_safe_name, &PointDisk::target);
 }
 
 // Returns an order that sorts `point` after the VM's other points. The time of a rebuilt cluster
@@ -74,6 +75,16 @@ class BackupRun {
   bool had_parent() const { return !reply_.parent.empty(); }
 
  private:
+  void list_disk(const ManifestDisk& disk) {
+    PointDisks& disks = reply_.point.disks;
+    const auto given = std::ranges::find_if(disks, [&](const PointDisk& one) {
+      return one.state == PointDiskState::stored && one.target == disk.target;
+    });
+    (given != disks.end() ? *given : disks.emplace_back(PointDisk{{}, disk.target})).size =
+        disk.size;
+    reply_.point.size += disk.size;
+  }
+
   // Adds the disk to the manifest, with the parent's stamps for the segments that are unchanged.
   std::optional<Failure> add_disk(const SourceDisk& disk, block::NbdSource& source,
                                   const std::optional<ParentPoint>& parent) {
@@ -81,7 +92,9 @@ class BackupRun {
         ManifestDisk{disk.target, source.size(), segment_size_for(source.size()), {}});
     now.stamps.resize(segment_count(now.size, now.segment_size));
     now.digests.resize(now.stamps.size());
-    reply_.point.size += now.size;
+    list_disk(now);
+    // A bitmap is named after a point and a target, and is in the image that had this target then.
+    // A disk that has taken the target of another one therefore has no bitmap for it.
     const ManifestDisk* before = parent ? parent->manifest.find_disk(disk.target) : nullptr;
     const auto bitmap = parent ? disk.bitmaps.find(parent->manifest.point) : disk.bitmaps.end();
     Result<std::vector<bool>> dirty = std::vector<bool>(now.stamps.size(), true);

@@ -19,6 +19,7 @@ constexpr const char* kDataTag = "clusterd-data";
 constexpr const char* kSealTag = "clusterd-seal";
 constexpr std::size_t kShortSnapshotId = 8;  // `restic backup` prints this many digits
 constexpr std::size_t kMaxLabel = 256;
+constexpr std::size_t kMaxListedDisks = 1024;  // as many as a manifest may have
 
 // restic splits tags at commas and trims spaces, so these are written as in a URL.
 std::string tag_argument(std::string_view key, std::string_view value) {
@@ -57,6 +58,23 @@ struct ListedSnapshot {
     std::uint64_t value = 0;
     std::from_chars(digits.data(), digits.data() + digits.size(), value);
     return std::min<std::uint64_t>(value, INT64_MAX);
+  }
+
+  // Each disk has the tag STATE.TARGET=ID, and a stored one also has size.TARGET=BYTES.
+  PointDisks disks() const {
+    using enum PointDiskState;
+    PointDisks found;
+    for (const PointDiskState state : {stored, excluded, missing}) {
+      const std::string prefix = fmt::format("{}.", yaml_value(state));
+      for (const auto& [key, value] : tags) {
+        if (!key.starts_with(prefix) || found.size() == kMaxListedDisks) continue;
+        const std::string target = key.substr(prefix.size());
+        if (!is_safe_name(target)) continue;
+        found.push_back({parse_disk_id(value).value_or(DiskId()), target,
+                         state == stored ? number("size." + target) : 0, state});
+      }
+    }
+    return found;
   }
 };
 
@@ -109,6 +127,12 @@ std::vector<std::string> seal_labels(const Point& point) {
                  tag_argument("read", std::to_string(point.bytes_read)),
                  tag_argument("added", std::to_string(point.bytes_added))});
   if (point.extra) labels.push_back(tag_argument("extra", "1"));
+  for (const PointDisk& disk : point.disks) {
+    labels.push_back(tag_argument(fmt::format("{}.{}", yaml_value(disk.state), disk.target),
+                                  to_string(disk.id)));
+    if (disk.state != PointDiskState::stored) continue;
+    labels.push_back(tag_argument("size." + disk.target, std::to_string(disk.size)));
+  }
   return labels;
 }
 
@@ -151,7 +175,8 @@ Outcome<Catalog> parse_catalog(std::string_view text) {
                      .snapshot = listed[at->second].id,
                      .order = static_cast<std::int64_t>(seal.number("order")),
                      .cluster = seal.text("cluster"),
-                     .extra = seal.number("extra") != 0};
+                     .extra = seal.number("extra") != 0,
+                     .disks = seal.disks()};
     }
   }
   for (auto& entry : points) catalog.points.push_back(std::move(entry.second));

@@ -85,7 +85,11 @@ class DiskRestore {
     reader_.emplace(std::move(reader).value());
     for (const int socket : std::span(target_.sockets).subspan(1)) {
       nbd_handle* nbd = handles_.emplace_back(nbd_create(), &nbd_close).get();
-      if (nbd == nullptr || nbd_connect_socket(nbd, socket) != 0) return failed("open");
+      // QEMU then accepts the end of a disk that is no multiple of the device's block size.
+      if (nbd == nullptr || nbd_set_request_block_size(nbd, false) != 0 ||
+          nbd_connect_socket(nbd, socket) != 0) {
+        return failed("open");
+      }
     }
     return std::nullopt;
   }

@@ -34,6 +34,36 @@ struct RuleProgress {
   std::vector<std::vector<std::size_t>> members;  // for each period so far, its points' positions
 };
 
+bool may_displace(const Point& other, const Point& point) {
+  return (point.extra || !other.extra) && can_displace(other.disks, point.disks);
+}
+
+// Returns the points that expire even if only those count which may displace them.
+std::set<PointKey> displaced_points(const std::vector<Point>& points, const Prune& request,
+                                    const std::map<PointKey, std::int64_t>& begun_ms) {
+  // Bounds the work for forged points. The points of further kinds stay.
+  constexpr std::size_t kMaxKinds = 64;
+  std::map<std::string, std::vector<Point>> by_vm;
+  for (const Point& point : points) by_vm[point.vm].push_back(point);
+  std::set<PointKey> displaced;
+  for (const auto& [vm, own] : by_vm) {
+    std::vector<const Point*> kinds;
+    for (const Point& point : own) {
+      const auto is_alike = [&](const Point* other) {
+        return may_displace(*other, point) && may_displace(point, *other);
+      };
+      if (kinds.size() == kMaxKinds || std::ranges::any_of(kinds, is_alike)) continue;
+      kinds.push_back(&point);
+      std::vector<Point> rivals = own;
+      std::erase_if(rivals, [&](const Point& other) { return !may_displace(other, point); });
+      for (const Point& one : expired_points(rivals, request.keep, request.utc_offsets, begun_ms)) {
+        if (is_alike(&one)) displaced.emplace(one.vm, one.id);
+      }
+    }
+  }
+  return displaced;
+}
+
 }  // namespace
 
 std::vector<Point> expired_points(const std::vector<Point>& points,
@@ -96,16 +126,11 @@ Expiry plan_expiry(const Catalog& catalog, const Prune& request) {
     const auto begun = begun_ms.try_emplace({snapshot.vm, snapshot.point}, INT64_MAX).first;
     begun->second = std::min(begun->second, snapshot.arrived_ms);
   }
-  std::vector<Point> regular = past;
-  std::erase_if(regular, [](const Point& point) { return point.extra; });
-  std::set<PointKey> expired_without_extras;
-  for (const Point& point : expired_points(regular, request.keep, request.utc_offsets, begun_ms)) {
-    expired_without_extras.emplace(point.vm, point.id);
-  }
+  const std::set<PointKey> displaced = displaced_points(past, request, begun_ms);
   Expiry expiry;
   std::set<PointKey> expired;
   for (const Point& point : expired_points(past, request.keep, request.utc_offsets, begun_ms)) {
-    if (!point.extra && !expired_without_extras.contains({point.vm, point.id})) continue;
+    if (!displaced.contains({point.vm, point.id})) continue;
     if (std::ranges::count(request.kept_points, point.id) > 0) continue;
     if (is_young(point.vm, std::max(point.time_ms, point.arrived_ms))) continue;
     expired.emplace(point.vm, point.id);

@@ -28,8 +28,9 @@ struct Expiry {
 };
 
 // Returns what a prune removes. Contested points stay, and count for no rule. An age counts from
-// the arrival if that is known, and otherwise from the time of the point. A regular point also
-// stays if it would without the extra ones.
+// the arrival if that is known, and otherwise from the time of the point. A point also stays if
+// it would without those that cannot displace it: extra points if it is a regular one, and points
+// that miss a disk which it does not miss (V11).
 [[nodiscard]] Expiry plan_expiry(const Catalog& catalog, const Prune& request);
 
 // Like the above, with the same rules for all VMs and clusters, and with days in UTC. Every

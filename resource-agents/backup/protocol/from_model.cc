@@ -105,7 +105,7 @@ BackupResult run_repository_job(const RunBackupJob& job, MoverOptions options,
     }
     if (const Point& point = removed->remaining; !point.id.empty()) {
       result.remaining = RemainingPoint{point.id, ClusterTime{point.time_ms},
-                                        point.consistency != kCrashConsistent};
+                                        point.consistency != kCrashConsistent, point.disks};
     }
   }
   if (const auto* copied = std::get_if<Copied>(&reply)) {

@@ -27,9 +27,7 @@ inline constexpr const char* kManifestFile = "manifest.json";
 inline constexpr std::uint64_t kMaxSegments = 262'144;
 
 // Keys of Manifest::files. Only the domain XML is always present.
-inline constexpr const char* kDomainFile = "domain.xml";
-// The live XML of a running guest. Its disks differ if the declaration has changed since the start.
-inline constexpr const char* kRunningDomainFile = "running.xml";
+inline constexpr const char* kDomainFile = "domain.xml";  // with which the guest was running
 inline constexpr const char* kDeclarationFile = "declaration";
 inline constexpr const char* kNvramFile = "nvram";
 inline constexpr const char* kTpmFile = "tpm";
@@ -58,8 +56,8 @@ struct Manifest {
   std::string vm;  // UUID
   std::string vm_name;
   std::vector<ManifestDisk> disks;
-  std::map<std::string, std::string> files;  // name to bytes
-  ClusterTime time{};                        // when the backup began, as in ComparedPoint
+  std::map<std::string, std::string> files;    // name to bytes
+  ClusterTime time{};                          // when the backup began, as in ComparedPoint
   std::optional<DiskDifference> difference{};  // what the backup has found and repaired
 
   // Returns nullptr if the point does not contain the disk.

@@ -32,6 +32,22 @@ void from_json(const nlohmann::json& json, Retention& keep) {
           Duration(json.value("min_age_ms", std::int64_t{0}))};
 }
 
+NLOHMANN_JSON_SERIALIZE_ENUM(PointDiskState, {{PointDiskState::missing, "missing"},
+                                              {PointDiskState::stored, "stored"},
+                                              {PointDiskState::excluded, "excluded"}})
+
+void to_json(nlohmann::json& json, const PointDisk& disk) {
+  json = {{"id", to_string(disk.id)},
+          {"target", disk.target},
+          {"size", disk.size},
+          {"state", disk.state}};
+}
+
+void from_json(const nlohmann::json& json, PointDisk& disk) {
+  disk = {parse_disk_id(json.value("id", "")).value_or(DiskId()), json.value("target", ""),
+          json.value("size", std::uint64_t{0}), json.value("state", PointDiskState::stored)};
+}
+
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(DiskDifference, disk, offset, bytes)
 namespace block {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SourceDisk, target, export_name, sockets, bitmaps)
@@ -246,7 +262,7 @@ CLUSTERD_JSON(Repository, location, password_file, secret_files, options, ca_fil
               stall_timeout_ms, off_hosts, cache_dir)
 CLUSTERD_JSON(Failure, code, message, removed_nothing)
 CLUSTERD_JSON(Point, id, vm, vm_name, name, time_ms, consistency, size, bytes_read, bytes_added,
-              snapshot, order, cluster, arrived_ms, extra)
+              snapshot, order, cluster, arrived_ms, extra, disks)
 CLUSTERD_JSON_EMPTY(Done)
 CLUSTERD_JSON_EMPTY(Initialize)
 CLUSTERD_JSON(Initialized, created)

@@ -16,6 +16,7 @@
 #include "clusterd/base/result.h"
 #include "clusterd/model/config/backup.h"
 #include "clusterd/model/config/utc_offsets.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/os/helper/protocol.h"
 #include "resource-agents/backup/protocol/manifest.h"
 #include "resource-agents/block/nbd/source_disk.h"
@@ -85,7 +86,8 @@ struct Point {
   std::string cluster = {};  // the id of the cluster that has made it
   // When it was complete, by the file times of the backup server. Only ServerPrune knows this.
   std::int64_t arrived_ms = 0;
-  bool extra = false;  // it can displace only other extra points
+  bool extra = false;     // it can displace only other extra points
+  PointDisks disks = {};  // a Backup completes them from Backup::disks
 };
 
 // --- Requests. Each names its reply, which is a Failure otherwise. -------------------------------
@@ -130,7 +132,8 @@ struct BackedUp {
 struct Backup {
   static constexpr const char* kKind = "backup";
   using Reply = BackedUp;
-  Point point;  // `cluster`, `extra` and the members up to `consistency`; the id must be new
+  Point
+      point;  // `cluster`, `extra`, `disks` and the members up to `consistency`; the id must be new
   std::vector<SourceDisk> disks;
   std::map<std::string, std::string> files;  // see Manifest
   bool seal = true;                          // otherwise the point does not exist before Seal

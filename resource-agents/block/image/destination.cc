@@ -64,6 +64,38 @@ off_t luks_header_size(const Descriptor& device) {
   return off_t{be32toh(sectors)} * std::ssize(sector);
 }
 
+bool has_fixed_size(const DiskImage& image) {
+  return image.format == "raw" &&
+         (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
+}
+
+// Makes the bytes from `begin` to `end` read as zeros. qcow2 only marks its clusters.
+Status write_zeros(const JobContext& context, const DiskImage& image, std::uint64_t begin,
+                   std::uint64_t end) {
+  if (begin >= end) return ok_status();
+  const nlohmann::json zeros = {
+      {"driver", "null-co"}, {"size", end - begin}, {"read-zeroes", true}};
+  const nlohmann::json part = {
+      {"driver", "raw"}, {"offset", begin}, {"size", end - begin}, {"file", image.options}};
+  const auto written = run_qemu_img(
+      context, image, "convert",
+      {"-n", "-t", "writeback", "-O", "raw", "json:" + zeros.dump(), "json:" + part.dump()});
+  return written ? ok_status() : written.error();
+}
+
+// An unallocated cluster would show the data of a backing chain that is declared later, and the
+// guest sees the whole of a larger device (V10).
+Status hide_other_data(const JobContext& context, const Destination& disk, std::uint64_t size) {
+  if (disk.image.format == "qcow2" && !disk.is_overlay) {
+    DiskImage alone = disk.image;
+    alone.options["backing"] = nullptr;
+    return write_zeros(context, alone, 0, size);
+  }
+  if (!has_fixed_size(disk.image)) return ok_status();
+  const auto found = inspect_image(context, disk.image);
+  return found ? write_zeros(context, disk.image, size, found.value().size) : found.error();
+}
+
 }  // namespace
 
 bool is_block_device(const DiskImage& image) {
@@ -81,12 +113,18 @@ Destination Destination::as_new_file(const std::string& path) const {
 Destination Destination::as_overlay(const std::string& path) const {
   Destination overlay = as_new_file(path);
   nlohmann::json& options = overlay.image.options;
+  overlay.is_overlay = true;
   overlay.image.format = "qcow2";
   options = {{"driver", "qcow2"}, {"file", options.at("file")}, {"backing", image.options}};
   if (const std::string id = image.passphrase_id(); !id.empty()) {
     options["encrypt"] = {{"format", "luks"}, {"key-secret", id}};
   }
   return overlay;
+}
+
+std::uint64_t table_bytes(const Destination& disk, std::uint64_t size) {
+  constexpr std::uint64_t kBytesPerTableByte = 8192;  // an entry of 8 bytes for each 64 KiB
+  return disk.image.format == "qcow2" ? size / kBytesPerTableByte : 0;
 }
 
 Status create_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
@@ -118,7 +156,8 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
   arguments.push_back(disk.image.path.empty() ? rbd_file_name(storage) : disk.image.path);
   arguments.push_back(std::to_string(size));
   const auto created = run_qemu_img(context, disk.image, "create", arguments);
-  return created ? sync_image(disk.image) : created.error();
+  const Status hidden = created ? hide_other_data(context, disk, size) : created.error();
+  return hidden ? sync_image(disk.image) : hidden;
 }
 
 Status replace_image(const JobContext& context, const Destination& disk, std::uint64_t size) {
@@ -144,10 +183,13 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   } else if (image.is_raw_luks()) {
     if (const Status opened = check_readable(context, image); !opened) return opened.error();
   }
-  const bool is_fixed = image.format == "raw" &&
-                        (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
   if (!done) return done.error();
-  if (found.value().size == size || is_fixed) return PreparedDisk::kept;
+  const std::uint64_t before = found.value().size;
+  if (before == size || has_fixed_size(image)) {
+    if (const Status erased = write_zeros(context, image, size, before); !erased)
+      return erased.error();
+    return PreparedDisk::kept;
+  }
   DiskImage top = image;
   top.options.erase("backing");  // `qemu-img bitmap` rejects the options of a backing file
   // If the disk grew back, a bitmap would show its discarded end as unchanged (D5).
@@ -159,6 +201,9 @@ Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& ima
   done = run_qemu_img(context, image, "resize",
                       {"-q", "--shrink", image.name(), std::to_string(size)});
   if (!done) return done.error();
+  const Status hidden =
+      image.format == "qcow2" ? write_zeros(context, image, before, size) : ok_status();
+  if (!hidden) return hidden.error();
   return PreparedDisk::resized;
 }
 

@@ -21,6 +21,7 @@ struct Destination {
   // It is neither shared, nor passed through, nor a raw LUKS disk outside a file, whose size
   // depends on whether the restore can keep its header.
   bool takes_overlay = false;
+  bool is_overlay = false;  // it comes from as_overlay()
 
   [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
   // Returns a new file with the format and the encryption of this disk.
@@ -43,17 +44,21 @@ struct Destination {
 [[nodiscard]] Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size);
 enum class PreparedDisk : std::uint8_t { kept, resized, created };
 
+// Returns the bytes that create_image() needs for the tables of an image of `size` bytes.
+[[nodiscard]] std::uint64_t table_bytes(const Destination& disk, std::uint64_t size);
+
 // Creates an empty image. Fails if an RBD image exists. A device, or a file with `overwrite`, is
-// overwritten unless it is locked.
+// overwritten unless it is locked. Except for an overlay, a qcow2 image reads as zeros above any
+// backing chain. A raw device keeps its first `size` bytes, and reads as zeros after them.
 [[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
                                   std::uint64_t size);
 // Like create_image(), but with `overwrite` it also replaces the image on an existing network disk.
 // It never reads the former content.
 [[nodiscard]] Status replace_image(const JobContext& context, const Destination& disk,
                                    std::uint64_t size);
-// Gives an existing image the size `size`, unless it is a raw device. Fails if the image is
-// missing, damaged or locked. Precondition: the image is raw, or no guest can have written its
-// header, which can name any file of the host.
+// Gives an existing image the size `size`. A larger raw device reads as zeros after it. Fails if
+// the image is missing, damaged or locked. Precondition: the image is raw, or no guest can have
+// written its header, which can name any file of the host.
 [[nodiscard]] Result<PreparedDisk> reuse_image(const JobContext& context, const DiskImage& image,
                                                std::uint64_t size);
 

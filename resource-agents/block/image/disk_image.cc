@@ -219,6 +219,24 @@ Status sync_image(const DiskImage& image) {
   return system_error("cannot sync " + image.path, errno);
 }
 
+Status allocate_first_block(const DiskImage& image) {
+  if (image.path.empty() || image.driver() != "raw" ||
+      image.options.at("file").at("driver") != "file") {
+    return ok_status();
+  }
+  const ActingAs acting(image.user);
+  const Descriptor file(::open(image.path.c_str(), O_RDWR | O_CLOEXEC | O_NONBLOCK));
+  std::string block(4096, '\0');
+  const ssize_t length = file ? ::pread(file.get(), block.data(), block.size(), 0) : -1;
+  if (block.find_first_not_of('\0') != block.npos) return ok_status();
+  if (length >= 0 &&
+      ::pwrite(file.get(), block.data(), static_cast<std::size_t>(length), 0) == length &&
+      ::fsync(file.get()) == 0) {
+    return ok_status();
+  }
+  return system_error("cannot allocate the first block of " + image.path, errno);
+}
+
 Status check_readable(const JobContext& context, const DiskImage& image) {
   const auto mapped = run_qemu_img(
       context, image, "map", {"--output=json", "--force-share", "--max-length=512", image.name()});
@@ -256,6 +274,7 @@ Result<DiskServer> DiskServer::start(const JobContext& context, const DiskImage&
   auto spawned = spawn_qemu_tool(context, image, {"/usr/bin/qemu-nbd"}, tail);
   if (!spawned) return spawned.error();
   DiskServer server(std::move(spawned).value(), socket, context.options.stall_timeout);
+  if (std::ranges::count(arguments, "--read-only") == 0) server.written_ = image;
   std::string output;
   const auto check = watch_qemu_tool(context, server.process_, "qemu-nbd");
   while (server.process_.exit_fd() >= 0) {
@@ -281,7 +300,7 @@ Status DiskServer::stop() {
   ::syscall(SYS_pidfd_send_signal, process_.exit_fd(), SIGTERM, nullptr, 0U);
   std::string output;
   const auto ended = process_.wait(timeout_, append_to(output, kMaxQemuOutput));
-  if (ended && ended->succeeded()) return ok_status();
+  if (ended && ended->succeeded()) return written_ ? allocate_first_block(*written_) : ok_status();
   return Error{fmt::format("qemu-nbd did not close the disk: {}", trimmed(output))};
 }
 

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -78,6 +79,12 @@ struct DiskImage {
 // unless they have written themselves. Does nothing for a network disk. Fails on an I/O error.
 [[nodiscard]] Status sync_image(const DiskImage& image);
 
+// Durably allocates the first block of a raw file, without changing its content. Call this after
+// writing to an image that no program has open. With cache='none', QEMU probes the alignment of a
+// file there, takes a hole for 4 KiB, and then rejects a size that is no multiple of that. Does
+// nothing for other images. Fails on an I/O error.
+[[nodiscard]] Status allocate_first_block(const DiskImage& image);
+
 // Fails unless the image can be opened with its backing chain and its passphrases, neither of which
 // inspect_image() uses. Takes no lock.
 [[nodiscard]] Status check_readable(const JobContext& context, const DiskImage& image);
@@ -97,7 +104,8 @@ class DiskServer {
   [[nodiscard]] const std::string& socket() const { return socket_; }
   // Returns the export as an image for run_qemu_img().
   [[nodiscard]] DiskImage as_image() const;
-  // Lets qemu-nbd close the image, which a writer must do. Fails unless it exits cleanly.
+  // Lets qemu-nbd close the image, which a writer must do. Unless the server is read-only, it then
+  // calls allocate_first_block(). Fails unless qemu-nbd exits cleanly.
   [[nodiscard]] Status stop();
 
  private:
@@ -106,7 +114,8 @@ class DiskServer {
 
   ChildProcess process_;
   std::string socket_;
-  Duration timeout_;  // for stop()
+  Duration timeout_;                  // for stop()
+  std::optional<DiskImage> written_;  // unless it is read-only
 };
 
 }  // namespace clusterd::block

@@ -199,7 +199,8 @@ void provide_log_directories(const ReplicaJob& job) {
 Status seed_replica(const ReplicaJob& job, const block::SeedDisks& seed, ReplicaWriter& writer) {
   using Provided = std::optional<block::Destination>;
   DiskSizes sizes;
-  const auto provide = [&](const std::string& target, std::uint64_t size) -> Result<Provided> {
+  const auto provide = [&](DiskId, const std::string& target,
+                           std::uint64_t size) -> Result<Provided> {
     if (!writer.disks().contains(target) || size == 0) return Provided();
     if (const Status provided = writer.provide(target, size); !provided) return provided.error();
     sizes[target] = size;

@@ -183,7 +183,8 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             enqueue(context, event, RestoreCommandEntry{request}, WaitForTask{});
           },
           [&](const BackupCommand& request) {
-            request_job(context, event, entry_for(state, request), follow_task(request.wait));
+            request_job(context, event, entry_for(state, request),
+                        request.damaged ? WaitCondition{} : follow_task(request.wait));
           },
           [&](const PairSite& request) { enqueue(context, event, PairSiteEntry{request}); },
           [&](const CredentialCommand& request) {

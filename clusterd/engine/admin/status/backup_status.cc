@@ -337,6 +337,11 @@ class BackupReporter {
     } else if (report.success && report.success->state == BackupJobStatus::incomplete) {
       report.state = BackupStatus::incomplete;
       report.reason = report.success->reason;
+    } else if (past.success && !missing_targets(past.success->result.disks).empty()) {
+      report.state = BackupStatus::incomplete;
+      report.reason = notice::alarm_backup_incomplete(
+          yaml_value(expected.task.kind), expected.subject, expected.task.repository,
+          yaml_value(report.state), missing_targets(past.success->result.disks));
     } else if (expected.every == Duration(0)) {
       report.state = BackupStatus::off;
     } else if (!synced_) {
@@ -384,10 +389,14 @@ void report_backup_alarms(StatusReport& report) {
       report.alarms.push_back(notice::alarm_restore_test_failed(failed->vm, series.reason));
       return;
     }
+    const bool lacks_disk = series.state <= BackupStatus::incomplete && series.success &&
+                            !missing_targets(series.success->result->disks).empty();
     // A failover interrupts a job once, and the job is then repeated.
-    if (failing && series.failures <= 1 && failed->result->error == BackupError::interrupted)
-      return;
-    if (failing || series.state <= BackupStatus::overdue) report.alarms.push_back(*series.reason);
+    const bool is_harmless =
+        failing && series.failures <= 1 && failed->result->error == BackupError::interrupted;
+    if (lacks_disk || (series.state <= BackupStatus::failing && !is_harmless)) {
+      report.alarms.push_back(*series.reason);
+    }
   };
   const BackupReport& backups = report.backups;
   for (const VmBackupReport& vm : backups.vms) {
@@ -409,7 +418,8 @@ void report_backup_alarms(StatusReport& report) {
   }
   for (const RepositoryReport& repository : backups.repositories) add(repository.prune);
   for (const std::string& name : damaged) {
-    report.alarms.push_back(notice::alarm_repository_damaged(name));
+    const Notice alarm = notice::alarm_repository_damaged(name);
+    if (std::ranges::count(report.alarms, alarm) == 0) report.alarms.push_back(alarm);
   }
 }
 

@@ -4,6 +4,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/repositories.h"
 
 namespace clusterd {
@@ -47,6 +48,7 @@ void report_repository_nodes(const ClusterState& state, const RepositoryState& r
 
 void report_repository_condition(const ClusterState& state, const RepositoryState& record,
                                  RepositoryReport& report) {
+  if (record.damage) report.alarms.push_back(notice::alarm_repository_damaged(report.name));
   if (const auto& loss = record.loss) {
     report.alarms.push_back(notice::alarm_points_lost(report.name, loss->points,
                                                       subject_of(state, {.vm = loss->vm}),

@@ -13,6 +13,7 @@
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/data/backup/slots.h"
 #include "clusterd/engine/data/restore/restore_job.h"
+#include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -94,6 +95,18 @@ std::optional<Notice> cancel_jobs(ClusterState& state, const BackupCommandEntry&
     return vm ? notice::backup_no_jobs(subject_of(state, body.task))
               : notice::backup_job_unknown(body.cancel->str());
   }
+  demand_durable(state);
+  return std::nullopt;
+}
+
+// A restore can fail in clusterctl, before it has a job.
+std::optional<Notice> report_damage(ClusterState& state, const BackupTask& task) {
+  if (!state.backups.repositories.contains(task.repository)) {
+    return notice::repository_unknown(task.repository);
+  }
+  record_damage(state, task.repository, task.point, 0);
+  record(state, EventKind::backup_failed, std::nullopt, std::nullopt,
+         notice::backup_damage_reported(task.repository, task.point));
   demand_durable(state);
   return std::nullopt;
 }
@@ -182,6 +195,7 @@ bool has_lost_executor(const ClusterState& state, const BackupJob& job) {
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const BackupCommandEntry& body) {
+  if (body.damaged) return report_damage(entry.state, body.task);
   return body.cancel ? cancel_jobs(entry.state, body) : queue_job(entry, body);
 }
 
@@ -240,6 +254,10 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   result.devices.clear();
   const BackupOutcome outcome = close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {
+    if (body.result.error == BackupError::repository_damaged) {
+      record_damage(state, task.repository, task.point,
+                    find_restore(state, *task.vm)->order.disks.size());
+    }
     record_restored_devices(state, *task.vm, node, body.result.devices);
     std::optional<Notice> failure = body.reason;
     if (result.error && !failure) failure = describe_outcome(state, outcome).front();

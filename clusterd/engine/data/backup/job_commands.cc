@@ -12,6 +12,7 @@ std::variant<BackupCommandEntry, Notice> entry_for(const ClusterState& state,
                                                    const BackupCommand& request) {
   BackupTask task{request.kind, std::nullopt,  request.repository,
                   {},           request.point, request.point_name};
+  if (request.damaged) return BackupCommandEntry{.task = task, .damaged = true};
   if (request.vm.empty()) return BackupCommandEntry{task};
   task.vm = vm_by_name(state, request.vm);
   // The points of a VM that is no longer declared are known only by its UUID.

@@ -40,6 +40,7 @@ BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
                         vm.definition.changes, vm.firmware.files};
   subject.changed_blocks = vm.disks.changed_blocks;
   subject.disks = vm.disks.known;
+  subject.pending = vm.live.pending;
   Declarations& declared = subject.declarations;
   declared.vms[vm.name] = declaration;
   declared.domain_xml[declaration.domain.xml] = config.domain_xml.at(declaration.domain.xml);

@@ -114,6 +114,11 @@ void update_repository_records(ClusterState& state, const BackupOutcome& outcome
     if (!uses_repository(outcome.task, name)) continue;
     if (!record.used_since) record.used_since = state.time;
     if (outcome.task.kind == BackupJobKind::check) ++record.checks_passed;
+    // Successive checks read different parts of the data.
+    if (outcome.task.kind == BackupJobKind::check && record.damage) {
+      record.damage->checked += state.config.repositories.at(name).check_percent;
+      if (record.damage->checked >= 100) record.damage.reset();
+    }
     if (outcome.task.kind == BackupJobKind::backup) {
       record.blobs += outcome.result.bytes_written / kBytesPerBlob;
     }
@@ -226,6 +231,9 @@ std::vector<Notice> describe_outcome(const ClusterState& state, const BackupOutc
   }
   std::vector notices{notice::backup_point_stored(
       subject, task.point, task.repository, Bytes{result.bytes_read}, Bytes{result.bytes_written})};
+  if (const auto missing = missing_targets(result.disks); !missing.empty()) {
+    notices.push_back(notice::backup_point_incomplete(task.point, missing));
+  }
   if (result.full_read && result.full_read != FullRead::first_backup) {
     notices.push_back(notice::backup_full_read(subject, yaml_value(*result.full_read)));
   }

@@ -174,7 +174,8 @@ void fall_back_to(const ClusterState& state, VmBackups& record,
       .task = {BackupJobKind::backup, gone.task.vm, gone.task.repository, {}, remaining->id},
       .started = taken,
       .ended = taken,
-      .result = {.point = remaining->id, .quiesced = remaining->quiesced}};
+      .result = {
+          .point = remaining->id, .quiesced = remaining->quiesced, .disks = remaining->disks}};
   // The remaining point is no better than the one that is gone, so the alarm stays.
   record.backup.success->result.difference = gone.result.difference;
   // The copy of the point that is gone has included all earlier ones.

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -39,7 +40,24 @@ void record_restore_result(ClusterState& state, const VmId& id, EventKind kind,
   record(state, kind, node, id, std::move(result));
 }
 
+// A restore of fewer disks may have omitted the damaged one.
+void forget_repaired_damage(ClusterState& state, const RestoreOrder& order) {
+  const auto repository = state.backups.repositories.find(order.repository);
+  if (repository == state.backups.repositories.end()) return;
+  std::optional<FoundDamage>& damage = repository->second.damage;
+  if (damage && damage->point == order.point && order.disks.size() >= damage->disks) damage.reset();
+}
+
 }  // namespace
+
+void record_damage(ClusterState& state, const std::string& repository, const std::string& point,
+                   std::size_t disks) {
+  const auto found = state.backups.repositories.find(repository);
+  if (found == state.backups.repositories.end()) return;
+  const FoundDamage before = found->second.damage.value_or(FoundDamage{point});
+  found->second.damage = FoundDamage{before.point == point ? point : "",
+                                     std::max(before.disks, static_cast<std::uint32_t>(disks))};
+}
 
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks) {
   std::erase_if(state.partial_disks, [&](const std::string& partial) {
@@ -56,6 +74,10 @@ void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
                         notice::restore_completed(vm.name, restore.order.point));
   restore.overlay_node.reset();
   restore.failure.reset();
+  DiskIdsBySource ids;
+  for (const auto& [target, disk] : restore.order.disks) ids[disk.source] = disk.id;
+  adopt_disk_ids(vm, ids);
+  forget_repaired_damage(state, restore.order);
   // The earlier failures, such as a missing disk, must not delay the next start.
   vm.failures = FailureRecord{};
   vm.guest_off = false;

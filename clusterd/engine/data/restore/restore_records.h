@@ -12,6 +12,11 @@ namespace clusterd {
 // Marks the disks as whole, and erases the restores of all VMs that become obsolete.
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks);
 
+// Records that a restore of this many disks of `point` has found the repository damaged. Does
+// nothing if the repository is not declared.
+void record_damage(ClusterState& state, const std::string& repository, const std::string& point,
+                   std::size_t disks);
+
 // Records that `node` has written all destinations, so that the VM may start again.
 void complete_restore(ClusterState& state, const VmId& id, NodeId node);
 
