@@ -147,6 +147,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_vm_rebooting", warning, "VmFlapping", "Find the cause", "clusterctl history --vm {vm}"},
     {"alarm_vm_drift", warning, "VmDrift", "Compare the VM with its declaration",
      "clusterctl vm diff {vm}"},
+    {"alarm_vm_device_missing", warning, "VmDrift", "To get the devices back",
+     "clusterctl vm restart {vm}"},
     {"alarm_vm_disks_unsafe", critical, "VmDisksUnsafe", "Compare the VM with its declaration",
      "clusterctl vm diff {vm}"},
     {"alarm_vm_no_ready_node", warning, "VmNodeNotReady", "Find the cause",

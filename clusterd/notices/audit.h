@@ -60,6 +60,9 @@ CLUSTERD_NOTICE(rollback_keeps_fencing, (),
 CLUSTERD_NOTICE(rollback_keeps_state, (),
                 "not rolled back, because a stopped or unmanaged VM may have outdated disks");
 CLUSTERD_NOTICE(rollback_keeps_sources, (), "the disks keep their current sources");
+CLUSTERD_NOTICE(
+    rollback_keeps_backups, (targets),
+    "not excluded again, because the earlier exclusion was for another disk: {targets}");
 CLUSTERD_NOTICE(rollback_keeps_domain, (),
                 "not rolled back, because its storage devices or passwords have changed");
 CLUSTERD_NOTICE(rollback_keeps_reference, (),

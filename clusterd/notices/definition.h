@@ -12,6 +12,9 @@ CLUSTERD_NOTICE(vm_device_attached, (vm, device, source),
 CLUSTERD_NOTICE(vm_device_changed, (vm, device, source),
                 "{vm}: {device} was changed, and its source is now \"{source}\"");
 CLUSTERD_NOTICE(vm_device_detached, (vm, device), "{vm}: {device} was detached");
+CLUSTERD_NOTICE(vm_exclusion_ended, (vm, target),
+                "{vm}: {target} is backed up until its new source is declared, because it may "
+                "contain other data than the excluded disk");
 CLUSTERD_NOTICE(vm_devices_discarded, (vm),
                 "{vm}: the next start uses the declared XML without any recorded changes");
 
@@ -20,8 +23,12 @@ CLUSTERD_NOTICE(vm_devices_discarded, (vm),
 CLUSTERD_NOTICE(alarm_vm_drift, (vm, devices),
                 "{vm} was changed while it ran ({devices}), and every start repeats these changes. "
                 "Show them with `clusterctl vm diff {vm}`. To keep them, declare the output of "
-                "`clusterctl vm export {vm}`. Otherwise undo them with virsh, for example with "
-                "`virsh attach-device` for a disk that a snapshot revert has removed");
+                "`clusterctl vm export {vm}`. Otherwise undo them with virsh");
+CLUSTERD_NOTICE(alarm_vm_device_missing, (vm, devices),
+                "{vm} runs without declared devices ({devices}), which the guest has ejected, or "
+                "virsh or a snapshot revert has removed. Every start adds them again. Restart the "
+                "VM, attach their elements from `clusterctl vm export {vm}` with "
+                "`virsh attach-device`, or remove them from the declaration");
 CLUSTERD_NOTICE(alarm_vm_disks_unsafe, (vm, reason),
                 "{vm} will not be started or recovered: {reason}");
 
@@ -39,7 +46,8 @@ CLUSTERD_NOTICE(disk_not_recorded, (disk, vm),
                 "the XML of its disk {disk} is too large or cannot be stored as text. Declare the "
                 "output of `virsh dumpxml --migratable {vm}`");
 CLUSTERD_NOTICE(disk_written_by_other_vm, (disk, other),
-                "{other} may be writing to its disk {disk}. Detach the disk from one of the VMs");
+                "{other} may be writing to its disk {disk}. Detach the disk from one of the VMs, "
+                "and remove it from that VM's declaration");
 
 // ---- Findings of `apply` ----
 
@@ -49,6 +57,12 @@ CLUSTERD_NOTICE(config_outdated_disk_ignored, (disk, vm),
 CLUSTERD_NOTICE(config_outdated_disk_forced, (vm, disk),
                 "{vm} will return to the outdated disk {disk} at its next start, without the data "
                 "that was written since the switch");
+CLUSTERD_NOTICE(config_exclusion_left_behind, (disk, from, to),
+                "the excluded disk {disk} moves from {from} to {to}, and will be backed up unless "
+                "exclude_disks names {to}");
+CLUSTERD_NOTICE(config_size_of_other_disk, (disk, from, to),
+                "the disk {disk} moves from {from} to {to}, and will be enlarged to the size that "
+                "was declared for the previous {to}");
 CLUSTERD_NOTICE(config_forced_vm_missing, (vm),
                 "--force names {vm}, but the applied files do not declare that VM");
 

@@ -38,6 +38,7 @@ CLUSTERD_NOTICE(live_system_disk, (), "the disk may be the guest's system disk")
 CLUSTERD_NOTICE(live_resource_inactive, (resource),
                 "the resource {resource} is not active on the VM's node");
 CLUSTERD_NOTICE(live_drift_discarded, (), "it undoes a change that was made with virsh");
+CLUSTERD_NOTICE(live_device_ejected, (), "the guest or an administrator has removed the device");
 CLUSTERD_NOTICE(live_failed, (error), "{error}");
 CLUSTERD_NOTICE(live_not_released, (), "the guest has not released the device");
 CLUSTERD_NOTICE(live_no_reply, (), "libvirt has not reported the result");

@@ -161,6 +161,18 @@ std::string device_number(const struct statx& status) {
   return is_path ? read_attribute(holder->path() / "dev") : own;
 }
 
+// Returns the bytes of the file's handle, or an empty string if its file system has none.
+std::string handle_of(const std::optional<QemuUser>& user, const std::string& real) {
+  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> buffer{};
+  const bool has_handle = call_as_either(user, [&] {
+    auto* const handle = reinterpret_cast<file_handle*>(buffer.data());
+    handle->handle_bytes = MAX_HANDLE_SZ;
+    int mount = 0;
+    return ::name_to_handle_at(AT_FDCWD, real.c_str(), handle, &mount, 0) == 0;
+  });
+  return std::string(buffer.data(), has_handle ? buffer.size() : 0);
+}
+
 // Returns a value that is equal for all names of one file or block device on this host. Where inode
 // numbers are unreliable, only symbolic links are recognized.
 Digest local_identity(const std::optional<QemuUser>& user, const std::string& real,
@@ -172,16 +184,18 @@ Digest local_identity(const std::optional<QemuUser>& user, const std::string& re
     return digest_of(real);
   }
   // Btrfs subvolumes in one NFS export repeat their inode numbers, but not their file handles.
-  alignas(file_handle) std::array<char, sizeof(file_handle) + MAX_HANDLE_SZ> buffer{};
-  const bool has_handle = call_as_either(user, [&] {
-    auto* const handle = reinterpret_cast<file_handle*>(buffer.data());
-    handle->handle_bytes = MAX_HANDLE_SZ;
-    int mount = 0;
-    return ::name_to_handle_at(AT_FDCWD, real.c_str(), handle, &mount, 0) == 0;
-  });
   return digest_of(
       fmt::format("{}:{} {} ", status.stx_dev_major, status.stx_dev_minor, status.stx_ino) +
-      std::string(buffer.data(), has_handle ? buffer.size() : 0));
+      handle_of(user, real));
+}
+
+// Returns a value that a rename keeps, or nullopt if the file system has none. An inode number
+// alone is given to the next new file, but its generation in the handle and its birth time are not.
+std::optional<Digest> lasting_identity(const std::optional<QemuUser>& user, const std::string& real,
+                                       const struct statx& status) {
+  const std::string handle = handle_of(user, real);
+  if (handle.empty() && birth_of(status) == 0) return std::nullopt;
+  return digest_of(fmt::format("{} {} ", status.stx_ino, birth_of(status)) + handle);
 }
 
 bool is_image(const std::string& real, const struct statx& status) {
@@ -346,10 +360,12 @@ ResourceResult PathChecks::check(const PathRequest& request) {
     result.file_system = makedev(status.stx_dev_major, status.stx_dev_minor);
     // A thin image grows, and any image may get a snapshot or an overlay beside it.
     result.shortage = find_shortage(request);
+    result.file = lasting_identity(request.user, real, status);
   }
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
     identify_device(status, storage);
+    if (storage.identity) result.file = storage.identity->name;
   } else if ((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
     storage.detail = "the file is a mount point, so its directory does not identify it";
   } else {

@@ -251,7 +251,29 @@ class RollbackPlanner {
     if (inherited.state != wanted.state) vm.policy.state = wanted.state;
     if (inherited.resources != wanted.resources) vm.policy.resources = wanted.resources;
     if (inherited.requires_ != wanted.requires_) vm.policy.requires_ = wanted.requires_;
+    drop_stale_exclusions(path, vm, now);
     vm.domain = restored_facts(name, vm.domain, now.domain);
+  }
+
+  // The VM keeps its current disks, so an exclusion returns only if its target has the same disk.
+  void drop_stale_exclusions(const std::string& path, VmDeclaration& vm, const VmDeclaration& now) {
+    const BackupPolicy* restored = effective_value(earlier_, vm, &VmPolicy::backup);
+    const BackupPolicy* current = effective_value(current_, now, &VmPolicy::backup);
+    if (restored == nullptr) return;
+    BackupPolicy policy = *restored;
+    std::vector<std::string> stale;
+    for (const std::string& target : restored->exclude_disks) {
+      if (current != nullptr && current->exclude_disks.contains(target)) continue;
+      const std::string key = std::string(kDiskKey) + target;
+      const DeviceSignature* disk = find_device(now.domain.signatures, key);
+      const DeviceSignature* then = find_device(vm.domain.signatures, key);
+      if (disk == nullptr || (then != nullptr && then->source == disk->source)) continue;
+      policy.exclude_disks.erase(target);
+      stale.push_back(target);
+    }
+    if (stale.empty()) return;
+    vm.policy.backup = std::move(policy);
+    warn(path + ".backup.exclude_disks", notice::rollback_keeps_backups(stale));
   }
 
   // The declared disks never change. The recorded changes of a running VM therefore stay in force,

@@ -12,6 +12,7 @@
 
 #include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
+#include "clusterd/base/flat_map.h"
 #include "clusterd/base/strong_id.h"
 #include "clusterd/model/config/device_signature.h"
 
@@ -30,7 +31,7 @@ struct KnownDisk {
   DiskId id;
   std::string source;  // as in DeviceSignature
   std::string target;  // in the current run if `attached`, and otherwise as last declared
-  // The guest has it, or would have it if it were started now.
+  // The guest has it. After a stop, that is true of its last run or of its next start.
   bool attached = false;
   // A point that lacks it is incomplete. That includes a declared disk that the guest has ejected,
   // but no disk whose addition or removal is pending.
@@ -56,6 +57,9 @@ struct KnownDisks {
 // The ids that a restore or an activation has found in its point, by the source of the disk at this
 // site that now has the content.
 using DiskIdsBySource = std::map<std::string, DiskId>;
+
+// ResourceResult::file, by the digest of a disk's source.
+using DiskFiles = FlatMap<Digest, Digest>;
 
 // Return nullptr if there is no such disk.
 [[nodiscard]] const KnownDisk* find_disk(const KnownDisks& known, DiskId id);

@@ -6,6 +6,8 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
+#include <string>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/model/data/restore.h"
@@ -26,9 +28,11 @@ struct DiskRecord {
   std::uint64_t lineage = 0;      // rises when a restore or another site replaces the content
   std::uint64_t run_lineage = 0;  // `lineage` when the VM was last started
   KnownDisks known{};
+  std::set<std::string> exclusions{};  // the targets in `exclude_disks` that `known` is based on
+  DiskFiles files{};                   // of the known disks, to recognize one under a new path
 
   CLUSTERD_FIELDS(s.watched, s.restore, s.tracking_ended, s.changed_blocks, s.snapshots, s.lineage,
-                  s.run_lineage, s.known);
+                  s.run_lineage, s.known, s.exclusions, s.files);
   friend bool operator==(const DiskRecord&, const DiskRecord&) = default;
 };
 

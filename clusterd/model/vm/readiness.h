@@ -20,6 +20,7 @@
 #include "clusterd/model/config/devices.h"
 #include "clusterd/model/ids.h"
 #include "clusterd/model/vm/definition.h"
+#include "clusterd/model/vm/disk_ids.h"
 
 namespace clusterd {
 
@@ -194,8 +195,9 @@ struct ReportReadiness {
     NeedProblems problems{};
     std::optional<StorageReference> storage{};  // set if the sender changes the reference
     DiskAliases aliases{};
+    DiskFiles files{};  // those that differ from DiskRecord::files
 
-    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases);
+    CLUSTERD_FIELDS(s.version, s.problems, s.storage, s.aliases, s.files);
   };
   std::map<VmId, Vm> vms;
   std::uint32_t completed = 0;  // see NodeChecks
@@ -223,9 +225,11 @@ struct ResourceResult {
   std::set<Digest> reads{};
   std::uint64_t file_system = 0;  // the device number (st_dev) of a written file; otherwise 0
   std::optional<SpaceShortage> shortage{};  // of a written file, an RBD image or a directory
+  // Identifies a written file or device under any name, and is not reused after its deletion.
+  std::optional<Digest> file{};
 
   CLUSTERD_FIELDS(s.cause, s.detail, s.identity, s.available, s.writes, s.reads, s.file_system,
-                  s.shortage);
+                  s.shortage, s.file);
   friend bool operator==(const ResourceResult&, const ResourceResult&) = default;
 };
 

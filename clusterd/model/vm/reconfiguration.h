@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "clusterd/base/fields.h"
@@ -66,8 +67,11 @@ struct LiveChanges {
   std::map<std::string, std::uint64_t> disk_sizes{};
   // The entries of DomainFacts::settings that the run has, where the declaration has others.
   std::map<std::string, Digest> settings{};
+  // The keys of the declared devices that the run has lost without a declaration. A guest can eject
+  // a device, which looks the same as `virsh detach-device`, so the next start has them again.
+  std::set<std::string> ejected{};
 
-  CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings);
+  CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings, s.ejected);
   friend bool operator==(const LiveChanges&, const LiveChanges&) = default;
 };
 

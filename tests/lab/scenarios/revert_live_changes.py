@@ -62,12 +62,12 @@ def body(scenario):
     expect(found == ["monday", "2"], f"the guest continues with both vCPUs: {found}")
     wait_until(has_grown, 60.0, "the disk has its declared size")
 
-    scenario.step("the remedy of the drift alarm brings the other disk back")
-    vm.wait_drift({"disk/vdb": None})
+    scenario.step("the remedy of the alarm brings the other disk back")
+    expect(set(vm.wait_changes()) == {"disk/vdb"} and not vm.drift(), f"{vm.report()}")
     write_file(os.path.join(shared, "vdb.xml"), vdb)
     vm.virsh("attach-device", os.path.join(shared, "vdb.xml"))
-    vm.wait_drift({})
-    expect(not vm.wait_changes(), f"{vm.report()}")
+    wait_until(lambda: not vm.report()["pending"], 30.0, "the disk is no longer missing")
+    expect(not vm.drift(), f"{vm.report()}")
 
     scenario.step("the reverted guest migrates")
     cluster.ctl("n1", "vm", "migrate", "vm1", "--to", "n2", timeout=180.0)

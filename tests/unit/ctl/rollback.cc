@@ -66,6 +66,20 @@ TEST_CASE_METHOD(Versions, "rollback: a disk keeps its source, format and backin
   CHECK(plan().changes_nothing());
 }
 
+TEST_CASE_METHOD(Versions, "rollback: an exclusion returns only for the same disk") {
+  const bool replaced = GENERATE(false, true);
+  if (replaced) current = with_vm(file_disk("/new"), 2);
+  const bool inherited = GENERATE(false, true);
+  if (inherited) earlier.vms["a"].profile = "gold";
+  VmPolicy& policy = inherited ? earlier.profiles["gold"] : earlier.vms["a"].policy;
+  policy.backup.emplace().exclude_disks = {"vda"};
+  const Configuration after = result();
+  const BackupPolicy* restored = effective_value(after, after.vms.at("a"), &VmPolicy::backup);
+  REQUIRE(restored != nullptr);
+  CHECK(restored->exclude_disks.empty() == replaced);
+  CHECK(warns("vms.a.backup.exclude_disks", notice::rollback_keeps_backups) == replaced);
+}
+
 TEST_CASE_METHOD(Versions, "rollback: the declared sizes of disks stay") {
   earlier.vms["a"].disk_sizes["vda"] = 1ULL << 40;
   CHECK(result().vms.at("a").disk_sizes.empty());

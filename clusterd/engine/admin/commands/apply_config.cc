@@ -14,6 +14,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
@@ -197,6 +198,7 @@ void install_configuration(ClusterState& state, Configuration config) {
   for (const auto& [name, vm] : affected.vms) {
     apply_declaration(state, name, vm);
     update_pending_changes(state, state.vms.at(vm.domain.uuid));
+    update_known_disks(state, state.vms.at(vm.domain.uuid));
   }
   remove_undeclared_vms(state, deleted);
   if (affected.shared_disks) find_shared_disks(state);

@@ -33,7 +33,7 @@ constexpr std::size_t kHistoryAllowance = kHistoryLimit * 512;
 constexpr std::size_t kClusterAllowance = kMiB;  // the view, and failover records without VMs
 // For host facts, undeclared domains, the power status and conditions.
 constexpr std::size_t kNodeAllowance = 88 * 1024;
-constexpr std::size_t kVmAllowance = 1408;       // two holders, an operation, a health reason
+constexpr std::size_t kVmAllowance = 1432;       // two holders, an operation, a health reason
 constexpr std::size_t kVmAllowancePerNode = 76;  // a failed start or migration, an avoid_until
 constexpr std::size_t kDiskAllowance = 160;      // WatchedDisks, without credentials
 constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shortened result
@@ -49,12 +49,32 @@ std::size_t vm_allowance(std::size_t nodes) {
   return kVmAllowance + kVmAllowancePerNode * std::min(nodes, kMaxFailedNodes) + kFailoverEntry;
 }
 
+// With its entry in DiskRecord::files.
+std::size_t known_size(const KnownDisk& disk) {
+  return encoded_size(disk) + 2 * sizeof(Digest);
+}
+
+// The known disks that the VM's present declaration may not account for.
+std::size_t undeclared_disks_size(const VmState& vm) {
+  std::size_t size = 0;
+  for (const KnownDisk& disk : vm.disks.known.disks) {
+    if (!disk.expected || vm.tombstone || !vm.definition.changes.empty()) size += known_size(disk);
+  }
+  return size;
+}
+
 // The part of a declaration that the run-time state repeats.
 std::size_t repeated_size(const Configuration& config, const VmDeclaration& vm) {
   std::size_t size =
       encoded_size(exclusive_disks(vm.domain.devices)) + encoded_size(vm.domain.signatures);
   for (const auto& [key, device] : vm.domain.devices) {
     if (!device.writes.empty()) size += kDiskAllowance + encoded_size(device.needs);
+  }
+  for (const auto& [key, device] : vm.domain.signatures) {
+    if (device.written) size += known_size({{}, device.source, key});
+  }
+  if (const auto* backup = effective_value(config, vm, &VmPolicy::backup)) {
+    size += encoded_size(backup->exclude_disks);
   }
   if (const auto* needs = effective_value(config, vm, &VmPolicy::requires_)) {
     size += encoded_size(*needs) + needs->size() * encoded_size(CorrelatedFailure{});
@@ -117,6 +137,7 @@ std::size_t retained_size(const ClusterState& state, const Configuration& config
   std::size_t size = 0;
   for (const auto& [id, vm] : state.vms) {
     if (!vm.definition.changes.empty()) size += encoded_size(vm.definition);
+    size += undeclared_disks_size(vm);
     if (vm.holders.empty() && !vm.stale_target && !vm.hold) continue;
     const auto found = declared.find(id);
     if (found == declared.end()) size += vm_allowance(nodes) + 2 * vm.name.size();
@@ -139,6 +160,7 @@ std::size_t retained_bound(const ClusterState& state, const Configuration& confi
   });
   for (const auto& [id, vm] : state.vms) {
     if (!vm.definition.changes.empty()) size += encoded_size(vm.definition);
+    size += undeclared_disks_size(vm);
     size += encoded_size(vm.definition.disks) + (vm.tombstone ? tombstone : 0);
   }
   return size;

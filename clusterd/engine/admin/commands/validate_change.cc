@@ -15,6 +15,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -189,7 +190,10 @@ std::vector<Finding> check_disks(const ClusterState& state, const Configuration&
         known == state.vms.end() ? nullptr : effective_domain(state, known->second);
     const bool follows = now != nullptr && now->xml == vm.domain.xml;
     for (const auto& [key, device] : vm.domain.devices) {
-      if (follows && known->second.definition.changes.contains(key)) continue;
+      if (follows && (known->second.definition.changes.contains(key) ||
+                      known->second.live.ejected.contains(key))) {
+        continue;
+      }
       const VmId* writer = writers.find(device.writes, is_other);
       if (writer == nullptr) continue;
       findings.push_back({"vms." + name + ".domain", disk_in_use(state, device.writes, *writer)});
@@ -227,6 +231,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(recheck(result.next, purpose == Purpose::offer ? Purpose::replica : purpose));
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change, purpose));
+  append(check_retargeted_disks(state.config, result.next));
   append(check_resources_in_use(state, result.next));
   append(check_mirror_changes(state, result.next));
   append(check_repositories_in_use(state, result.next));

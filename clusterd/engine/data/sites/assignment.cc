@@ -106,6 +106,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
       }
       write(inputs, vm->firmware.report);
       write(inputs, vm->definition.changes);
+      write(inputs, vm->disks.known);
     }
   }
   for (const auto& [site, nodes] : senders) {

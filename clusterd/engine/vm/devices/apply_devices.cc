@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/declared_changes.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/limits.h"
@@ -134,18 +135,75 @@ void warn_of_decryption(ClusterState& state, NodeId node, const ReportDevices& r
   const auto warn = [&](Notice warning) {
     record(state, EventKind::configuration, node, report.vm, std::move(warning));
   };
+  const auto disks = identify_disks(vm.disks.known, vm.definition.running);
   for (const std::string& disk : encrypted_disks(effective_domain(vm, declaration).devices)) {
     if (!report.changes.contains(std::string(kDiskKey) + disk)) continue;
-    if (policy != nullptr && !policy->repository.empty() && !policy->exclude_disks.contains(disk)) {
+    const auto known = disks.find(disk);
+    const bool excluded = known != disks.end() && known->second.excluded;
+    if (policy != nullptr && !policy->repository.empty() && !excluded) {
       warn(notice::backup_scratch_decrypted(vm.name, disk));
     }
     if (plan_of(state, report.vm)) warn(notice::config_journal_decrypted(vm.name, disk));
   }
 }
 
+// Returns whether the device `key`, which is now `found`, is a declared one that the guest may have
+// ejected. vCPUs can be ejected too. `run` and `changes` are those from before the report.
+bool is_ejection(const Signatures& declared, const Signatures& run, const DeviceChanges& changes,
+                 const std::string& key, const DeviceSignature* found) {
+  const DeviceSignature* before = find_device(run, key);
+  const DeviceSignature* wanted = find_device(declared, key);
+  if (before == nullptr) return false;
+  if (found != nullptr) {
+    return wanted != nullptr && found->vcpus < std::min(before->vcpus, wanted->vcpus);
+  }
+  // An undeclared disk may be a declared one that was moved to this target.
+  const auto omits_declared_disk = [&](const auto& change) {
+    const DeviceSignature* omitted = find_device(declared, change.first);
+    return !change.second && omitted != nullptr && omitted->written;
+  };
+  return wanted != nullptr || (before->written && changes.contains(key) &&
+                               std::ranges::any_of(changes, omits_declared_disk));
+}
+
+// Returns whether a numbered device, such as shmem/1, has only taken the number of an ejected one.
+bool is_renumbered(const Signatures& declared, const DeviceChanges& report, const std::string& key,
+                   const RunningDevice& device) {
+  const std::string kind = key.substr(0, key.find('/') + 1);
+  const auto is_removed = [&](const auto& one) {
+    return one.first.starts_with(kind) && !one.second;
+  };
+  const auto is_it = [&](const auto& one) {
+    return one.first.starts_with(kind) && is_same_device(one.second, device.signature);
+  };
+  return !kind.empty() && !device.facts && !device.signature.written &&
+         std::ranges::any_of(report, is_removed) && std::ranges::any_of(declared, is_it);
+}
+
+// Only an administrator can attach a removed disk, or an overlay of it, under another target. The
+// next start must not have it twice.
+void omit_moved_disks(VmState& vm, const VmDeclaration& declaration) {
+  VmDefinition& definition = vm.definition;
+  for (const std::string& key : vm.live.ejected) {
+    const DeviceSignature* disk = find_device(effective_domain(vm, declaration).signatures, key);
+    if (disk == nullptr || !disk->written || definition.running.contains(key)) continue;
+    const bool moved = std::ranges::any_of(definition.running, [&](const auto& other) {
+      return is_same_disk(other.second.source, disk->source) ||
+             is_backed_by(other.second, disk->source);
+    });
+    if (!moved) continue;
+    definition.changes.erase(key);
+    if (declaration.domain.signatures.contains(key)) definition.changes[key] = std::nullopt;
+  }
+}
+
 void record_changes(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
   VmDefinition& definition = vm.definition;
   const VmDeclaration* declaration = vm_declaration(state, vm);
+  const Signatures declared =
+      declaration != nullptr ? declaration->domain.signatures : Signatures();
+  const Signatures run = definition.running;
+  const DeviceChanges earlier = definition.changes;
   for (const auto& [key, device] : report.changes) definition.changes.erase(key);
   std::size_t recorded = recorded_xml_size(state);
   for (const auto& [key, device] : report.changes) {
@@ -162,7 +220,15 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
         is_same_device(find_device(declaration->domain.signatures, key), signature_of(device));
     const bool own = settle_attempt(vm, key, signature_of(device));
     if ((own && as_declared) || !device) vm.live.settings.erase(key);
-    if (as_declared || own || key == kMemoryKey) continue;
+    if (own || key == kMemoryKey) continue;
+    if (is_ejection(declared, run, earlier, key, signature_of(device))) {
+      vm.live.ejected.insert(key);
+      if (!earlier.contains(key)) continue;
+      const std::optional<RunningDevice>& kept = definition.changes[key] = earlier.at(key);
+      if (kept) recorded += kept->xml.size();
+      continue;
+    }
+    if (as_declared || (device && is_renumbered(declared, report.changes, key, *device))) continue;
     std::optional<RunningDevice>& change = definition.changes[key] = device;
     if (change && recorded + change->xml.size() > kRecordedXmlLimit) change->xml.clear();
     if (change) recorded += change->xml.size();
@@ -175,11 +241,21 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   erase_former_if(state, report.vm, [&](const FormerDisk& former) {
     return writes_disk(definition.running, former.source);
   });
-  if (declaration != nullptr) update_effective_domain(vm, declaration->domain);
+  if (declaration != nullptr) {
+    omit_moved_disks(vm, *declaration);
+    update_effective_domain(vm, declaration->domain);
+  }
   find_shared_disks(state);
   if (declaration == nullptr) return;
-  warn_of_decryption(state, node, report, *declaration);
   update_pending_changes(state, vm);
+  const std::vector<std::string> included = follow_switched_disks(vm, run);
+  update_known_disks(state, vm);
+  for (const auto& [target, disk] : identify_disks(vm.disks.known, definition.running)) {
+    if (disk.excluded || std::ranges::count(included, target) == 0) continue;
+    record(state, EventKind::configuration, node, report.vm,
+           notice::vm_exclusion_ended(vm.name, target));
+  }
+  warn_of_decryption(state, node, report, *declaration);
   update_counted_size(state, vm);
 }
 
@@ -257,6 +333,7 @@ void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
       add_former(state, id, device.source, "");
     }
   }
+  attach_known_disks(state, vm);
   definition.running = domain.signatures;
   definition.disks = exclusive_disks(domain.devices);
   definition.started_with = domain.size;
@@ -270,16 +347,18 @@ void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts
   const VmDeclaration* before = vm_declaration(state, vm);
   if (before != nullptr && before->domain.xml == after.xml) return;
   if (before != nullptr) follow_settings(vm, before->domain, after);
+  const auto is_redeclared = [&](const std::string& key) {
+    return before != nullptr && !is_same_device(find_device(before->domain.signatures, key),
+                                                find_device(after.signatures, key));
+  };
+  std::erase_if(vm.live.ejected, is_redeclared);
   std::erase_if(vm.definition.changes, [&](const auto& change) {
     const DeviceSignature* declared = find_device(after.signatures, change.first);
     const DeviceSignature* running = signature_of(change.second);
-    const bool redeclared =
-        before != nullptr &&
-        !is_same_device(find_device(before->domain.signatures, change.first), declared);
     const bool moved = running != nullptr && running->written &&
                        !(declared != nullptr && is_same_disk(declared->source, running->source)) &&
                        writes_disk(after.signatures, running->source);
-    return redeclared || moved || is_same_device(declared, running);
+    return is_redeclared(change.first) || moved || is_same_device(declared, running);
   });
   std::erase_if(vm.definition.missed, [&](const auto& missed) {
     return writes_disk(after.signatures, missed.second.source);

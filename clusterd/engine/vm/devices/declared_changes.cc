@@ -73,7 +73,7 @@ DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm) {
   const Signatures running = with_sizes(definition.running, definition.started_with);
   const Signatures next = with_sizes(domain.signatures, domain.size);
   const auto compare = [&](const std::string& key) {
-    if (definition.changes.contains(key)) return;
+    if (definition.changes.contains(key) && !vm.live.ejected.contains(key)) return;
     if (vm.live.settings.contains(key) ||
         !is_same_device(find_device(running, key), find_device(next, key))) {
       changes[key] = {entry_of(running, key), entry_of(next, key)};
@@ -94,6 +94,11 @@ void update_pending_changes(const ClusterState& state, VmState& vm) {
   });
   const DeclaredChanges changes = declared_changes(state, vm);
   live.pending = !changes.empty();
+  std::erase_if(live.ejected, [&](const std::string& key) {
+    const auto change = changes.find(key);
+    return change == changes.end() || !change->second.to ||
+           (change->second.from && change->second.from->vcpus >= change->second.to->vcpus);
+  });
   bool may_grow = false;
   for (auto& [key, attempt] : live.attempts) {
     const auto now = changes.find(key);

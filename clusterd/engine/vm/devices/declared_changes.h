@@ -8,7 +8,8 @@
 namespace clusterd {
 
 // Returns how the next start would differ from the current or last run. It omits the devices that
-// have a recorded change. A change with equal sides concerns only the settings or the size.
+// have a recorded change, unless they were ejected. A change with equal sides concerns only the
+// settings or the size.
 [[nodiscard]] DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm);
 
 // Recomputes LiveChanges::pending, and forgets the failures of changes that are no longer declared.

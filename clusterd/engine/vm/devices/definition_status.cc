@@ -3,6 +3,7 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/definition.h"
+#include "clusterd/notices/reconfigure.h"
 
 namespace clusterd {
 
@@ -32,6 +33,14 @@ void report_definition_alarms(StatusReport& report) {
     std::vector<std::string> devices;
     for (const auto& difference : vm.definition.drift) devices.push_back(difference.device);
     if (!devices.empty()) report.alarms.push_back(notice::alarm_vm_drift(vm.name, devices));
+    std::vector<std::string> ejected;
+    for (const auto& change : vm.definition.pending) {
+      if (change.device.starts_with(kDiskSizeKey) || !change.reason) continue;
+      if (change.reason->contains(notice::live_device_ejected)) ejected.push_back(change.device);
+    }
+    if (!ejected.empty()) {
+      report.alarms.push_back(notice::alarm_vm_device_missing(vm.name, ejected));
+    }
   }
 }
 

@@ -3,7 +3,11 @@
 #include <algorithm>
 #include <set>
 
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/definition.h"
 
 namespace clusterd {
 namespace {
@@ -15,7 +19,125 @@ KnownDisk& entry_for(KnownDisks& known, const std::string& source) {
   return known.disks.emplace_back(KnownDisk{new_disk_id(known, source), source});
 }
 
+// Returns the target under which `devices` write `source`, or nullopt.
+std::optional<std::string> target_writing(const Signatures& devices, const std::string& source) {
+  for (const auto& [key, device] : devices) {
+    if (device.written && key.starts_with(kDiskKey) && is_same_disk(device.source, source)) {
+      return key.substr(kDiskKey.size());
+    }
+  }
+  return std::nullopt;
+}
+
+std::set<std::string> excluded_targets(const Configuration& config, const VmDeclaration& vm) {
+  const BackupPolicy* policy = effective_value(config, vm, &VmPolicy::backup);
+  return policy == nullptr ? std::set<std::string>() : policy->exclude_disks;
+}
+
+// Returns whether `disk` is `former` under another path: the same file, an overlay of it, or the
+// base into which it was merged.
+bool continues_disk(const VmState& vm, const DeviceSignature& disk, const KnownDisk& former) {
+  const auto& files = vm.disks.files;
+  const auto own = files.find(digest_of(disk.source));
+  const auto other = files.find(digest_of(former.source));
+  if (own != files.end() && other != files.end() && own->second == other->second) return true;
+  if (!former.attached) return false;
+  const DeviceSignature* last_run =
+      find_device(vm.definition.running, std::string(kDiskKey) + former.target);
+  return is_backed_by(disk, former.source) ||
+         (last_run != nullptr && is_same_disk(last_run->source, former.source) &&
+          is_backed_by(*last_run, disk.source));
+}
+
+void follow_moved_disks(VmState& vm, const Signatures& run, const Signatures& next) {
+  KnownDisks& known = vm.disks.known;
+  for (const auto& entry : next) {
+    const DeviceSignature& device = entry.second;
+    if (!device.written) continue;
+    const auto former = std::ranges::find_if(known.disks, [&](const KnownDisk& one) {
+      return !writes_disk(next, one.source) && !writes_disk(run, one.source) &&
+             continues_disk(vm, device, one);
+    });
+    if (former == known.disks.end()) continue;
+    const DiskId id = former->id;
+    known.disks.erase(former);
+    entry_for(known, device.source).id = id;
+  }
+}
+
+void forget_old_disks(DiskRecord& record, const Signatures& next) {
+  std::vector<KnownDisk>& disks = record.known.disks;
+  const auto current = std::stable_partition(disks.begin(), disks.end(), [&](const KnownDisk& one) {
+    return !one.attached && !writes_disk(next, one.source);
+  });
+  if (static_cast<std::size_t>(current - disks.begin()) > kRememberedDisks) {
+    disks.erase(disks.begin(), current - kRememberedDisks);
+  }
+  erase_if(record.files, [&](const auto& file) {
+    return std::ranges::none_of(
+        disks, [&](const KnownDisk& one) { return digest_of(one.source) == file.first; });
+  });
+}
+
+// `in_run` is false if the VM has the disks of its next start.
+void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return;
+  const Signatures& next = effective_domain(vm, *declaration).signatures;
+  const Signatures& run = in_run ? vm.definition.running : next;
+  KnownDisks& known = vm.disks.known;
+  known.seed = digest_of(state.cluster.str() + declaration->domain.uuid.str());
+  for (const Signatures* devices : {&run, &next}) {
+    for (const auto& [key, device] : *devices) {
+      if (device.written) entry_for(known, device.source);
+    }
+  }
+  follow_moved_disks(vm, run, next);
+  const std::set<std::string> exclusions = excluded_targets(state.config, *declaration);
+  for (KnownDisk& disk : known.disks) {
+    const auto now = target_writing(run, disk.source);
+    const auto later = target_writing(next, disk.source);
+    disk.target = now.value_or(later.value_or(disk.target));
+    disk.attached = now.has_value();
+    disk.expected =
+        later && (now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later));
+    // An exclusion binds to the disk that is declared under its target, or that the VM has there
+    // when the exclusion is added. A disk that is attached there later is backed up.
+    const bool binds =
+        later && (later == target_writing(declaration->domain.signatures, disk.source) ||
+                  !vm.disks.exclusions.contains(*later));
+    disk.excluded = (now || later) && exclusions.contains(later.value_or(disk.target)) &&
+                    (binds || disk.excluded);
+  }
+  vm.disks.exclusions = exclusions;
+  forget_old_disks(vm.disks, next);
+}
+
 }  // namespace
+
+void update_known_disks(const ClusterState& state, VmState& vm) {
+  follow_disks(state, vm, !vm.holders.empty());
+}
+
+void attach_known_disks(const ClusterState& state, VmState& vm) {
+  follow_disks(state, vm, false);
+}
+
+std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before) {
+  std::vector<std::string> no_longer_excluded;
+  KnownDisks& known = vm.disks.known;
+  for (const auto& [target, found] : identify_disks(known, vm.definition.running)) {
+    const auto disk = std::ranges::find(known.disks, found.id, &KnownDisk::id);
+    if (disk == known.disks.end() || find_disk(known, found.source) != nullptr) continue;
+    disk->source = found.source;
+    const DeviceSignature* overlay = find_device(before, std::string(kDiskKey) + target);
+    const bool committed = overlay != nullptr && is_backed_by(*overlay, found.source);
+    if (!disk->excluded || found.excluded || committed) continue;
+    disk->excluded = false;
+    no_longer_excluded.push_back(target);
+  }
+  return no_longer_excluded;
+}
 
 void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids) {
   KnownDisks& known = vm.disks.known;
@@ -28,6 +150,37 @@ void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids) {
     }
     entry_for(known, source).id = id;
   }
+}
+
+std::vector<Finding> check_retargeted_disks(const Configuration& current,
+                                            const Configuration& next) {
+  std::vector<Finding> findings;
+  const auto check = [&](const std::string& name, const VmDeclaration* old,
+                         const VmDeclaration* now) {
+    if (old == nullptr || now == nullptr) return;
+    const auto size_at = [](const VmDeclaration* vm, const std::string& target) {
+      return vm->disk_sizes.contains(target) ? vm->disk_sizes.at(target) : std::uint64_t{0};
+    };
+    for (const auto& [key, device] : now->domain.signatures) {
+      const auto from = target_writing(old->domain.signatures, device.source);
+      const auto to = target_writing(now->domain.signatures, device.source);
+      if (!from || !to || from == to) continue;
+      const std::set<std::string> exclusions = excluded_targets(next, *now);
+      if (excluded_targets(current, *old).contains(*from) && exclusions.contains(*from) &&
+          !exclusions.contains(*to)) {
+        findings.push_back({"vms." + name + ".backup",
+                            notice::config_exclusion_left_behind(device.source, *from, *to),
+                            Severity::warning});
+      }
+      if (size_at(now, *to) == size_at(old, *to) && size_at(now, *to) > size_at(old, *from)) {
+        findings.push_back({"vms." + name + ".disk_sizes",
+                            notice::config_size_of_other_disk(device.source, *from, *to),
+                            Severity::warning});
+      }
+    }
+  };
+  for_each_difference(current.vms, next.vms, check);
+  return findings;
 }
 
 }  // namespace clusterd

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
 
 namespace clusterd {
@@ -113,6 +114,27 @@ ReportReadiness::Vm conclude(const VmState& vm, const NodeBoot& self, const Need
   return conclusion;
 }
 
+DiskFiles changed_files(const ClusterState& state, const VmState& vm, NodeId self,
+                        const Results& results) {
+  DiskFiles changed;
+  const DomainFacts* domain = effective_domain(state, vm);
+  if (domain == nullptr || reference_node(vm) != self) return changed;
+  for (const auto& [key, device] : domain->devices) {
+    for (const Need& need : device.needs) {
+      const auto result = results.find(key_of(need));
+      if (result == results.end() || !result->second.file) continue;
+      // An entry that `apply` would drop again must not be reported without end.
+      const KnownDisk* disk = find_disk(vm.disks.known, device.writes);
+      if (disk == nullptr) continue;
+      const auto logged = vm.disks.files.find(digest_of(disk->source));
+      if (logged == vm.disks.files.end() || logged->second != *result->second.file) {
+        changed[digest_of(disk->source)] = *result->second.file;
+      }
+    }
+  }
+  return changed;
+}
+
 bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
   const auto logged = vm.readiness.aliases.find(self);
   return logged == vm.readiness.aliases.end() ? conclusion.aliases.empty()
@@ -120,6 +142,7 @@ bool are_aliases_reported(const ReportReadiness::Vm& conclusion, const VmState& 
 }
 
 bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  if (!conclusion.files.empty()) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.problems.empty()) return readiness_on(vm, self) == Readiness::ready;
   const auto logged = vm.readiness.unready.find(self);

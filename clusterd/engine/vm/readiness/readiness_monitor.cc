@@ -22,6 +22,7 @@ Duration pause_after_report(const ClusterState& state) {
 // A delay is safe if the state is no more optimistic than the conclusion. A node without any
 // conclusion counts as `unknown`, and may receive the VM.
 bool may_be_deferred(const ReportReadiness::Vm& conclusion, const VmState& vm, NodeId self) {
+  if (!conclusion.files.empty()) return false;
   if (conclusion.storage || !are_aliases_reported(conclusion, vm, self)) return false;
   if (conclusion.problems.empty()) return true;
   return is_check_pending(vm, self) &&
@@ -347,6 +348,7 @@ void ReadinessMonitor::report(StepContext& context) {
     }
     auto conclusion = conclude(vm, self, needs_of(state, vm), results_, ahead[*id]);
     conclusion.aliases = std::get<DiskAliases>(std::move(aliases));
+    conclusion.files = changed_files(state, vm, self.node, results_);
     if (!is_reported(conclusion, vm, self.node)) {
       if (context.now() >= defer_until_ || !may_be_deferred(conclusion, vm, self.node)) {
         entry.vms.emplace(*id++, std::move(conclusion));

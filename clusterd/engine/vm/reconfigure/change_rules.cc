@@ -55,6 +55,8 @@ class ChangeRules {
 
   // Returns why only a restart makes the change, or nullopt.
   std::optional<Notice> restart_reason(const std::string& key, const DeclaredChange& change) const {
+    // An administrator who has detached a disk may be working on its image.
+    if (vm_.live.ejected.contains(key)) return notice::live_device_ejected();
     const auto attempt = vm_.live.attempts.find(key);
     if (attempt != vm_.live.attempts.end() && attempt->second.failure)
       return attempt->second.failure;
@@ -120,7 +122,7 @@ class ChangeRules {
   std::optional<Notice> successor_blocker(const std::string& removed) const {
     const std::string kind = removed.substr(0, removed.find('/') + 1);
     for (const auto& [key, change] : declared_changes(state_, vm_)) {
-      if (change.from || !key.starts_with(kind)) continue;
+      if (change.from || !key.starts_with(kind) || vm_.live.ejected.contains(key)) continue;
       if (restart_reason(key, change) || blocker(key, change))
         return notice::live_waits_for_device(key);
     }

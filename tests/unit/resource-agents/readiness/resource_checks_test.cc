@@ -100,6 +100,15 @@ TEST_CASE_METHOD(Storage, "path checks: all names of a file are one disk, but a 
   CHECK(node.check({shared + "/copy", true, false, qemu}).writes.value() != disk);
 }
 
+TEST_CASE_METHOD(Storage, "path checks: a renamed file is recognized, but a new one is not") {
+  const Digest file = check(shared).file.value();
+  fs::rename(shared + "/disk", folder.path + "/disk");
+  CHECK(check(folder.path).file == file);
+  fs::remove(folder.path + "/disk");
+  std::ofstream(shared + "/disk") << "data";
+  CHECK(check(shared).file.value() != file);
+}
+
 TEST_CASE_METHOD(Storage, "path checks: a marker that is a link or a pipe proves nothing") {
   if (GENERATE(false, true)) {
     fs::create_symlink(folder.path + "/victim", marker);

@@ -7,7 +7,9 @@
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/devices/device_tracker.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
+#include "clusterd/engine/vm/readiness/conclusion.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/reconfigure/change_rules.h"
@@ -116,6 +118,46 @@ struct LiveBench : DeviceBench {
                                [&](const auto& one) { return one.reason->contains(reason); });
   }
 };
+
+// web also has the declared disk vdb.
+struct IdBench : DeviceBench {
+  const DiskId system = disk_at("/san/base").id;
+  DiskId data;
+
+  IdBench() {
+    cluster.must(with_disks({{"disk/vdb", "/san/data"}}));
+    begin_run(cluster.state(), web, web_state());
+    data = disk_at("/san/data").id;
+  }
+  ChangeConfiguration with_disks(std::map<std::string, std::string> disks) {
+    disks.emplace("disk/vda", "/san/base");
+    return declaring(disks);
+  }
+  KnownDisk disk_at(const std::string& source) {
+    const KnownDisk* found = find_disk(web_state().disks.known, source);
+    REQUIRE(found != nullptr);
+    return *found;
+  }
+  std::vector<DiskId> missing() {
+    const KnownDisks& known = web_state().disks.known;
+    std::vector<DiskId> ids;
+    for (const auto& one :
+         missing_disks(known, identify_disks(known, web_state().definition.running))) {
+      ids.push_back(one.id);
+    }
+    return ids;
+  }
+  void exclude(const std::string& target) {
+    cluster.declaration("web").policy.backup.emplace().exclude_disks = {target};
+    update_known_disks(state(), web_state());
+  }
+};
+
+RunningDevice overlay_of(const std::string& base) {
+  RunningDevice overlay = disk(base + ".top");
+  overlay.signature.details["backing1"] = base;
+  return overlay;
+}
 
 }  // namespace
 
@@ -465,6 +507,166 @@ TEST_CASE_METHOD(LiveBench, "live changes: the fixed memory of a snapshot counts
   CHECK(web_state().size.memory == gib(4));
   CHECK(report_pending_changes(state(), web).size() == 1);
   CHECK(plan_reconfigurations(state()).empty());
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: disks keep them when they swap targets or return") {
+  CHECK(system != data);
+  cluster.must(declaring({{"disk/vda", "/san/data"}, {"disk/vdb", "/san/base"}}));
+  CHECK(disk_at("/san/data").target == "vdb");
+  begin_run(cluster.state(), web, web_state());
+  CHECK(disk_at("/san/data") == KnownDisk{data, "/san/data", "vda", true, true});
+  stop_web();
+  cluster.must(with_disks({{"disk/vdb", "/san/new"}}));
+  CHECK(disk_at("/san/new").id != data);
+  cluster.must(with_disks({{"disk/vdc", "/san/data"}}));
+  CHECK(disk_at("/san/data").id == data);
+  CHECK(disk_at("/san/base").id == system);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: a switch passes the id on, but a reused target does not") {
+  const bool detached = GENERATE(false, true);
+  if (detached) report({{"disk/vdb", std::nullopt}});
+  const DiskId predicted =
+      identify_disks(web_state().disks.known, {{"disk/vdb", disk("/san/copy").signature}})
+          .at("vdb")
+          .id;
+  report({{"disk/vdb", disk("/san/copy")}});
+  CHECK(disk_at("/san/copy").id == predicted);
+  CHECK((predicted == data) == !detached);
+  CHECK(missing().empty());
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: the base into which an overlay was merged is the same disk") {
+  report({{"disk/vdb", overlay_of("/san/data")}});
+  ChangeConfiguration change = with_disks({{"disk/vdb", "/san/data"}});
+  change.force_vms = {"web"};
+  cluster.must(change);
+  CHECK(disk_at("/san/data").id != data);
+  begin_run(cluster.state(), web, web_state());
+  CHECK(disk_at("/san/data").id == data);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: a new path is the same disk only if it is the same file") {
+  const auto declare_file = [&](const std::string& path, Digest file) {
+    const Need need{NeedKind::writable_file, path};
+    ChangeConfiguration change = with_disks({{"disk/vdb", path}});
+    change.upsert.vms["web"].domain.devices["disk/vdb"].needs = {need};
+    cluster.must(change);
+    const std::map<Digest, ResourceResult> results{{key_of(need), {.file = file}}};
+    CHECK(changed_files(state(), web_state(), n2, results).empty());
+    ReportReadiness checked;
+    checked.vms[web].version = web_state().readiness.version;
+    checked.vms[web].files = changed_files(state(), web_state(), n1, results);
+    cluster.must(checked, n1);
+    CHECK(changed_files(state(), web_state(), n1, results).empty());
+  };
+  stop_web();
+  web_state().last_host = self_boot();
+  declare_file("/san/data", Digest(1));
+  const bool renamed = GENERATE(false, true);
+  declare_file("/san/moved", Digest(renamed ? 1 : 2));
+  CHECK((disk_at("/san/moved").id == data) == renamed);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: adopted ids stay distinct, and few old disks are kept") {
+  adopt_disk_ids(web_state(), {{"/san/base", data}});
+  CHECK(disk_at("/san/base").id == data);
+  CHECK(disk_at("/san/data").id != data);
+  stop_web();
+  for (std::size_t i = 0; i < 2 * kRememberedDisks; ++i) {
+    cluster.must(with_disks({{"disk/vdb", "/san/" + std::to_string(i)}}));
+  }
+  CHECK(web_state().disks.known.disks.size() == 2 + kRememberedDisks);
+  CHECK(parse_disk_id(to_string(data)) == data);
+  CHECK_FALSE(parse_disk_id(to_string(DiskId())));
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: an exclusion passes to an overlay, but not to other data") {
+  exclude("vdb");
+  report({{"disk/vdb", overlay_of("/san/data")}});
+  CHECK(disk_at("/san/data.top").excluded);
+  if (GENERATE(false, true)) report({{"disk/vdb", std::nullopt}});
+  report({{"disk/vdb", disk("/san/other")}});
+  CHECK_FALSE(disk_at("/san/other").excluded);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: an exclusion names the declared disk during a pending swap") {
+  cluster.must(declaring({{"disk/vda", "/san/data"}, {"disk/vdb", "/san/base"}}));
+  exclude("vda");
+  CHECK(disk_at("/san/data").excluded);
+  CHECK_FALSE(disk_at("/san/base").excluded);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: apply warns of settings that a moved disk does not take") {
+  exclude("vdb");
+  cluster.declaration("web").disk_sizes = {{"vda", gib(5)}};
+  Configuration next = state().config;
+  CHECK(check_retargeted_disks(state().config, next).empty());
+  Signatures& devices = next.vms["web"].domain.signatures;
+  devices["disk/vda"].source = "/san/data";
+  devices["disk/vdb"].source = "/san/base";
+  const auto findings = check_retargeted_disks(state().config, next);
+  REQUIRE(findings.size() == 2);
+  CHECK(findings[0].notice == notice::config_exclusion_left_behind("/san/data", "vdb", "vda"));
+  CHECK(findings[1].notice == notice::config_size_of_other_disk("/san/data", "vdb", "vda"));
+}
+
+TEST_CASE_METHOD(IdBench, "ejection: the next start and every point need the disk (R31)") {
+  const bool switched = GENERATE(false, true);
+  if (switched) report({{"disk/vdb", overlay_of("/san/data")}});
+  report({{"disk/vdb", std::nullopt}});
+  CHECK(effective().signatures.at("disk/vdb").source == (switched ? "/san/data.top" : "/san/data"));
+  CHECK(missing() == std::vector{data});
+  CHECK(plan_reconfigurations(state()).empty());
+  cluster.must(with_disks({}));
+  CHECK(missing().empty());
+  CHECK(web_state().live.ejected.empty());
+  cluster.must(with_disks({{"disk/vdb", "/san/new"}}));
+  CHECK(missing().empty());
+  CHECK(plan_reconfigurations(state()).size() == 1);
+}
+
+TEST_CASE_METHOD(IdBench, "ejection: a disk that virsh has moved is started once, and is kept") {
+  report({{"disk/vdb", std::nullopt}});
+  report({{"disk/vdc", disk("/san/data")}});
+  CHECK(missing().empty());
+  report({{"disk/vdc", std::nullopt}});
+  CHECK(missing() == std::vector{data});
+  CHECK_FALSE(effective().signatures.contains("disk/vdb"));
+  CHECK(effective().signatures.contains("disk/vdc"));
+  report({{"disk/vdb", disk("/san/data")}});
+  CHECK(web_state().definition.changes.empty());
+  CHECK(web_state().live.ejected.empty());
+}
+
+TEST_CASE_METHOD(IdBench, "ejection: a disk that another VM has attached blocks only the start") {
+  cluster.must(declaring({{"disk/vda", "/san/db"}}, "db"));
+  const VmId db = cluster.vm_id("db");
+  cluster.vm_state("db").holders[cluster.host("n2")].state = DomainState::running;
+  report({{"disk/vdb", std::nullopt}});
+  cluster.must(
+      ReportDevices{db, cluster.vm_state("db").generation, {{"disk/vdb", disk("/san/data")}}}, n2);
+  CHECK(blocker() == notice::disk_written_by_other_vm);
+  cluster.must(declaring({{"disk/vda", "/san/db"}}, "db", "an unrelated change"));
+  cluster.must(with_disks({}));
+  CHECK_FALSE(blocker());
+  CHECK_FALSE(blocker("db"));
+}
+
+TEST_CASE_METHOD(DeviceBench, "ejection: vCPUs and numbered devices start as declared") {
+  ChangeConfiguration change = declaring({{"disk/vda", "/san/base"}}, "web", "more");
+  DomainFacts& domain = change.upsert.vms["web"].domain;
+  domain.size.vcpus = 2;
+  domain.signatures[kVcpuKey] = {.source = "2", .vcpus = 2};
+  domain.signatures["shmem/0"] = {"first"};
+  domain.signatures["shmem/1"] = {"second"};
+  cluster.must(change);
+  begin_run(cluster.state(), web, web_state());
+  report({{kVcpuKey, RunningDevice{{.source = "1", .vcpus = 1}, {}, "<vcpu/>"}},
+          {"shmem/0", RunningDevice{{"second"}, {}, "<shmem/>"}},
+          {"shmem/1", std::nullopt}});
+  CHECK(web_state().definition.changes.empty());
+  CHECK(web_state().live.ejected == std::set<std::string>{"shmem/1", kVcpuKey});
 }
 
 }  // namespace apply_devices_test
