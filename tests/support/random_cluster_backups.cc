@@ -39,6 +39,9 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     if (prng_.chance(500)) check.error = BackupError::repository_missing;
     return submit(sender, ReportRepositories{{{"vault", check}}});
   }
+  if (prng_.chance(10)) {
+    return submit(sender, BackupCommandEntry{.task = {.repository = "vault"}, .damaged = true});
+  }
   if (!backups.freezes.empty() && prng_.chance(200)) {
     const auto intent = any_of(prng_, backups.freezes);
     return submit(sender, ReportThawed{intent->first, intent->second.job});

@@ -69,17 +69,18 @@ bool has_fixed_size(const DiskImage& image) {
          (is_block_device(image) || image.options.at("file").at("driver") == "nbd");
 }
 
-// Makes the bytes from `begin` to `end` read as zeros. qcow2 only marks its clusters.
+// Makes the bytes from `begin` to `end` read as zeros. qcow2 only marks its clusters. `cache` is a
+// cache mode of QEMU.
 Status write_zeros(const JobContext& context, const DiskImage& image, std::uint64_t begin,
-                   std::uint64_t end) {
+                   std::uint64_t end, const char* cache = "writeback") {
   if (begin >= end) return ok_status();
   const nlohmann::json zeros = {
       {"driver", "null-co"}, {"size", end - begin}, {"read-zeroes", true}};
   const nlohmann::json part = {
       {"driver", "raw"}, {"offset", begin}, {"size", end - begin}, {"file", image.options}};
-  const auto written = run_qemu_img(
-      context, image, "convert",
-      {"-n", "-t", "writeback", "-O", "raw", "json:" + zeros.dump(), "json:" + part.dump()});
+  const auto written =
+      run_qemu_img(context, image, "convert",
+                   {"-n", "-t", cache, "-O", "raw", "json:" + zeros.dump(), "json:" + part.dump()});
   return written ? ok_status() : written.error();
 }
 
@@ -89,7 +90,8 @@ Status hide_other_data(const JobContext& context, const Destination& disk, std::
   if (disk.image.format == "qcow2" && !disk.is_overlay) {
     DiskImage alone = disk.image;
     alone.options["backing"] = nullptr;
-    return write_zeros(context, alone, 0, size);
+    // A flush for each table would take ten times as long. The image has no data yet.
+    return write_zeros(context, alone, 0, size, "unsafe");
   }
   if (!has_fixed_size(disk.image)) return ok_status();
   const auto found = inspect_image(context, disk.image);

@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import backups, system, view  # noqa: E402
 from clusterlab.guests import DISK_BYTES, Guest, disk_element, make_image  # noqa: E402
+from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
@@ -134,6 +135,8 @@ def restore_damaged_point(scenario, vm, packs):
         expect(vm.process() and vm.process().pid == pid, "the guest has not been stopped")
         expect(vm.contents() == present, "the disks are unchanged")
         expect(not glob.glob(f"{vm.storage}/**/*.clusterd-*", recursive=True), "no file is left")
+        expect(has(view.status(vm.cluster, "n1")["alarms"], "alarm_repository_damaged"),
+               "the damage raises an alarm")
     with open(pack, "r+b") as file:
         file.write(intact)
 

@@ -305,28 +305,19 @@ TEST_CASE("restored VM: only the original keeps its labels, and neither a profil
   CHECK_FALSE(saved.planned().declaration.policy.labels);
 }
 
-TEST_CASE_METHOD(SavedVm, "restore in place: a disk must be that of the point, or be named (D8)") {
-  DomainFacts now = original;
-  std::map<std::string, std::string> named;
-  const auto check = [&] {
-    const auto disks = std::get<RestoreDestinations>(find_destinations(manifest, {}, "web", now));
-    return check_same_disks(manifest, disks, named, "web", now);
-  };
-  CHECK_FALSE(check());
-  const auto switch_to = [&](const std::string& disk, std::vector<std::string> chain) {
-    now.devices.erase("disk/vda");
-    now.devices.emplace("disk/vda", DeviceFacts{.writes = disk, .reads = std::move(chain)});
-  };
-  switch_to("/san/base", {});  // by a commit
-  CHECK_FALSE(check());
-  switch_to("/san/other", {"/san/web.qcow2", "/san/base"});  // by a snapshot
-  CHECK_FALSE(check());
-  switch_to("/san/other", {"/san/base"});  // another clone of the template
-  CHECK(check() == notice::ctl_restore_other_disk);
-  named["vda"] = "/san/web.qcow2";
-  CHECK(check() == notice::ctl_restore_declared);
-  named["vda"] = "/san//other";
-  CHECK_FALSE(check());
+TEST_CASE_METHOD(SavedVm, "restored VM: a copy has the point's disks, whatever the original has") {
+  options = {.selected = "web", .point_disks = {{DiskId(1), "vda"}, {DiskId(2), "vdb"}}};
+  as_copy();
+  config.vms["web"].domain = original;
+  options.bridges = {"br0"};
+  options.original_disks.disks = {{DiskId(1), "/moved/web.qcow2"}};
+  options.original_xml = R"(<domain><devices>
+    <disk type='file'><source file='/other/new'/><target dev='vda'/></disk>
+    <disk type='file'><driver type='qcow2'/><source file='/moved/web.qcow2'/><target dev='vdd'/>
+    </disk></devices></domain>)";
+  CHECK(planned().disks ==
+        RestoreDestinations{{"vda", {"/moved/twin-vda.qcow2", false, "", DiskId(1)}},
+                            {"vdb", {"/other/twin-vdb.img", false, "", DiskId(2)}}});
 }
 
 }  // namespace restored_vm_test

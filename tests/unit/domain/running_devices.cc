@@ -173,4 +173,17 @@ TEST_CASE("running devices: the settings cover what is not a size or a device") 
   CHECK(settings(with_cells(1)) != settings(with_cells(1, "<sound model='ich9'/>")));
 }
 
+TEST_CASE("running devices: the domain of a run is the declared one unless they differ") {
+  const std::string system = "<disk type='file'><source file='/a'/><target dev='vda'/></disk>";
+  const std::string declared = domain_with(system + "<graphics type='vnc' passwd='secret'/>");
+  const std::string display = "<graphics type='vnc' port='5900'/>";
+  const std::string larger = domain_with(system + display, "<vcpu>2</vcpu>");
+  CHECK(domain::running_domain(declared, larger, false).value() == declared);
+  const std::string pending = domain::running_domain(declared, larger, true).value();
+  CHECK(domain::read(pending).facts.size.vcpus == 2);
+  CHECK_THAT(pending, Catch::Contains("secret") && !Catch::Contains("5900"));
+  const std::string ejected = domain::running_domain(declared, domain_with(""), false).value();
+  CHECK_FALSE(devices_of(ejected).contains("disk/vda"));
+}
+
 }  // namespace running_devices_test

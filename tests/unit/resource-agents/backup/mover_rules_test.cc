@@ -133,6 +133,29 @@ TEST_CASE("Extra points displace only each other") {
   CHECK(expired({.daily = 7}) == Ids{"14", "13", "11", "10"});
 }
 
+TEST_CASE("A point that misses a disk displaces no point that does not miss it") {
+  const PointDisk first{DiskId(1), "vdb", 0, PointDiskState::missing};
+  const PointDisk second{DiskId(2), "vdc", 0, PointDiskState::missing};
+  const std::map<std::string, PointDisks> points{
+      {"10", {}},      {"11", {{DiskId(1), "vdb", 512}}}, {"12", {first}},
+      {"13", {first}}, {"14", {first, second}},           {"15", {first, second}}};
+  std::vector<json> snapshots;
+  for (const auto& [hour, disks] : points) {
+    Point point = point_at(hour, "2026-03-01T" + hour);
+    point.disks = disks;
+    snapshots.push_back(listed("abcdef01" + hour, data_labels(point)));
+    snapshots.push_back(listed("5ea1" + hour, seal_labels(point)));
+  }
+  auto catalog = std::get<Catalog>(parse_catalog(json(snapshots).dump()));
+  for (const Point& point : catalog.points) CHECK(point.disks == points.at(point.id));
+  const Ids expired{"14", "12", "10"};
+  CHECK(ids_of(plan_expiry(catalog, Prune{.keep = {{kVm, {.last = 1}}}}).points) == expired);
+  for (Snapshot& snapshot : catalog.snapshots) {
+    snapshot.arrived_ms = point_at("", "2026-03-01T" + snapshot.point).time_ms;
+  }
+  CHECK(ids_of(plan_server_expiry(catalog, {.last = 1}, INT64_MAX).points) == expired);
+}
+
 TEST_CASE("A point with a second seal is neither pruned nor selected") {
   Point point = point_at("p1", "2026-03-01T10");
   const Point newer = point_at("p2", "2026-03-02T10");

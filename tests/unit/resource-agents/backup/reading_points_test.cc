@@ -1,3 +1,6 @@
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <fstream>
 #include <pugixml.hpp>
 #include <sstream>
@@ -92,6 +95,30 @@ TEST_CASE_METHOD(Bench, "An image that may be overwritten is kept, resized or re
                               {"--add", image.name(), std::string(kBackupBitmapPrefix) + "old"}));
   CHECK(prepare("qcow2", true, kSize) == PreparedDisk::resized);
   CHECK(block::inspect_image(context, image).value().bitmaps.empty());
+}
+
+TEST_CASE_METHOD(Bench, "A new or grown image shows nothing of a chain that is declared later") {
+  const std::string base = folder.path + "/template";
+  std::ofstream(base) << std::string(3 * kSize, 'x');
+  REQUIRE(prepare("qcow2", false, kSize + 512));
+  REQUIRE(prepare("qcow2", true, 2 * kSize) == PreparedDisk::resized);
+  block::DiskImage image = destination("qcow2", true).image;
+  image.options["backing"] = {{"driver", "raw"},
+                              {"file", {{"driver", "file"}, {"filename", base}}}};
+  CHECK(block::run_qemu_img(context, image, "compare",
+                            {image.name(), R"(json:{"driver":"null-co","read-zeroes":true})"}));
+}
+
+TEST_CASE_METHOD(Bench, "A raw file does not begin with a hole after it was written") {
+  std::ofstream(disk_path()).close();
+  std::filesystem::resize_file(disk_path(), kSize + 512);
+  auto started = block::DiskServer::start(context, destination("raw", true).image, {});
+  REQUIRE(started);
+  block::DiskServer writer = std::move(started).value();
+  REQUIRE(writer.stop());
+  const Descriptor file(::open(disk_path().c_str(), O_RDONLY | O_CLOEXEC));
+  CHECK(::lseek(file.get(), 0, SEEK_DATA) == 0);
+  CHECK(std::filesystem::file_size(disk_path()) == kSize + 512);
 }
 
 TEST_CASE_METHOD(Bench, "An image that another program has locked is not replaced") {

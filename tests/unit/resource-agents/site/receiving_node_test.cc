@@ -216,7 +216,7 @@ TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays 
             page.hashes, [&](const auto& one) { return one.second == hash_block(block); }) == 100);
   CHECK(page.end == kSize / kBlock);
   REQUIRE_FALSE(bench.activate().error);
-  CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock);
+  CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock + kSize / 8000);  // with its tables
 }
 
 TEST_CASE("Hashes show the real disk together with deltas that change parts of its blocks") {

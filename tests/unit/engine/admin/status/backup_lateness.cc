@@ -132,6 +132,19 @@ TEST_CASE("backup status: a difference is an alarm until a later backup succeeds
   CHECK_FALSE(site.alarms(4h, notice::alarm_backup_difference));
 }
 
+TEST_CASE("backup status: a point that misses a disk is an alarm, even without a schedule") {
+  Site site;
+  site.policy().every = GENERATE(0h, 4h);
+  site.record().backup.success = site.outcome(Kind::backup, 1h);
+  PointDisks& disks = site.record().backup.success->result.disks;
+  disks = {{DiskId(1), "vdb", 0, PointDiskState::excluded}};
+  CHECK_FALSE(site.alarms(2h, notice::alarm_backup_incomplete));
+  disks[0].state = PointDiskState::missing;
+  CHECK(site.db(2h).backup.state == BackupStatus::incomplete);
+  CHECK(site.alarms(2h, notice::alarm_backup_incomplete));
+  CHECK(site.status(2h).coverage.backed_up == 0);
+}
+
 TEST_CASE("backup status: the alarm points to the node that lacks a secret or a mount") {
   Site site;
   auto& failure = site.record().backup.failure;

@@ -123,6 +123,33 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the VM starts only after the last ste
   CHECK_FALSE(start("web", "n3"));
 }
 
+TEST_CASE_METHOD(RestoreCluster,
+                 "restore: damage stays recorded until the same disks are restored") {
+  const auto restore = [&](BackupResult result) {
+    begin();
+    end_job(std::move(result));
+    REQUIRE_FALSE(report());
+    return state().backups.repositories.at("vault").damage.has_value();
+  };
+  CHECK(restore({.error = BackupError::repository_damaged, .untouched = true}));
+  const RestoreOrder whole = order;
+  order.disks.erase("vdb");
+  CHECK(restore({}));
+  order = whole;
+  CHECK_FALSE(restore({}));
+  must(BackupCommandEntry{.task = {BackupJobKind::check, {}, "vault"}, .damaged = true});
+  CHECK(state().backups.jobs.empty());
+  CHECK(restore({}));
+}
+
+TEST_CASE_METHOD(RestoreCluster, "restore: a disk gets the id of its new content") {
+  order.disks.at("vdb").id = DiskId(7);
+  begin();
+  end_job();
+  REQUIRE_FALSE(report());
+  CHECK(find_disk(guest().disks.known, "/san/b")->id == DiskId(7));
+}
+
 TEST_CASE_METHOD(RestoreCluster, "restore: only the guest's own node writes its disks (D6)") {
   REQUIRE_FALSE(request({"web", order}));
   CHECK(request({"web", order}) == notice::restore_in_progress);
