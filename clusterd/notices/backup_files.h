@@ -20,6 +20,8 @@ CLUSTERD_NOTICE(ctl_files_volume_failed, (volume, detail), "{volume} was not sea
 CLUSTERD_NOTICE(ctl_files_crash_consistent, (point),
                 "The restore point {point} was not quiesced, so recent changes may be only in a "
                 "journal. Use --replay-journal to include them");
+CLUSTERD_NOTICE(ctl_files_missing, (files),
+                "{files:% file or directory|% files or directories} could not be extracted");
 CLUSTERD_NOTICE(ctl_files_extracted, (files, size, destination, skipped),
                 "Extracted {files:% file|% files} ({size}) to {destination}{skipped:?; skipped % "
                 "devices, sockets or pipes}");

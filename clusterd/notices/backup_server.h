@@ -44,6 +44,10 @@ CLUSTERD_NOTICE(server_would_prune, (points),
 CLUSTERD_NOTICE(server_pulled, (points), "Copied {points:% restore point|% restore points}");
 CLUSTERD_NOTICE(server_quarantined, (files, directory),
                 "Moved {files:% file|% files} aside{directory:?, to %}");
+CLUSTERD_NOTICE(server_file_unhandled, (file, cause), "Cannot verify or move {file}: {cause}");
+CLUSTERD_NOTICE(server_quarantine_incomplete, (files),
+                "The quarantine is incomplete: {files:% entry remains|% entries remain} in the "
+                "repository. Remove the cause, and repeat the command");
 CLUSTERD_NOTICE(server_prune_stopped, (),
                 "Nothing was removed, because a node may have forged files. After a break-in, run "
                 "`clusterctl backup-server quarantine`. If a time, a manifest or a key has a "
@@ -62,9 +66,10 @@ CLUSTERD_NOTICE(server_point_empty, (file, arrived, point),
                 "valid manifest");
 CLUSTERD_NOTICE(server_key_added, (file, arrived),
                 "{file}, which arrived at {arrived}, is an additional key of the repository");
-CLUSTERD_NOTICE(server_file_misplaced, (file, arrived),
-                "{file}, which arrived at {arrived}, is not where restic stores a file of that "
-                "name");
+CLUSTERD_NOTICE(
+    server_file_misplaced, (file, arrived),
+    "{file}, which arrived at {arrived}, has a place, a type or a size that restic does "
+    "not use");
 CLUSTERD_NOTICE(server_index_false, (arrived, detail),
                 "An index file that arrived at {arrived} or later does not match the stored data: "
                 "{detail}");

@@ -285,6 +285,63 @@ def test_forgeries(server):
         server.node.require("check")
 
 
+def test_hostile_entries(server):
+    """No path, type or size stops the quarantine, and it reports what it cannot move."""
+    with server.serving():
+        _, content = server.add_point("real")
+    root = server.local.location
+    for path in server.files():
+        os.utime(path, (time.time() - 60,) * 2)
+    since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    directory = os.open(f"{root}/snapshots", os.O_RDONLY)
+    for _ in range(30):  # more than PATH_MAX in all
+        os.mkdir("d" * 200, dir_fd=directory)
+        parent, directory = directory, os.open("d" * 200, os.O_RDONLY, dir_fd=directory)
+        os.close(parent)
+    os.close(os.open("a" * 64, os.O_CREAT, dir_fd=directory))
+    os.close(directory)
+    os.mkdir(os.fsencode(root) + b"/keys/\xff\n\x1b[2J")
+    os.mkfifo(f"{root}/index/{'1' * 64}")
+    os.symlink("2" * 64, f"{root}/locks/{'2' * 64}")
+    with open(f"{root}/index/{'3' * 64}", "wb") as file:
+        file.truncate(1 << 40)
+    write_file(f"{root}/index/{'4' * 64}", "junk")
+    expect("server_file_misplaced" in server.prune()["codes"], "the prune has not stopped")
+
+    # A mount point cannot be renamed.
+    os.mkdir(f"{root}/data/busy")
+    result = json.loads(run(
+        ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0/data/busy" && exec "$@"', root,
+         server.clusterctl, "--json", "backup-server", "quarantine", root, "--password-file",
+         server.local.password_file, "--since", since], check=False, timeout=300.0).stdout)
+    unhandled = [notice["args"]["file"] for notice in result["notices"]
+                 if notice["code"] == "server_file_unhandled"]
+    expect(result["result"] == "rejected" and unhandled == ["data/busy"], result)
+    expect(len(result["files"]) == 6, result)
+    expect(server.command("quarantine", "--since", since)["files"] == ["data/busy"], "not moved")
+    expect("server_pruned" in server.prune()["codes"], "the prune still fails")
+    with server.serving():
+        server.require_content(server.node, "real", content)
+
+
+def test_pull_past_forgeries(server):
+    """Snapshots without data make a pull fail, but only after it has copied the real point."""
+    copy = Store(os.path.dirname(server.clusterctl), server.folder, "copy")
+    copy.require("initialize")
+    backups.weaken_key(copy.location, copy.password_file)
+    with server.serving():
+        _, content = server.add_point("real")
+        for path in server.files("snapshots"):
+            snapshot = server.cat("snapshot", os.path.basename(path))
+            tags = [tag.replace("point=real", "point=forged") for tag in snapshot["tags"]]
+            server.forge("snapshots", {**snapshot, "tags": tags, "tree": "5" * 64,
+                                       "original": os.path.basename(path)})
+    pulled = server.command("pull", "--from", server.local.location, "--from-password-file",
+                            server.local.password_file, store=copy)
+    expect(pulled["result"] == "rejected", pulled)
+    server.require_content(copy, "real", content)
+
+
 TESTS = {name[5:]: test for name, test in globals().items() if name.startswith("test_")}
 
 

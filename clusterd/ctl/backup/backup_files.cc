@@ -144,11 +144,16 @@ class FilesCommand {
     bar.clear();
     if (!done) return fail(done.error());
     const std::uint64_t skipped = done.value().skipped;
+    for (const Error& failure : done.value().failures) {
+      notes_.push_back(notice::ctl_files_failed(failure.message));
+    }
     notes_.push_back(
         notice::ctl_files_extracted(done.value().files, Bytes{done.value().bytes},
                                     arguments_.to + "/" + sanitize_line(file.name),
                                     skipped > 0 ? std::optional(skipped) : std::nullopt));
-    return finish(options_, {ReplyCode::done, notes_}, {{"point", point_.id}});
+    if (done.value().failed != 0) notes_.push_back(notice::ctl_files_missing(done.value().failed));
+    const ReplyCode code = done.value().failed == 0 ? ReplyCode::done : ReplyCode::rejected;
+    return finish(options_, {code, notes_}, {{"point", point_.id}});
   }
 
   const Options& options_;

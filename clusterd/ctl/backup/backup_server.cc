@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <functional>
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
@@ -172,20 +173,25 @@ Command server_pull_command() {
   return command;
 }
 
+int report_quarantine(const Options& options, const mover::Quarantined& result) {
+  ControlReply reply{ReplyCode::done, {notice::server_quarantined(result.moved, result.directory)}};
+  for (const auto& [path, cause] : result.problems) {
+    reply.notices.push_back(notice::server_file_unhandled(sanitize_line(path), cause));
+  }
+  if (result.unhandled != 0) {
+    reply.code = ReplyCode::rejected;
+    reply.notices.push_back(notice::server_quarantine_incomplete(result.unhandled));
+  }
+  return finish(options, reply, {{"files", result.files}});
+}
+
 Command server_quarantine_command() {
   static RepositoryArguments repository;
   static std::optional<ClusterTime> since;
   Command command{"quarantine", "Move aside what the nodes have added since a break-in",
                   directory_arguments(repository), [](const Options& options) {
-                    return run_at_location(
-                        options, repository, mover::Quarantine{since->ms},
-                        [&](const mover::Quarantined& moved) {
-                          return finish(
-                              options,
-                              {ReplyCode::done,
-                               {notice::server_quarantined(moved.files.size(), moved.directory)}},
-                              {{"files", moved.files}});
-                        });
+                    return run_at_location(options, repository, mover::Quarantine{since->ms},
+                                           std::bind_front(report_quarantine, options));
                   }};
   command.arguments.push_back(
       {"--since", &since, "A time before the break-in, such as 2026-12-17T03:00:00Z", true});

@@ -7,6 +7,7 @@
 
 #include <array>
 #include <cerrno>
+#include <set>
 #include <system_error>
 
 #include "clusterd/base/text.h"
@@ -17,6 +18,7 @@ namespace {
 
 // A damaged file system can contain a directory within itself.
 constexpr int kMaxDepth = 128;
+constexpr std::uint64_t kMaxListedFailures = 100;
 
 Error local_error() {
   return Error{std::generic_category().message(errno)};
@@ -40,23 +42,26 @@ struct Extraction {
   GuestFilesystem& filesystem;
   const std::function<void(const Extracted&)>& on_progress;
   Extracted done{};
-  std::string path{};  // of the file that is being created, for messages
+  std::string path{};                   // of the file that is being created, for messages
+  std::set<std::string> directories{};  // the handles of those that were entered
 
-  Status add(int parent, const GuestFile& file, int depth) {
+  // Records a failure, so that one file that a guest has prepared does not stop the others.
+  void add(int parent, const GuestFile& file, int depth) {
     const std::size_t parent_length = path.size();
     path += "/" + file.name;
+    if (const Status created = create(parent, file, depth); created) {
+      ++(file.kind == GuestFile::Kind::other ? done.skipped : done.files);
+    } else if (++done.failed <= kMaxListedFailures) {
+      done.failures.push_back(created.error().in("cannot create " + sanitize_line(path, 1024)));
+    }
+    path.resize(parent_length);
+  }
+
+  Status create(int parent, const GuestFile& file, int depth) {
     if (file.name.empty() || file.name == "." || file.name == ".." ||
         file.name.find_first_of(std::string_view("/\0", 2)) != std::string::npos) {
       return Error{"the file system contains an invalid name"};
     }
-    if (depth > kMaxDepth) return Error{"the directories are nested too deeply"};
-    if (Status created = create(parent, file, depth); !created) return created;
-    ++(file.kind == GuestFile::Kind::other ? done.skipped : done.files);
-    path.resize(parent_length);
-    return ok_status();
-  }
-
-  Status create(int parent, const GuestFile& file, int depth) {
     switch (file.kind) {
       case GuestFile::Kind::file:
         return create_file(parent, file);
@@ -72,6 +77,11 @@ struct Extraction {
   }
 
   Status create_directory(int parent, const GuestFile& file, int depth) {
+    if (depth > kMaxDepth) return Error{"the directories are nested too deeply"};
+    // Two links to an ancestor would otherwise double the work at each level.
+    if (!file.handle.empty() && !directories.insert(file.handle).second) {
+      return Error{"the directory has a second name, or contains itself"};
+    }
     if (::mkdirat(parent, file.name.c_str(), 0700) != 0) return local_error();
     const Descriptor directory(
         ::openat(parent, file.name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
@@ -79,7 +89,7 @@ struct Extraction {
     const auto entries = filesystem.list(file);
     if (!entries) return entries.error();
     for (const GuestFile& entry : entries.value()) {
-      if (Status added = add(directory.get(), entry, depth + 1); !added) return added;
+      add(directory.get(), entry, depth + 1);
     }
     return set_attributes(directory.get(), file);
   }
@@ -125,9 +135,7 @@ Result<Extracted> extract(GuestFilesystem& filesystem, const GuestFile& file,
   const Descriptor parent(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!parent) return local_error().in("cannot open " + directory);
   Extraction extraction{filesystem, on_progress, {}, directory};
-  if (Status added = extraction.add(parent.get(), file, 0); !added) {
-    return added.error().in("cannot create " + sanitize_line(extraction.path, 1024));
-  }
+  extraction.add(parent.get(), file, 0);
   return extraction.done;
 }
 

@@ -6,6 +6,12 @@
 
 namespace clusterd::mover {
 
+// Returns whether restic may have failed because of what it has read.
+[[nodiscard]] inline bool is_about_content(const Failure& failure) {
+  return failure.code == FailureCode::repository_damaged ||
+         failure.code == FailureCode::point_missing || failure.code == FailureCode::internal;
+}
+
 [[nodiscard]] Reply perform(const Restic& restic, const Backup& request);
 [[nodiscard]] Reply perform(const Restic& restic, const Seal& request);
 

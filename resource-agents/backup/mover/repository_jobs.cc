@@ -269,9 +269,24 @@ Reply perform(const Restic& restic, const Copy& request) {
     if (line.starts_with("snapshot ") && line.find(" saved") != line.npos) ++progress.done;
     if (request.reports_snapshots) send_progress(progress);
   };
+  // restic stops at a snapshot whose data is damaged or forged, which must not hold up the others.
+  const auto is_damage = [](const std::optional<Failure>& failure) {
+    return failure && is_about_content(*failure);
+  };
+  const auto copy_all = [&](const std::vector<std::string>& batch) {
+    const auto failure = run_on_snapshots(std::get<Restic>(copier), "copy", batch, count);
+    if (!is_damage(failure)) return failure;
+    for (const std::string& id : batch) {
+      const auto failed = run_on_snapshots(std::get<Restic>(copier), "copy", {id}, count);
+      if (failed && !is_damage(failed)) return failed;
+    }
+    return failure;
+  };
   const auto copy_snapshots = [&] {
-    const auto failed = run_on_snapshots(std::get<Restic>(copier), "copy", ids, count);
-    return failed ? failed : run_on_snapshots(std::get<Restic>(copier), "copy", last_ids, count);
+    const auto failed = copy_all(ids);
+    if (failed && !is_damage(failed)) return failed;
+    const auto failed_last = copy_all(last_ids);
+    return failed ? failed : failed_last;
   };
   auto failure = copy_snapshots();
   if (failure && failure->code == FailureCode::repository_locked) {

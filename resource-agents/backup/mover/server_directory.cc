@@ -10,7 +10,6 @@
 #include <cerrno>
 #include <filesystem>
 #include <fstream>
-#include <set>
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/mover/context.h"
@@ -20,6 +19,20 @@ namespace {
 
 constexpr const char* kAcceptedAttribute = "trusted.clusterd.accepted";
 constexpr std::size_t kResticIdLength = 64;
+constexpr std::size_t kDataFolderLength = 2;
+// restic reads each file outside of `data` into memory. Its own are far smaller than this: it ends
+// an index file after 50,000 blobs, which take about 8 MiB.
+constexpr off_t kMaxMetadataBytes = 128 << 20;
+
+bool is_hex(std::string_view name, std::size_t length) {
+  return name.size() == length && name.find_first_not_of("0123456789abcdef") == name.npos;
+}
+
+// Returns whether restic has a directory at this path, which is relative to the repository.
+bool is_restic_directory(const std::string& folder, const std::string& path) {
+  return path == folder ||
+         (folder == "data" && is_hex(path.substr(folder.size() + 1), kDataFolderLength));
+}
 
 void throw_if_failed(bool failed, const char* action, const std::string& path) {
   if (!failed) return;
@@ -37,20 +50,32 @@ std::optional<Failure> try_files(const Work& work) {
   }
 }
 
-// Calls `visit` with the folder, the path and the status of each entry in restic's folders.
+// Calls `visit` with the folder, the relative path and the status of the entry at `path`, and of
+// those below it. It enters only restic's own directories, so that neither the depth nor the length
+// of a path depends on what a node has created.
+template <class Visit>
+void visit_entry(const std::string& root, const std::string& folder, const std::string& path,
+                 const Visit& visit) {
+  helper::repeat_progress();
+  const std::string full = root + "/" + path;
+  const bool expects_directory = is_restic_directory(folder, path);
+  struct stat info {};
+  // An administrator may have linked a folder to another disk. A node cannot create links.
+  if ((path == folder ? ::stat(full.c_str(), &info) : ::lstat(full.c_str(), &info)) != 0) {
+    // A running server removes locks and failed uploads.
+    return throw_if_failed(errno != ENOENT, "cannot examine", full);
+  }
+  visit(folder, path, info);
+  if (!expects_directory || !S_ISDIR(info.st_mode)) return;
+  for (const auto& entry : std::filesystem::directory_iterator(full)) {
+    visit_entry(root, folder, path + "/" + entry.path().filename().string(), visit);
+  }
+}
+
 template <class Visit>
 void for_each_entry(const std::string& root, const Visit& visit) {
   for (const std::string folder : {"data", "index", "keys", "locks", "snapshots"}) {
-    const std::string top = root + "/" + folder;
-    if (!std::filesystem::exists(top)) continue;
-    for (const auto& entry : std::filesystem::recursive_directory_iterator(top)) {
-      helper::repeat_progress();
-      struct stat info {};
-      // A running server removes locks and failed uploads.
-      const bool exists = ::lstat(entry.path().c_str(), &info) == 0;
-      throw_if_failed(!exists && errno != ENOENT, "cannot examine", entry.path());
-      if (exists) visit(folder, entry.path(), info);
-    }
+    visit_entry(root, folder, folder, visit);
   }
 }
 
@@ -100,17 +125,25 @@ std::optional<Failure> ServerDirectory::check_server_stopped() const {
 
 Outcome<std::vector<ServerFile>> ServerDirectory::list() const {
   std::vector<ServerFile> files;
-  const auto add = [&](const std::string& folder, const std::filesystem::path& path,
+  const auto add = [&](const std::string& folder, const std::string& path,
                        const struct stat& info) {
-    const std::string id = lower_ascii(path.filename().string());
-    if (id.size() != kResticIdLength || id.find_first_not_of("0123456789abcdef") != id.npos) return;
+    ServerFile file{folder, path, info.st_mtim.tv_sec * 1000 + info.st_mtim.tv_nsec / 1'000'000};
+    const std::string id = lower_ascii(path.substr(path.rfind('/') + 1));
     const bool is_data = folder == "data";
-    ServerFile file{folder, path.lexically_relative(root_),
-                    info.st_mtim.tv_sec * 1000 + info.st_mtim.tv_nsec / 1'000'000};
-    file.misplaced = !S_ISREG(info.st_mode) ||
-                     file.path != folder + "/" + (is_data ? id.substr(0, 2) + "/" : "") + id;
-    if (is_data && !file.misplaced) return;
-    file.accepted = ::lgetxattr(path.c_str(), kAcceptedAttribute, nullptr, 0) >= 0;
+    if (is_restic_directory(folder, path)) {
+      if (S_ISDIR(info.st_mode)) return;
+      file.misplaced = true;
+    } else if (!S_ISREG(info.st_mode)) {
+      file.misplaced = true;
+    } else if (!is_hex(id, kResticIdLength)) {
+      return;  // restic ignores it, and it may be an upload in progress
+    } else if (is_data) {
+      if (path == folder + "/" + id.substr(0, kDataFolderLength) + "/" + id) return;
+      file.misplaced = true;
+    } else {
+      file.misplaced = path != folder + "/" + id || info.st_size > kMaxMetadataBytes;
+    }
+    file.accepted = ::lgetxattr((root_ + "/" + path).c_str(), kAcceptedAttribute, nullptr, 0) >= 0;
     files.push_back(std::move(file));
   };
   if (auto failure = try_files([&] { for_each_entry(root_, add); })) return *failure;
@@ -129,27 +162,26 @@ std::optional<Failure> ServerDirectory::accept(const std::string& path) const {
 std::optional<Failure> ServerDirectory::restore_ownership() const {
   return try_files([&] {
     for_each_entry(
-        root_, [&](const std::string&, const std::filesystem::path& path, const struct stat& info) {
-          throw_if_failed(info.st_uid == 0 && ::lchown(path.c_str(), owner_, group_) != 0,
-                          "cannot change the owner", path);
+        root_, [&](const std::string&, const std::string& path, const struct stat& info) {
+          const std::string full = root_ + "/" + path;
+          throw_if_failed(info.st_uid == 0 && ::lchown(full.c_str(), owner_, group_) != 0,
+                          "cannot change the owner", full);
         });
   });
 }
 
-std::optional<Failure> ServerDirectory::move_aside(const std::vector<std::string>& paths,
+std::optional<Failure> ServerDirectory::move_aside(const std::string& path,
                                                    std::string& directory) const {
   return try_files([&] {
-    if (directory.empty() && !paths.empty()) {
-      directory = root_ + "/quarantine-XXXXXX";
-      throw_if_failed(::mkdtemp(directory.data()) == nullptr, "cannot create", directory);
+    helper::repeat_progress();
+    if (directory.empty()) {
+      std::string created = root_ + "/quarantine-XXXXXX";
+      throw_if_failed(::mkdtemp(created.data()) == nullptr, "cannot create", created);
+      directory = created;
     }
-    for (const std::string& path : std::set(paths.begin(), paths.end())) {
-      const std::filesystem::path from = root_ + "/" + path;
-      const std::filesystem::path to = directory + "/" + path;
-      if (!std::filesystem::exists(from)) continue;  // it was in a misplaced directory
-      std::filesystem::create_directories(to.parent_path());
-      std::filesystem::rename(from, to);
-    }
+    const std::filesystem::path to = directory + "/" + path;
+    std::filesystem::create_directories(to.parent_path());
+    std::filesystem::rename(root_ + "/" + path, to);
   });
 }
 

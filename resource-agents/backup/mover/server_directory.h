@@ -22,7 +22,8 @@ struct ServerFile {
   std::int64_t arrived_ms = 0;
   bool accepted = false;
   // Its name is an id, but is in upper case or in the wrong directory. restic lists it as a second
-  // file with that id, and a prune would remove the real one in its place.
+  // file with that id, and a prune would remove the real one in its place. Also set for a
+  // directory or a special file that restic does not create, and for a file that is too large.
   bool misplaced = false;
 };
 
@@ -34,16 +35,16 @@ class ServerDirectory {
   // Fails with repository_locked while the owner has a process. A running REST server could add a
   // file after the verification, or replace one whose upload a node has kept open.
   [[nodiscard]] std::optional<Failure> check_server_stopped() const;
-  // Returns the files whose names are ids, in the order of their arrival. It leaves out those in
-  // `data` unless they are misplaced.
+  // Returns the misplaced entries, and the files outside of `data` whose names are ids, in the
+  // order of their arrival. It does not enter a misplaced directory.
   [[nodiscard]] Outcome<std::vector<ServerFile>> list() const;
   // Marks a file as accepted.
   [[nodiscard]] std::optional<Failure> accept(const std::string& path) const;
   // Gives the files that restic has created as root to the owner.
   [[nodiscard]] std::optional<Failure> restore_ownership() const;
-  // Moves files to `directory`. If that is empty, it first becomes a new directory in the
-  // repository, which only root can enter.
-  [[nodiscard]] std::optional<Failure> move_aside(const std::vector<std::string>& paths,
+  // Moves a file or a whole directory to `directory`. If that is empty, it first becomes a new
+  // directory in the repository, which only root can enter.
+  [[nodiscard]] std::optional<Failure> move_aside(const std::string& path,
                                                   std::string& directory) const;
   // Returns the location of a repository in kPrivateDirectory that has all data, no snapshots, and
   // only these index files. It replaces the one of the previous call.

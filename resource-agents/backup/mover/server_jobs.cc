@@ -17,12 +17,6 @@ namespace {
 constexpr std::int64_t kClockToleranceMs = 3'600'000;  // between a node and the server
 constexpr std::size_t kMaxEmptyPoints = 20;            // each one takes a run of restic to find
 
-// Returns whether restic may have failed because of what it has read.
-bool is_about_content(const Failure& failure) {
-  return failure.code == FailureCode::repository_damaged ||
-         failure.code == FailureCode::point_missing || failure.code == FailureCode::internal;
-}
-
 std::vector<ServerFile> unverified_indexes(std::vector<ServerFile> files) {
   std::erase_if(files, [](const ServerFile& file) {
     return file.folder != "index" || file.accepted || file.misplaced;
@@ -207,23 +201,66 @@ class ServerPruner {
   ServerPruned reply_;
 };
 
-// Returns those of the index files that are false. The others stay, because the points that have
-// arrived earlier may need them.
-Outcome<std::vector<std::string>> false_indexes(const Restic& restic,
-                                                const ServerDirectory& directory,
-                                                const std::vector<ServerFile>& indexes) {
-  // A repository that does not open proves nothing about its index.
-  const auto opened = restic.run({.arguments = {"cat", "config", "--no-lock"}});
-  if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
-  std::vector<std::string> paths;
-  if (!verify_indexes(restic, directory, indexes)) return paths;
-  for (const ServerFile& index : indexes) {
-    const auto failure = verify_indexes(restic, directory, {index});
-    if (failure && !is_about_content(*failure)) return *failure;
-    if (failure) paths.push_back(index.path);
+// A node can add millions of files, and the reply has a limited size.
+constexpr std::size_t kMaxListedFiles = 10'000;
+constexpr std::size_t kMaxListedProblems = 100;
+
+// Continues after every failure that concerns one file, and lists that file in its reply.
+class Quarantiner {
+ public:
+  Quarantiner(const Restic& restic, const ServerDirectory& directory)
+      : restic_(restic), directory_(directory) {}
+
+  Quarantined run(const std::vector<ServerFile>& files, std::int64_t since_ms) {
+    std::vector<ServerFile> recent_indexes;
+    bool has_key = false;
+    for (const ServerFile& file : files) {
+      // Without its first key, the repository could not be opened.
+      if (file.folder == "keys" && !file.misplaced && !std::exchange(has_key, true)) continue;
+      if (!file.misplaced && file.arrived_ms < since_ms) continue;
+      if (file.misplaced || file.folder != "index") {
+        move_aside(file.path);
+      } else if (!file.accepted) {
+        recent_indexes.push_back(file);
+      }
+    }
+    // A repository that does not open proves nothing about its index.
+    const auto opened = restic_.run({.arguments = {"cat", "config", "--no-lock"}});
+    if (const auto* failed = std::get_if<Failure>(&opened)) {
+      note_problem("index", *failed);
+    } else {
+      move_false_indexes(recent_indexes);
+    }
+    return reply_;
   }
-  return paths;
-}
+
+ private:
+  void note_problem(const std::string& path, const Failure& failure) {
+    if (++reply_.unhandled <= kMaxListedProblems) reply_.problems[path] = failure.message;
+  }
+
+  void move_aside(const std::string& path) {
+    if (const auto failure = directory_.move_aside(path, reply_.directory)) {
+      note_problem(path, *failure);
+    } else if (++reply_.moved <= kMaxListedFiles) {
+      reply_.files.push_back(path);
+    }
+  }
+
+  // The true ones stay, because the points that have arrived earlier may need them.
+  void move_false_indexes(const std::vector<ServerFile>& indexes) {
+    if (!verify_indexes(restic_, directory_, indexes)) return;
+    for (const ServerFile& index : indexes) {
+      const auto failure = verify_indexes(restic_, directory_, {index});
+      if (!failure) continue;
+      is_about_content(*failure) ? move_aside(index.path) : note_problem(index.path, *failure);
+    }
+  }
+
+  const Restic& restic_;
+  const ServerDirectory& directory_;
+  Quarantined reply_;
+};
 
 }  // namespace
 
@@ -243,23 +280,7 @@ Reply perform(const Restic& restic, const Quarantine& request) {
   if (auto failure = directory.check_server_stopped()) return *failure;
   auto listed = directory.list();
   if (const auto* failed = std::get_if<Failure>(&listed)) return *failed;
-  std::vector<ServerFile> recent;
-  Quarantined reply;
-  bool has_key = false;
-  for (const ServerFile& file : std::get<0>(listed)) {
-    // Without its first key, the repository could not be opened.
-    if (file.folder == "keys" && !file.misplaced && !std::exchange(has_key, true)) continue;
-    if (!file.misplaced && file.arrived_ms < request.since_ms) continue;
-    recent.push_back(file);
-    if (file.misplaced || file.folder != "index") reply.files.push_back(file.path);
-  }
-  if (auto failure = directory.move_aside(reply.files, reply.directory)) return *failure;
-  const auto forged = false_indexes(restic, directory, unverified_indexes(recent));
-  if (const auto* failed = std::get_if<Failure>(&forged)) return *failed;
-  const std::vector<std::string>& indexes = std::get<0>(forged);
-  if (auto failure = directory.move_aside(indexes, reply.directory)) return *failure;
-  reply.files.insert(reply.files.end(), indexes.begin(), indexes.end());
-  return reply;
+  return Quarantiner(restic, directory).run(std::get<0>(listed), request.since_ms);
 }
 
 }  // namespace clusterd::mover

@@ -311,8 +311,11 @@ struct ServerPrune {
 
 struct Quarantined {
   static constexpr const char* kKind = "quarantined";
-  std::vector<std::string> files;  // relative to the repository
+  std::vector<std::string> files;  // the first ones that were moved, relative to the repository
   std::string directory;           // that now has them; empty if there are none
+  std::uint64_t moved = 0;
+  std::map<std::string, std::string> problems{};  // why the first unhandled files remain, by path
+  std::uint64_t unhandled = 0;                    // files that could not be verified or moved
 };
 // Moves the snapshots, keys, locks and false index files that have arrived since a time, and all
 // misplaced files, to a new directory of root. The location is as for ServerPrune.

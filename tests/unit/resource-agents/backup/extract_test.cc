@@ -21,7 +21,8 @@ struct HostileFilesystem : files::GuestFilesystem {
   Result<std::vector<GuestFile>> list(const GuestFile&) override { return entries; }
   Status read(const GuestFile&, const files::ByteSink& sink) override { return sink(content); }
   bool extract() {
-    return files::extract(*this, {.name = "top"}, folder.path, [](const auto&) {}).ok();
+    const auto done = files::extract(*this, {.name = "top"}, folder.path, [](const auto&) {});
+    return done.ok() && done.value().failed == 0;
   }
 };
 
@@ -42,6 +43,16 @@ TEST_CASE_METHOD(HostileFilesystem, "extract: a link is not followed by a file o
 TEST_CASE_METHOD(HostileFilesystem, "extract: a directory that contains itself is an error") {
   entries = {{"again"}};
   CHECK_FALSE(extract());
+}
+
+TEST_CASE_METHOD(HostileFilesystem, "extract: hostile entries do not stop the files after them") {
+  entries = {{std::string(300, 'x'), Kind::file, 4},
+             {"a/b", Kind::file, 4},
+             {.name = "left", .handle = "7"},
+             {.name = "right", .handle = "7"},
+             {"wanted", Kind::file, 4}};
+  CHECK_FALSE(extract());
+  CHECK(fs::file_size(folder.path + "/top/wanted") == 4);
 }
 
 TEST_CASE_METHOD(HostileFilesystem, "extract: a file of the wrong size is not kept") {
