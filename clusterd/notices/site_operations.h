@@ -108,9 +108,11 @@ CLUSTERD_NOTICE(plan_lost, (plan, generation, site),
                 "VMs are stopped here, and their disks are kept");
 CLUSTERD_NOTICE(plan_handed_over, (plan, generation, site),
                 "Recovery plan {plan} was handed over to site {site} at generation {generation}");
-CLUSTERD_NOTICE(plan_vm_left_stopped, (vm, plan),
-                "{vm} has left recovery plan {plan} and stays stopped, because its disks at this "
-                "site may be outdated or incomplete");
+CLUSTERD_NOTICE(
+    hold_left_plan, (vm),
+    "the VM has left its recovery plan, so it may be running at the other site, and its "
+    "disks here may be outdated. To leave it there, run `clusterctl delete vm {vm}`. "
+    "When that site can no longer start it, run `clusterctl vm release {vm}`");
 CLUSTERD_NOTICE(plan_vm_recovered, (vm, age),
                 "The disks of {vm} were recovered; its data is {age} old");
 CLUSTERD_NOTICE(plan_withdrawn, (changes), "The home site has deleted a recovery plan: {changes}");

@@ -80,6 +80,9 @@ void Player::add_sites() {
   commands_["damage-replica"] = [this](const Words& w) {
     site().disk(sim::vm_id(vm_number(word(w, 1)))).differences[number(word(w, 2))] = 0;
   };
+  commands_["unpair"] = [this](const Words& w) {
+    reply_ = cluster().request(running_node(word(w, 1)).id(), PairSite{site().peer().name()});
+  };
   commands_["min-point-age"] = [this](const Words& w) { set_min_point_age(w); };
   commands_["site"] = [this](const Words& w) { site_command(w); };
   // await-reply 2m: waits for the reply to the site's last command with --no-wait.

@@ -23,6 +23,8 @@ class Actor {
   virtual void clean_up() {}
   // Runs the final check, which reports to the cluster's checkers.
   virtual void check(Prng& /*prng*/) {}
+  // Follows all other phases, so it may leave a state from which the cluster does not converge.
+  virtual void conclude() {}
 };
 
 }  // namespace clusterd::sim

@@ -61,6 +61,10 @@ class RandomRun {
 
   RunResult run() && {
     run_phases();
+    collect_workloads();
+    for (const auto& [site, actor] : actors_) {
+      if (!home_.violated()) actor->conclude();
+    }
     collect_result();
     return std::move(result_);
   }
@@ -240,6 +244,11 @@ class RandomRun {
       const std::string& name = site.cluster.options().name;
       result_.faults += pair_ ? name + ": " + site.fault_kinds + "; " : site.fault_kinds;
       collect_recordings(site.cluster, &site.cluster == &home_ ? "" : name + "-", result_);
+    }
+  }
+
+  void collect_workloads() {
+    for (SiteRun& site : sites_) {
       std::set<std::string>& active = result_.workloads.emplace_back();
       for (const WorkloadKind& kind : workload_kinds()) {
         if (kind.was_active(site)) active.insert(kind.name);

@@ -492,6 +492,11 @@ bool SiteWorkload::wind_up() {
 
 // A switchover is rejected while a VM is held after an external migration.
 void SiteWorkload::release_holds(SimCluster& cluster, const SimNode& via) {
+  // The other site has confirmed that it no longer has such a VM, or has never known it.
+  for (const auto& [id, vm] : via.state().vms) {
+    if (!vm.hold || vm.hold->cause != HoldCause::left_plan) continue;
+    cluster.send(via.id(), VmCommand{vm.name, VmCommandKind::release, false});
+  }
   for (auto& [id, copy] : cluster.env().world.outside) {
     copy.running = false;
     if (!via.state().vms.contains(id) || !via.state().vms.at(id).hold) continue;

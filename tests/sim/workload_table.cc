@@ -11,6 +11,7 @@
 #include "tests/sim/mirror_workload.h"
 #include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
+#include "tests/sim/operator_workload.h"
 #include "tests/sim/readiness.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
@@ -335,6 +336,11 @@ std::unique_ptr<Actor> start_recovery(SiteRun& site) {
   return std::make_unique<SiteWorkload>(*site.sites, site.prng.next());
 }
 
+std::unique_ptr<Actor> start_operator(SiteRun& site) {
+  if (site.sites == nullptr || site.faults == Faults::none) return nullptr;
+  return std::make_unique<OperatorWorkload>(*site.sites, site.cluster);
+}
+
 // Under faults, few VMs leave a node that then becomes sound again. This drains one without faults.
 class FailbackWorkload final : public Actor {
  public:
@@ -463,6 +469,8 @@ const WorkloadKind kWorkloadKinds[] = {
      had_device_changes},
     {"backups", draw_repositories, start_actor<BackupWorkload>, had_backups},
     {"two sites", draw_recovery, start_recovery, had_change_of_owner},
+    {"operator role", nullptr, start_operator,
+     [](SiteRun& site) { return site.scheduled.contains("operator_command"); }},
     {"rule changes", [](SiteDraft& site) { draw_racks(site.sim, site.sim.seed ^ 0x7261636b); },
      start_actor<RuleWorkload>,
      [](SiteRun& site) { return site.scheduled.contains("change_rules"); }},

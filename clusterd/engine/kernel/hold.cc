@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
 
@@ -36,6 +37,7 @@ bool is_migrating_out(const VmState& vm) {
 }
 
 Notice hold_reason(const ClusterState& state, const VmState& vm) {
+  if (vm.hold->cause == HoldCause::left_plan) return notice::hold_left_plan(vm.name);
   const std::string source = node_name(state, vm.hold->source);
   Notice cause = notice::hold_cause_migrated(source);
   if (vm.hold->cause == HoldCause::source_lost) cause = notice::hold_cause_source_lost(source);
@@ -59,7 +61,8 @@ void place_hold(ClusterState& state, VmId id, VmState& vm, NodeId source, HoldCa
   vm.restart_requested = false;
   vm.migration = MigrationState{};
   vm.failover = 0;  // or the same departure record would hold the VM again after a release
-  record(state, EventKind::vm_held, source, id, notice::vm_held(vm.name, hold_reason(state, vm)));
+  const auto node = source == NodeId() ? std::nullopt : std::optional(source);
+  record(state, EventKind::vm_held, node, id, notice::vm_held(vm.name, hold_reason(state, vm)));
   demand_durable(state);
 }
 

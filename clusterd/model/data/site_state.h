@@ -6,6 +6,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
@@ -133,14 +134,31 @@ struct PeerState {
   friend bool operator==(const PeerState&, const PeerState&) = default;
 };
 
+// A plan that this site owned when it was deleted without the knowledge of the other site. That
+// site would otherwise conclude from the plan's absence that it may start the VMs (P2).
+struct DissolvedPlan {
+  std::string site;
+  bool home = false;
+  PlanGeneration generation;
+
+  CLUSTERD_FIELDS(s.site, s.home, s.generation);
+  friend bool operator==(const DissolvedPlan&, const DissolvedPlan&) = default;
+};
+
+// The most entries of SiteState::departed. They take 64 KiB.
+inline constexpr std::size_t kMaxDepartedVms = 4096;
+
 struct SiteState {
   std::map<std::string, PeerState> peers;  // for each declared site
   std::map<std::string, PlanState> plans;
   std::map<std::string, SiteCredentials> credentials;  // by site
   PlanRecords records;
   std::map<std::string, SiteTests> tests;  // by plan
+  // The deleted VMs that another site may run, oldest first. They are held if declared again (D1).
+  std::vector<VmId> departed;
+  std::map<std::string, DissolvedPlan> dissolved;  // until the other site no longer has them
 
-  CLUSTERD_FIELDS(s.peers, s.plans, s.credentials, s.records, s.tests);
+  CLUSTERD_FIELDS(s.peers, s.plans, s.credentials, s.records, s.tests, s.departed, s.dissolved);
   friend bool operator==(const SiteState&, const SiteState&) = default;
 };
 

@@ -227,7 +227,8 @@ std::optional<VmCondition> duplicate_or_held(const ClusterState& state, const Vm
   }
   if (nodes.size() > 1) return VmCondition{VmStatus::duplicate, notice::vm_active_twice(nodes)};
   if (!vm.hold) return std::nullopt;
-  if (nodes.empty()) return VmCondition{VmStatus::held, hold_reason(state, vm)};
+  if (nodes.empty() || vm.hold->cause == HoldCause::left_plan)
+    return VmCondition{VmStatus::held, hold_reason(state, vm)};
   return VmCondition{VmStatus::duplicate,
                      notice::vm_active_and_held(nodes, node_name(state, vm.hold->source), vm.name)};
 }
@@ -473,7 +474,10 @@ VmReport report_vm(const ClusterState& state, const LocalView& local, const VmId
   report.state = condition.state;
   report.reason = std::move(condition.reason);
   report.health = reported_health(state, vm, condition.state);
-  if (vm.hold) report.hold = {vm.hold->cause, node_name(state, vm.hold->source), vm.hold->since};
+  if (const auto& hold = vm.hold) {
+    const std::string source = hold->source == NodeId() ? "" : node_name(state, hold->source);
+    report.hold = {hold->cause, source, hold->since};
+  }
   report_failed_starts(state, id, vm, outlook.plan, now, report);
   if (const auto policy = resolved(state, vm)) {
     report.priority = policy->priority;

@@ -33,7 +33,7 @@ std::optional<Notice> daemon_down_blocker(const ClusterState& state, NodeId id, 
 
 // The destination of an external migration is unknown, so it may be any node without a daemon.
 bool may_have_migrated_externally(const VmState& vm) {
-  return (vm.hold && vm.hold->cause != HoldCause::restored) || is_migrating_out(vm);
+  return (vm.hold && follows_migration(vm.hold->cause)) || is_migrating_out(vm);
 }
 
 // Returns whether a receiving node is known to run nothing that a fence would end. Its boot has

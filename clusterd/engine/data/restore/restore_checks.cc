@@ -107,7 +107,7 @@ std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId&
   if (desired(vm) == DesiredState::unmanaged) return notice::restore_vm_unmanaged(vm.name);
   if (vm.restraints.plan >= PlanGate::closed) return plan_blocker(state, id);
   // The guest may be writing to these disks from a host outside the cluster.
-  if (vm.hold && vm.hold->cause != HoldCause::restored) {
+  if (vm.hold && follows_migration(vm.hold->cause)) {
     return notice::vm_held(vm.name, hold_reason(state, vm));
   }
   const bool overwrites =

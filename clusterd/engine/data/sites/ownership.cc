@@ -151,6 +151,13 @@ SiteView own_view(const ClusterState& state, const std::string& site) {
   SiteView view{peer.life, state.position.index, peer.question, {}, {}};
   if (peer.view) view.answers = peer.view->question;
   view.renewal = renewal_view(state, site);
+  for (const auto& [name, plan] : state.sites.dissolved) {
+    if (plan.site != site) continue;
+    PlanView& owned = view.plans[name];
+    owned.home = owned.withdrawn = plan.home;
+    owned.generation = plan.generation;
+    owned.cleared = true;
+  }
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.site == site) view.plans[name] = view_of(state, name, plan);
   }
@@ -177,6 +184,7 @@ void update_plans(ClusterState& state) {
     remove_undeclared_members(state, name,
                               peer != state.sites.peers.end() && is_answered(peer->second));
   }
+  follow_departures(state);
 }
 
 void update_sites_for_view(ClusterState& state, bool restarted) {

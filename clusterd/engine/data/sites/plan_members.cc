@@ -2,11 +2,13 @@
 
 #include <algorithm>
 #include <set>
+#include <utility>
 
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/site_operations.h"
@@ -33,17 +35,39 @@ bool has_run_here(const ClusterState& state, const VmId& id) {
          });
 }
 
-// A VM whose disks are not the current ones starts again only on an operator's command.
-void release_member(ClusterState& state, const std::string& name, const VmId& id,
+void note_departure(ClusterState& state, const VmId& id) {
+  std::vector<VmId>& departed = state.sites.departed;
+  std::erase(departed, id);
+  if (departed.size() == kMaxDepartedVms) departed.erase(departed.begin());
+  departed.push_back(id);
+}
+
+// A release alone must not start the VM, because its disks may be outdated.
+void hold_departed(ClusterState& state, const VmId& id, VmState& vm) {
+  vm.commanded = DesiredState::stopped;
+  if (!vm.hold) place_hold(state, id, vm, NodeId(), HoldCause::left_plan);
+}
+
+// Returns whether the other site may run the member, or may have newer data of it (D1). That site
+// cannot have failed over while the guest ran here, but a holder on a lost node does not show this.
+bool may_run_at_other_site(const ClusterState& state, const PlanState& plan, const VmId& id,
+                           const PlanMember& member) {
+  if (member.disks != DiskRole::live || !plan.is_owner()) return true;
+  if (plan.cleared) return false;
+  const auto vm = state.vms.find(id);
+  const auto host = vm == state.vms.end() ? std::nullopt : active_on(vm->second);
+  return !host || !in_view(state, *host);
+}
+
+void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
                     const PlanMember& member) {
+  const bool departs = may_run_at_other_site(state, plan, id, member);
   const auto found = state.vms.find(id);
+  const bool deleted = found == state.vms.end() || found->second.tombstone;
+  if (departs && deleted) note_departure(state, id);
   if (found == state.vms.end()) return;
   VmState& vm = found->second;
-  const bool unconfirmed = vm.restraints.plan == PlanGate::waiting && vm.holders.empty();
-  if (!vm.tombstone && (member.disks != DiskRole::live || unconfirmed)) {
-    vm.commanded = DesiredState::stopped;
-    record_site_event(state, notice::plan_vm_left_stopped(vm.name, name), id);
-  }
+  if (departs && !deleted) hold_departed(state, id, vm);
   // A reprotect has overwritten a part of these disks, so they hold no consistent data.
   const DomainFacts* domain = effective_domain(state, vm);
   if (domain != nullptr && member.origin == ReplicaOrigin::reprotected &&
@@ -106,12 +130,51 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
   std::erase_if(plan.vms, [&](const auto& member) {
     if (declared.contains(member.first)) return false;
     if (!dissolved && (!confirmed || peer_member(view, member.first) != nullptr)) return false;
-    release_member(state, name, member.first, member.second);
+    release_member(state, plan, member.first, member.second);
     return true;
   });
   if (!deleted || !(dissolved || (confirmed && view == nullptr))) return;
   if (plan.operation) end_operation(state, name, notice::plan_cancelled(), true);
+  if (plan.shared && plan.is_owner() && !is_paired(state, plan.site)) {
+    auto& known = state.sites.dissolved;
+    if (known.size() == kMaxRecoveryPlans) known.erase(known.begin());
+    known[name] = {plan.site, plan.home, plan.generation};
+  }
   if (!plan.receiving_node) state.sites.plans.erase(std::string(name));
+}
+
+void follow_departures(ClusterState& state) {
+  std::vector<VmId> held;
+  for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) {
+    if (vm.hold && vm.hold->cause == HoldCause::left_plan) held.push_back(id);
+  }
+  // The copy at the other site has its own disks, so nothing here needs to stay reserved.
+  for (const VmId& id : held) {
+    note_departure(state, id);
+    state.vms.at(id).hold.reset();
+    erase_unused_tombstone(state, id);
+  }
+  // A plan that keeps a VM from starting takes the place of the hold.
+  for (const auto& [name, plan] : state.sites.plans) {
+    for (const auto& [id, member] : plan.vms) {
+      if (member.disks == DiskRole::live || !state.vms.contains(id)) continue;
+      const VmState& vm = std::as_const(state).vms.at(id);
+      if (!vm.hold || vm.hold->cause != HoldCause::left_plan) continue;
+      state.vms.at(id).hold.reset();
+      state.vms.at(id).commanded.reset();
+    }
+  }
+  std::erase_if(state.sites.departed, [&](const VmId& id) {
+    if (!state.vms.contains(id) || std::as_const(state).vms.at(id).tombstone) return false;
+    if (!is_away(state, id)) hold_departed(state, id, state.vms.at(id));
+    return true;
+  });
+  std::erase_if(state.sites.dissolved, [&](const auto& one) {
+    const auto peer = state.sites.peers.find(one.second.site);
+    const bool forgotten = peer != state.sites.peers.end() && is_answered(peer->second) &&
+                           !peer->second.view->plans.contains(one.first);
+    return forgotten || state.config.recovery_plans.contains(one.first);
+  });
 }
 
 std::vector<Finding> check_plan_changes(const ClusterState& state, const Configuration& next) {

@@ -15,6 +15,9 @@ void add_declared_members(ClusterState& state);
 // Removes what is neither declared nor known to the other site, possibly the whole plan. `answered`
 // means that the other site's view has been sent since the last cold start of both sites.
 void remove_undeclared_members(ClusterState& state, const std::string& name, bool answered);
+// Keeps what has left a plan from running at both sites: a held VM that is deleted is held again
+// when it is declared. Call it after remove_undeclared_members().
+void follow_departures(ClusterState& state);
 
 // Returns the errors of a configuration change that follow from the ownership of plans.
 [[nodiscard]] std::vector<Finding> check_plan_changes(const ClusterState& state,

@@ -208,6 +208,59 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: stale disks stay stopped when a plan
   update_plans(north.state());
   CHECK(north.state().sites.plans.empty());
   CHECK(north.vm_state("web").commanded == DesiredState::stopped);
+  CHECK(north.deliver(VmCommandEntry{north.web, VmCommandKind::start}).rejection ==
+        notice::vm_held);
+}
+
+namespace {
+
+// Unpairs the site, and deletes its plan.
+void dissolve(LoggedCluster& site) {
+  site.state().sites.credentials.clear();
+  site.state().config.recovery_plans.clear();
+  update_plans(site.state());
+}
+
+}  // namespace
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a holder from before a cold start prevents no hold") {
+  north.leaves_ring(n1);
+  north.cold_start();
+  REQUIRE_FALSE(north.vm_state("web").holders.empty());
+  dissolve(north);
+  CHECK(north.vm_state("web").hold);
+}
+
+TEST_CASE_METHOD(TwoSites,
+                 "plan ownership: the owner's VMs are not held when a plan is dissolved") {
+  dissolve(north);
+  dissolve(south);
+  CHECK_FALSE(north.vm_state("web").hold);
+  CHECK(south.vm_state("web").hold);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a deleted VM is held again when it is declared") {
+  dissolve(south);
+  ChangeConfiguration again;
+  again.upsert.vms["web"] = south.state().config.vms.at("web");
+  again.upsert.vms["web"].domain.xml = digest_of("<domain/>");
+  again.upsert.domain_xml[digest_of("<domain/>")] = "<domain/>";
+  south.delete_vm("web");
+  REQUIRE_FALSE(south.state().vms.contains(south.web));
+  again.base = south.state().config.version;
+  south.must(again);
+  CHECK(south.vm_state("web").hold);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: a plan that its owner has dissolved clears no site") {
+  fail_over();
+  north.power_cycle();
+  const auto credentials = south.state().sites.credentials;
+  dissolve(south);
+  south.state().sites.credentials = credentials;
+  exchange();
+  CHECK_FALSE(north.may_start_web());
+  CHECK(north.disks() == DiskRole::diverged);
 }
 
 }  // namespace plan_ownership_test
