@@ -81,7 +81,8 @@ struct Describer {
             "",
             {{"base", r.dry_run ? "" : std::to_string(r.base.value)},
              {"to", shown(r.rollback_to)},
-             {"force", joined(r.force_vms)}}};
+             {"force", joined(r.force_vms)},
+             {"allow_removal", r.dry_run ? "" : joined(r.confirmed_removals)}}};
   }
   AuditAction operator()(const VmCommand& r) const {
     return {words(r.group ? "group" : "vm", kVmVerbs[static_cast<std::size_t>(r.kind)]),

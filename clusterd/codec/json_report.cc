@@ -195,7 +195,7 @@ static void describe(JsonObject& out, const ReadinessReport& readiness) {
 
 static void describe(JsonObject& out, const HoldReport& hold) {
   out("cause", named(hold.cause, [](HoldCause cause) { return code_of(cause); }));
-  out("node", hold.node, "The node that the VM left.");
+  out("node", hold.node, "The node that the VM left. Empty for the cause `left_plan`.");
   out("since", hold.since);
 }
 
@@ -265,7 +265,7 @@ static void describe(JsonObject& out, const VmReport& vm) {
       "Null unless the VM should run and its last start failed.");
   out("readiness", vm.readiness,
       "Whether the nodes have the resources of the VM; null if it needs none that is checked.");
-  out("hold", vm.hold, "Null unless the VM is held after a migration that clusterd did not start.");
+  out("hold", vm.hold, "Null unless the VM is held, because it may run outside the cluster.");
   out("definition", vm.definition, "How the running VM differs from its declaration.");
   out("snapshots", vm.snapshots,
       "The replication of libvirt's metadata of snapshots and checkpoints, if the VM has had any.");
@@ -507,6 +507,13 @@ static void describe(JsonObject& out, const Consequence& consequence) {
   out("reason", consequence.reason);
 }
 
+static void describe(JsonObject& out, const Removal& removal) {
+  out("name", removal.name);
+  out("what", removal.what);
+  out("added_by", or_null(removal.added_by));
+  out("added_at", removal.added_at);
+}
+
 static void describe(JsonObject& out, const ConfigurationReview& review) {
   const auto changed_vm = [](JsonObject& item, const std::pair<std::string, std::string>& entry) {
     item("vm", entry.first);
@@ -514,6 +521,7 @@ static void describe(JsonObject& out, const ConfigurationReview& review) {
   };
   out("findings", review.validated.findings);
   out("through_profile", each(review.through_profile, changed_vm));
+  out("removals", review.removals);
   out("consequences", review.consequences);
   out("migrations", review.migrations);
   out("violations", review.violations);
@@ -723,6 +731,7 @@ template std::string to_json(const TaskReport&);
 template std::string to_json(const std::vector<Finding>&);
 template std::string to_json(const std::vector<MirrorReport>&);
 template std::string to_json(const std::vector<NodeReport>&);
+template std::string to_json(const std::vector<Removal>&);
 template std::string to_json(const std::vector<UndeclaredReport>&);
 
 template <class Report>

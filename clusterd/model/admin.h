@@ -64,9 +64,25 @@ struct ChangeConfiguration {
   std::string by;
   std::optional<Decision> decision = {};
   std::set<std::string> force_vms = {};  // their recorded changes are discarded (R31)
+  // The names of the removals that the user has confirmed. Any other removal is an error (R25).
+  // It is nullopt for a review, and for a change that the cluster derives from another site's plan.
+  std::optional<std::set<std::string>> confirmed_removals = {};
 
-  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.command, s.by, s.decision, s.force_vms);
+  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.command, s.by, s.decision, s.force_vms,
+                  s.confirmed_removals);
 };
+
+// What one configuration change has added, by the names under which it could be removed again.
+struct Addition {
+  std::string by;  // such as "alice on n1"
+  ClusterTime at;
+  std::set<std::string> names;
+
+  CLUSTERD_FIELDS(s.by, s.at, s.names);
+  friend bool operator==(const Addition&, const Addition&) = default;
+};
+// The encoded size of ClusterState::additions, in bytes. The oldest ones are dropped beyond it.
+inline constexpr std::size_t kAdditionsLimit = 256 * 1024;
 
 enum class VmCommandKind : std::uint8_t {
   start,

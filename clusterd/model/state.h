@@ -128,6 +128,7 @@ struct ClusterState {
   CredentialTable credentials;
   std::map<std::string, Mirror> mirrors;  // a copy stays stale whichever VM uses it
   std::map<std::string, SharedFileSystem> shared_file_systems;  // by mount point (R38)
+  std::vector<Addition> additions;                              // oldest first
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -141,7 +142,7 @@ struct ClusterState {
                   s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event,
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
-                  s.credentials, s.mirrors, s.shared_file_systems);
+                  s.credentials, s.mirrors, s.shared_file_systems, s.additions);
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

@@ -57,6 +57,8 @@ CLUSTERD_NOTICE(rollback_keeps_storage, (), "not rolled back, because it determi
 CLUSTERD_NOTICE(rollback_keeps_access, (), "not rolled back, because it grants access");
 CLUSTERD_NOTICE(rollback_keeps_fencing, (),
                 "not rolled back, because the earlier value may switch off another machine");
+CLUSTERD_NOTICE(rollback_restores_fencing, (node),
+                "is restored. Verify that these devices still switch {node}, and no other machine");
 CLUSTERD_NOTICE(rollback_keeps_state, (),
                 "not rolled back, because a stopped or unmanaged VM may have outdated disks");
 CLUSTERD_NOTICE(rollback_keeps_sources, (), "the disks keep their current sources");

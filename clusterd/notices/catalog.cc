@@ -63,6 +63,7 @@ struct Registration {
 #include "clusterd/notices/qemu_hangs.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/removals.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/replica.h"

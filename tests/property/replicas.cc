@@ -390,6 +390,7 @@ ControlRequest Group::some_request(const Daemon& daemon) {
   apply.base = daemon.controller->state().config.version;
   if (prng_.chance(100)) {
     apply.deletions = {{ConfigSection::vms, vm}};
+    apply.confirmed_removals = {"vms." + vm};
     return apply;
   }
   for (std::uint32_t id = 1; id <= kNodes; ++id) {

@@ -6,10 +6,12 @@
 #include <set>
 #include <utility>
 
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/status/vm_status.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/balance/balance.h"
 #include "clusterd/engine/vm/health/correlated_failures.h"
+#include "clusterd/model/config/merge.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
 #include "tests/sim/describe.h"
@@ -333,6 +335,14 @@ std::string SimCluster::bootstrap() {
 }
 
 ClientId SimCluster::send(NodeId id, ControlRequest what) {
+  auto* apply = std::get_if<ApplyConfiguration>(&what);
+  if (apply != nullptr && node(id).running()) {
+    const ClusterState& state = node(id).state();
+    const Configuration next = with_deletions(merge(state.config, apply->upsert), apply->deletions);
+    for (const Removal& removal : find_removals(state, next)) {
+      apply->confirmed_removals.insert(removal.name);
+    }
+  }
   const ClientId client(next_client_++);
   pending_[client] = {id, node(id).process()};
   node(id).request(client, std::move(what));

@@ -67,7 +67,7 @@ class SimCluster {
   [[nodiscard]] std::string bootstrap();
   // Sends a request to the daemon on a node and waits for its final reply.
   ControlReply request(NodeId node, ControlRequest what, SimTime limit = std::chrono::seconds(120));
-  // Sends a request without waiting.
+  // Sends a request without waiting. It confirms the removals of a configuration change.
   ClientId send(NodeId node, ControlRequest what);
   [[nodiscard]] const ControlReply* reply_to(ClientId client) const;
   // Lists the clients that still wait for the final reply of a running daemon (L2).

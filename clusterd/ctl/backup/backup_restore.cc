@@ -223,6 +223,8 @@ ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmD
                               const VmDeclaration* after) {
   constexpr int kAttempts = 50;
   ApplyConfiguration request;
+  // This command has declared the VM itself.
+  request.confirmed_removals = {"vms." + vm.name, "vms." + vm.name + ".state"};
   if (after == nullptr) {
     request.deletions.insert({ConfigSection::vms, vm.name});
   } else {
@@ -254,6 +256,18 @@ void undo_declaration(const Options& options, const NewVm& vm, const VmDeclarati
   if (deleted.code == ReplyCode::done) return;
   append_notices(reply, deleted);
   reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
+}
+
+// A VM that has once left a recovery plan is held when it is declared again. The confirmation that
+// the original is off covers that hold.
+ControlReply release_if_left_plan(const Options& options, const std::string& name) {
+  const auto status = fetch_status(options);
+  if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
+  for (const VmReport& vm : std::get<StatusReport>(status).vms) {
+    if (vm.name != name || !vm.hold || vm.hold->cause != HoldCause::left_plan) continue;
+    return send_request(options, VmCommand{name, VmCommandKind::release, false});
+  }
+  return {};
 }
 
 ControlReply restore_new_vm(const Options& options, const RestoreArguments& arguments,
@@ -291,7 +305,10 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
   }
   ControlReply reply = swap_declaration(options, vm, nullptr, &stopped);
   if (reply.code != ReplyCode::done) return reply;
-  reply = follow_backup_job(options, RestoreRequest{vm.name, order, hold});
+  if (arguments.original_is_off) reply = release_if_left_plan(options, vm.name);
+  if (reply.code == ReplyCode::done) {
+    reply = follow_backup_job(options, RestoreRequest{vm.name, order, hold});
+  }
   if (reply.code != ReplyCode::done) {
     const bool may_have_written = reply.code != ReplyCode::rejected || reply.notices.empty() ||
                                   reply.notices.front() == notice::restore_failed_partly ||

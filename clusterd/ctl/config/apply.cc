@@ -26,8 +26,8 @@
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
-#include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/removals.h"
 #include "clusterd/notices/review.h"
 #include "clusterd/os/tool.h"
 
@@ -100,7 +100,7 @@ std::string format_review(const Json& json) {
   }
   text += format_reserve("Reserve afterwards", review.reserve, false);
   if (review.blocked_by) text += "No VM can start at present: " + render(review.blocked_by) + "\n";
-  return text;
+  return text + format_removals(review.removals);
 }
 
 // Returns why `path` is not found on the daemon's host. Another process checks it, because the
@@ -151,15 +151,25 @@ std::vector<Finding> check_new_images(const Options& options, const Declarations
   return warnings;
 }
 
-// Asks before the objects in `pruned` are deleted. Returns a failure if they must be kept.
-std::optional<ControlReply> confirm_pruning(const Options& options,
-                                            const ApplyConfiguration& request,
-                                            const std::vector<std::string>& pruned) {
-  if (pruned.empty()) return std::nullopt;
-  if (!ask_to_confirm(options, "Delete " + joined(pruned) + "?")) {
-    return ControlReply{ReplyCode::rejected, {notice::ctl_not_confirmed()}};
+// Asks about the removals that the request does not confirm yet, and adds them to it. Returns a
+// failure unless the user agrees. It ignores --yes, which a script gives for any change.
+std::optional<ControlReply> confirm_removals(const Options& options, const Json& review,
+                                             ApplyConfiguration& request) {
+  std::set<std::string> open = removal_names(review);
+  for (const std::string& name : request.confirmed_removals) open.erase(name);
+  if (open.empty()) return std::nullopt;
+  Options interactive = options;
+  interactive.yes = false;
+  if (!ask_to_confirm(interactive, "Remove " + joined(open) + "?")) {
+    return ControlReply{ReplyCode::rejected, {notice::ctl_removals_unconfirmed(open)}};
   }
-  // A `vm start` during the prompt does not change the version of the configuration.
+  request.confirmed_removals.merge(open);
+  return std::nullopt;
+}
+
+// A `vm start` during the prompt does not change the version of the configuration.
+std::optional<ControlReply> check_still_stopped(const Options& options,
+                                                const ApplyConfiguration& request) {
   const auto status = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&status)) return *failed;
   const auto error = check_stopped_for_pruning(object_names(request.deletions, ConfigSection::vms),
@@ -168,22 +178,13 @@ std::optional<ControlReply> confirm_pruning(const Options& options,
   return std::nullopt;
 }
 
-// An outdated file would undo a `mirror move`, and so give up a current copy.
-bool confirm_mirror_moves(const Options& options, const Json& findings) {
-  const bool moves = std::any_of(findings.begin(), findings.end(), [](const Json& finding) {
-    return field(finding, "code") == notice::config_mirror_moves.name;
-  });
-  return !moves || ask_to_confirm(options, "Move these copies of mirrors?");
-}
-
 // Prints all errors at once, or the difference and its consequences. Applies the change unless
 // there is an error, `dry_run` is set, or the stored version differs from a given `base`. Asks
-// first if `pruned` names objects that the request deletes.
+// first about its removals. With `prunes`, the VMs that it deletes must be stopped on purpose.
 ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
                              const config::LoadedDeclarations& loaded, bool dry_run,
                              const std::vector<Finding>& warnings = {},
-                             std::optional<ConfigVersion> base = {},
-                             const std::vector<std::string>& pruned = {}) {
+                             std::optional<ConfigVersion> base = {}, bool prunes = false) {
   request.dry_run = true;
   // The daemon would close the connection instead of reviewing a request of this size.
   const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
@@ -196,7 +197,7 @@ ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
     review = Json::parse(reply.payload);
     if (base && review.at("version") != base->value) {
       return {{ReplyCode::rejected,
-               {pruned.empty() ? notice::ctl_edit_conflict() : notice::ctl_prune_conflict()}}};
+               {prunes ? notice::ctl_prune_conflict() : notice::ctl_edit_conflict()}}};
     }
     findings = review.at("findings");
     const auto missing = check_new_images(options, request.upsert, review.at("consequences"));
@@ -219,9 +220,11 @@ ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
   if (!options.json) print_text(format_review(review));
   const bool idle = review.at("changes").empty() && request.force_vms.empty();
   if (dry_run || idle) return {{}, review};
-  if (const auto failed = confirm_pruning(options, request, pruned)) return {*failed};
-  if (!confirm_mirror_moves(options, findings)) {
-    return {{ReplyCode::rejected, {notice::ctl_not_confirmed()}}};
+  if (const auto failed = confirm_removals(options, review, request)) {
+    return {*failed, {{"findings", findings}, {"removals", review.at("removals")}}};
+  }
+  if (const auto failed = prunes ? check_still_stopped(options, request) : std::nullopt) {
+    return {*failed};
   }
 
   request.dry_run = false;
@@ -244,7 +247,7 @@ ApplyResult prune_and_apply(const Options& options, ApplyConfiguration request,
   findings.insert(findings.end(), pruning.findings.begin(), pruning.findings.end());
   const auto base = pruning.deleted.empty() ? std::nullopt : std::optional(config.version);
   return review_and_apply(options, std::move(request), loaded, dry_run, findings, base,
-                          pruning.deleted);
+                          !pruning.deleted.empty());
 }
 
 }  // namespace
@@ -255,19 +258,40 @@ ApplyResult apply_file(const Options& options, const std::string& file, const Ap
   const auto warnings = mode.skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
+  request.confirmed_removals = mode.allowed_removals;
   return review_and_apply(options, std::move(request), loaded, mode.dry_run, warnings, mode.base);
 }
 
 ApplyResult apply_declarations(const Options& options, const Declarations& declarations,
-                               ConfigVersion base) {
+                               ConfigVersion base, const std::set<std::string>& allowed_removals) {
   ApplyConfiguration request;
   request.upsert = declarations;
+  request.confirmed_removals = allowed_removals;
   return review_and_apply(options, std::move(request), {}, false, {}, base);
 }
 
-int apply_rollback(const Options& options, const Rollback& rollback, bool dry_run) {
-  return finish_apply(options, review_and_apply(options, rollback.request, {}, dry_run,
-                                                rollback.kept, rollback.request.base));
+ApplyResult apply_rollback(const Options& options, const Rollback& rollback, bool dry_run) {
+  return review_and_apply(options, rollback.request, {}, dry_run, rollback.kept,
+                          rollback.request.base);
+}
+
+Argument allow_removal_argument(std::set<std::string>& target) {
+  return {"--allow-removal", &target,
+          "Confirm the removal with this name, as --dry-run shows it (repeatable)"};
+}
+
+std::set<std::string> removal_names(const Json& review) {
+  std::set<std::string> names;
+  for (const Json& removal : review.at("removals")) names.insert(field(removal, "name"));
+  return names;
+}
+
+std::string format_removals(const std::vector<Removal>& removals) {
+  std::string text;
+  for (const auto& [name, what, by, at] : removals) {
+    text += "! " + render(notice::ctl_removal(name, what, by, at)) + "\n";
+  }
+  return text;
 }
 
 std::string format_changes(const Json& changes) {
@@ -282,6 +306,7 @@ Commands apply_commands() {
   static std::set<std::string> names;
   static bool dry_run = false;
   static std::set<std::string> force_vms;
+  static std::set<std::string> allowed_removals;
   static bool skip_schema = false;
   static bool prune = false;
   const auto apply_files = [](const Options& options) {
@@ -292,6 +317,7 @@ Commands apply_commands() {
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
     request.force_vms = force_vms;
+    request.confirmed_removals = allowed_removals;
     // The objects in a file that cannot be read would seem to be missing.
     if (prune && loaded.errors.empty()) {
       return finish_apply(options,
@@ -303,7 +329,10 @@ Commands apply_commands() {
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
     const ConfigSection section = section_of_kind(kind).id;
-    for (const std::string& name : names) request.deletions.insert({section, name});
+    for (const std::string& name : names) {
+      request.deletions.insert({section, name});
+      request.confirmed_removals.insert(object_path({section, name}));
+    }
     return finish_apply(options, review_and_apply(options, std::move(request), {}, dry_run));
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
@@ -320,6 +349,7 @@ Commands apply_commands() {
         {"--force", &force_vms,
          "Discard the changes made to this VM while it ran, even if it returns to an outdated "
          "disk (repeatable)"},
+        allow_removal_argument(allowed_removals),
         preview},
        apply_files},
       {"delete",

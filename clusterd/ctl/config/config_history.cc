@@ -1,9 +1,11 @@
 #include "clusterd/ctl/config/config_history.h"
 
 #include "clusterd/codec/json_config.h"
+#include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/domain/xml_diff.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/model/serialization.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/notices/audit.h"
@@ -37,16 +39,21 @@ int with_versions(const Options& options, VersionNumber from, VersionNumber to,
 
 int print_version_diff(const Options& options, const Configuration& from, const Configuration& to) {
   const Json changes = Json::parse(changes_json(from, to, domain::xml_diff));
+  const std::vector<Removal> removals = find_removals(from, to);
   if (options.json) {
-    print_json({{"from", from.version.value}, {"to", to.version.value}, {"changes", changes}});
+    print_json({{"from", from.version.value},
+                {"to", to.version.value},
+                {"changes", changes},
+                {"removals", Json::parse(to_json(removals))}});
   } else {
-    print_text(changes.empty() ? "No changes\n" : format_changes(changes));
+    print_text(changes.empty() ? "No changes\n"
+                               : format_changes(changes) + format_removals(removals));
   }
   return 0;
 }
 
-int roll_back(const Options& options, bool dry_run, const Configuration& earlier,
-              const Configuration& current) {
+int roll_back(const Options& options, bool dry_run, const std::set<std::string>& allowed_removals,
+              const Configuration& earlier, const Configuration& current) {
   // The daemon rejects a new XML that names a disk which the running VM has left.
   std::set<std::string> switched;
   for (const auto& [name, vm] : current.vms) {
@@ -59,16 +66,19 @@ int roll_back(const Options& options, bool dry_run, const Configuration& earlier
       if (key.starts_with(kDiskKey)) switched.insert(name);
     }
   }
-  const Rollback rollback = plan_rollback(current, earlier, switched);
+  Rollback rollback = plan_rollback(current, earlier, switched);
+  rollback.request.confirmed_removals = allowed_removals;
   if (dry_run || options.yes || rollback.changes_nothing()) {
-    return apply_rollback(options, rollback, dry_run);
+    return finish_apply(options, apply_rollback(options, rollback, dry_run));
   }
   // The review shows commands, whose passwords must not reach the log of a script.
   if (!options.terminal || options.json) return reject(options, notice::rollback_unconfirmed());
-  if (const int code = apply_rollback(options, rollback, true); code != 0) return code;
+  const ApplyResult review = apply_rollback(options, rollback, true);
+  if (const int code = finish_apply(options, review); code != 0) return code;
   if (!ask_to_confirm(options, "Apply these changes?")) {
     return reject(options, notice::rollback_unconfirmed());
   }
+  rollback.request.confirmed_removals = removal_names(review.details);
   ControlReply applied = send_request(options, rollback.request);
   if (applied.code == ReplyCode::done) {
     applied.notices.push_back(notice::ctl_apply_done(current.version.value + 1));
@@ -110,13 +120,15 @@ Command config_diff_command() {
 Command config_rollback_command() {
   static VersionNumber version;
   static bool dry_run = false;
+  static std::set<std::string> allowed_removals;
   return {"rollback",
           "Return to an earlier configuration, but keep the current disks and access",
           {{"version", &version, "A version from `config history`", true},
+           allow_removal_argument(allowed_removals),
            {"--dry-run", &dry_run, "Only show the changes and their consequences"}},
           [](const Options& options) {
             return with_versions(options, version, {},
-                                 std::bind_front(roll_back, options, dry_run));
+                                 std::bind_front(roll_back, options, dry_run, allowed_removals));
           }};
 }
 

@@ -1,6 +1,7 @@
 // `clusterctl config history`, `config diff` and `config rollback`.
 #pragma once
 
+#include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/config/rollback.h"
 #include "clusterd/ctl/core/command.h"
 
@@ -17,7 +18,8 @@ namespace clusterd::ctl {
 // Returns the result of changes_json() as `apply` prints it.
 [[nodiscard]] std::string format_changes(const Json& changes);
 // Does what `apply` does for the request of a rollback, unless the configuration has changed since
-// it was planned. Returns the exit code.
-[[nodiscard]] int apply_rollback(const Options& options, const Rollback& rollback, bool dry_run);
+// it was planned.
+[[nodiscard]] ApplyResult apply_rollback(const Options& options, const Rollback& rollback,
+                                         bool dry_run);
 
 }  // namespace clusterd::ctl

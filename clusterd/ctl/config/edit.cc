@@ -22,6 +22,7 @@ struct EditArguments {
   std::string name;
   bool xml = false;
   bool skip_schema = false;
+  std::set<std::string> allowed_removals;
 };
 
 config::ExportScope scope_to_edit(const EditArguments& edit) {
@@ -63,7 +64,9 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   text << std::ifstream(path).rdbuf();
   const bool changed = !text.str().empty() && text.str() != files.at(opened);
   const std::string declaration = directory.path() + "/" + yaml;
-  const ApplyMode mode{.base = config.version, .skip_schema = edit.skip_schema};
+  const ApplyMode mode{.base = config.version,
+                       .skip_schema = edit.skip_schema,
+                       .allowed_removals = edit.allowed_removals};
   const int code = !succeeded ? reject(options, notice::ctl_edit_editor_failed())
                    : !changed ? finish(options, {ReplyCode::done, {notice::ctl_edit_unchanged()}})
                               : finish_apply(options, apply_file(options, declaration, mode));
@@ -89,6 +92,7 @@ Commands edit_commands() {
              .choices = kinds},
             {"name", &edit.name, "Name of the object (none for the cluster)"},
             {"--xml", &edit.xml, "Edit the domain XML of the VM instead of its YAML"},
+            allow_removal_argument(edit.allowed_removals),
             {"--skip-schema", &edit.skip_schema, kSkipSchemaHelp}},
            [](const Options& options) { return edit_stored_object(options, edit); }}};
 }

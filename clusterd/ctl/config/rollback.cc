@@ -85,6 +85,17 @@ bool are_all_declared(const Names& names, const Objects& objects) {
       names, [&](const std::string& name) { return name.empty() || objects.contains(name); });
 }
 
+// Returns what determines the machine that a device switches.
+auto fence_target_of(const FenceDevice& device) {
+  return std::tie(device.agent, device.options, device.secrets);
+}
+
+std::set<std::string> fence_device_names(const NodeDeclaration& node) {
+  std::set<std::string> names;
+  for (const auto& level : node.fencing) names.insert(level.begin(), level.end());
+  return names;
+}
+
 class RollbackPlanner {
  public:
   RollbackPlanner(const Configuration& current, const Configuration& earlier,
@@ -104,6 +115,7 @@ class RollbackPlanner {
     }
     if (cluster != current_.cluster) upsert.cluster = cluster;
     restore_profiles();
+    restore_fence_devices();
     for_each_section([&](const auto& row) {
       if (row.id == ConfigSection::profiles) return;
       this->restore(row.key, current_.*row.stored, earlier_.*row.stored, upsert.*row.declared);
@@ -127,7 +139,8 @@ class RollbackPlanner {
   void restore(const std::string& section, const Objects& now, const Objects& old,
                Objects& upsert) {
     for (const auto& [name, object] : old) {
-      if (!now.contains(name)) warn(section + "." + name, notice::rollback_keeps_deleted());
+      if (now.contains(name) || upsert.contains(name)) continue;
+      warn(section + "." + name, notice::rollback_keeps_deleted());
     }
     for (const auto& [name, object] : now) {
       if (!old.contains(name)) {
@@ -151,6 +164,40 @@ class RollbackPlanner {
     }
   }
 
+  // Returns whether the node has only lost fence devices, and nothing suggests that one of them
+  // switches another machine now: none was changed, or given to another node or another name.
+  bool can_restore_fencing(const std::string& node) const {
+    if (!current_.nodes.contains(node)) return false;
+    const std::set<std::string> had = fence_device_names(earlier_.nodes.at(node));
+    if (!std::ranges::includes(had, fence_device_names(current_.nodes.at(node)))) return false;
+    for (const auto& [name, other] : current_.nodes) {
+      for (const std::string& device : fence_device_names(other)) {
+        const bool is_new = !earlier_.nodes.contains(name) ||
+                            !fence_device_names(earlier_.nodes.at(name)).contains(device);
+        if (is_new && had.contains(device)) return false;
+      }
+    }
+    return std::ranges::all_of(had, [&](const std::string& name) {
+      const FenceDevice& old = earlier_.fence_devices.at(name);
+      if (current_.fence_devices.contains(name)) {
+        return fence_target_of(current_.fence_devices.at(name)) == fence_target_of(old);
+      }
+      return std::ranges::none_of(current_.fence_devices, [&](const auto& other) {
+        return other.second.agent == old.agent && other.second.options == old.options;
+      });
+    });
+  }
+
+  void restore_fence_devices() {
+    for (const auto& [node, declaration] : earlier_.nodes) {
+      if (!can_restore_fencing(node)) continue;
+      for (const std::string& name : fence_device_names(declaration)) {
+        if (current_.fence_devices.contains(name)) continue;
+        result_.request.upsert.fence_devices[name] = earlier_.fence_devices.at(name);
+      }
+    }
+  }
+
   void delete_unused_profiles() {
     const Configuration next = merge(current_, result_.request.upsert);
     std::set<std::string> used;
@@ -170,11 +217,16 @@ class RollbackPlanner {
   void limit(const std::string& path, NodeDeclaration& node, const NodeDeclaration& now) {
     keep(path + ".provides", node.provides, now.provides, storage_);
     keep(path + ".mirroring", node.mirroring, now.mirroring, storage_);
-    keep(path + ".fencing", node.fencing, now.fencing, notice::rollback_keeps_fencing());
+    const std::string name = path.substr(path.find('.') + 1);
+    if (!can_restore_fencing(name)) {
+      keep(path + ".fencing", node.fencing, now.fencing, notice::rollback_keeps_fencing());
+    } else if (node.fencing != now.fencing) {
+      warn(path + ".fencing", notice::rollback_restores_fencing(name));
+    }
   }
   void limit(const std::string& path, FenceDevice& device, const FenceDevice& now) {
-    const auto fixed = [](const FenceDevice& d) { return std::tie(d.agent, d.options, d.secrets); };
-    if (fixed(device) != fixed(now)) keep(path, device, now, notice::rollback_keeps_fencing());
+    if (fence_target_of(device) == fence_target_of(now)) return;
+    keep(path, device, now, notice::rollback_keeps_fencing());
   }
   void limit(const std::string& path, Site& site, const Site& now) {
     keep(path, site, now, access_);

@@ -20,9 +20,9 @@ struct Rollback {
 };
 
 // Returns the change from `current` towards `earlier`. It leaves everything as in `current` that
-// locates data, grants access or selects a fence target, and adds, deletes or starts no VM. The VMs
-// in `switched` run with other disks than they declare, and keep their XML. Cannot fail, but the
-// daemon may reject it.
+// locates data, grants access or replaces a fence target, and adds, deletes or starts no VM. It
+// does restore fencing that was only removed. The VMs in `switched` run with other disks than they
+// declare, and keep their XML. Cannot fail, but the daemon may reject it.
 [[nodiscard]] Rollback plan_rollback(const Configuration& current, const Configuration& earlier,
                                      const std::set<std::string>& switched);
 

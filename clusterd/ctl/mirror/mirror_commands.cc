@@ -14,6 +14,7 @@
 #include "clusterd/notices/ctl_mirror.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/mirrors.h"
+#include "clusterd/notices/removals.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
@@ -95,7 +96,13 @@ int move_mirror_copy(const Options& options, const StatusReport&, const MirrorRe
   mirror.existing.erase(from);
   // The size is a minimum, so rounding it down cannot exceed an adopted device.
   if (!mirror.size) mirror.size = report.size >> 20 << 20;
-  ApplyResult result = apply_declarations(options, change, stored.version);
+  std::set<std::string> allowed;
+  if (options.yes) allowed.insert("mirrors." + name + ".nodes." + from);
+  ApplyResult result = apply_declarations(options, change, stored.version, allowed);
+  if (!result.reply.notices.empty() &&
+      result.reply.notices[0] == notice::ctl_removals_unconfirmed) {
+    result.reply.notices[0] = notice::ctl_not_confirmed();  // this command needs only --yes
+  }
   if (result.reply.code == ReplyCode::done)
     result.reply.notices.push_back(notice::ctl_mirror_moved(name));
   return finish_apply(options, result);

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/admin/commands/proposal.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -242,6 +243,7 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
     findings.push_back(std::move(warning));
   }
   warn_about_scheduled_sizes(state.config, result.validated.next, findings);
+  result.removals = find_removals(state, result.validated.next);
   result.consequences = await_dead_nodes(state, copy);
   const VmPlan plan = plan_vms(copy, now);
   for (Consequence& step : next_steps(copy, plan)) result.consequences.push_back(std::move(step));

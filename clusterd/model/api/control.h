@@ -68,8 +68,10 @@ struct ApplyConfiguration {
   bool dry_run = false;
   std::set<std::string> force_vms = {};
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
+  std::set<std::string> confirmed_removals = {};  // see Removal::name
 
-  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to);
+  CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to,
+                  s.confirmed_removals);
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -259,6 +261,7 @@ extern template class LargeVariant<ControlRequestTypes>;
   change.upsert = apply.upsert;
   change.deletions = apply.deletions;
   change.force_vms = apply.force_vms;
+  if (!apply.dry_run) change.confirmed_removals = apply.confirmed_removals;
   return change;
 }
 

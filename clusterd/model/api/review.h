@@ -29,11 +29,21 @@ struct Consequence {
   std::optional<Notice> reason = {};  // wait: the cause; reconfigure: one change
 };
 
+// An object, a device, fencing, protection or a part of the reserve that a change takes away.
+struct Removal {
+  // Confirms the removal, such as "vms.web.disk/vdb". The VMs of a changed profile share a name.
+  std::string name;
+  Notice what;
+  std::string added_by{};  // empty if unknown, as for a default
+  std::optional<ClusterTime> added_at{};
+};
+
 struct ConfigurationReview {
   ValidatedChange validated;
   // Pairs of VM and profile, for VMs that change only because their profile does.
   std::vector<std::pair<std::string, std::string>> through_profile;
   // The remaining members describe the cluster after the change, and are empty if it is rejected.
+  std::vector<Removal> removals;
   std::vector<Consequence> consequences;
   std::optional<ReserveReport> reserve;
   std::optional<Notice> blocked_by;         // why no VM can start at present

@@ -33,6 +33,8 @@ from .watchdog import Watchdog
 
 READY_TIMEOUT = 30.0
 MEMBERSHIP_INTERVAL = 0.25  # each query costs Corosync 18 ms of CPU time
+# For scripts that apply removals through ctl_result() or ctl_json(), and cannot pass `confirm`.
+CONFIRM_REMOVALS = os.environ.get("CLUSTERLAB_CONFIRM_REMOVALS") == "1"
 METRICS_URL = "http://127.0.0.1:9465/metrics"
 
 
@@ -212,23 +214,33 @@ class Cluster:
     def ctl(self, name, *words, timeout=60.0):
         """Runs clusterctl on a node. Returns its output, or with --json its last JSON document.
 
-        Raises CommandFailed if the exit code is not 0.
+        Confirms whatever the command removes. Raises CommandFailed if the exit code is not 0.
         """
-        result = self.ctl_result(name, *words, timeout=timeout)
+        result = self.ctl_result(name, *words, timeout=timeout, confirm=True)
         if result.returncode != 0:
             raise CommandFailed(["clusterctl", *words], result)
         if "--json" in words:
             return json.loads(result.stdout.strip().split("\n")[-1])
         return result.stdout
 
-    def ctl_result(self, name, *words, timeout=60.0, stdin_text=None):
-        """Runs clusterctl on a node and returns the CompletedProcess, whatever the exit code."""
-        return self.node(name).run(["clusterctl", *words], check=False, timeout=timeout,
-                                   stdin_text=stdin_text)
+    def ctl_result(self, name, *words, timeout=60.0, stdin_text=None, confirm=CONFIRM_REMOVALS):
+        """Runs clusterctl on a node and returns the CompletedProcess, whatever the exit code.
 
-    def ctl_json(self, name, *words, timeout=60.0, stdin_text=None):
+        With `confirm`, a command that lacks --allow-removal options is repeated with them.
+        """
+        def attempt(*more):
+            return self.node(name).run(["clusterctl", *words, *more], check=False, timeout=timeout,
+                                       stdin_text=stdin_text)
+        result = attempt()
+        missing = re.findall(r"--allow-removal (\S+)", result.stderr) if confirm else []
+        if result.returncode != 1 or not missing:
+            return result
+        return attempt(*(f"--allow-removal={removal}" for removal in missing))
+
+    def ctl_json(self, name, *words, timeout=60.0, stdin_text=None, confirm=CONFIRM_REMOVALS):
         """Runs `clusterctl --json` on a node and returns a Reply, whatever the exit code."""
-        result = self.ctl_result(name, "--json", *words, timeout=timeout, stdin_text=stdin_text)
+        result = self.ctl_result(name, "--json", *words, timeout=timeout, stdin_text=stdin_text,
+                                 confirm=confirm)
         documents = [json.loads(line) for line in result.stdout.split("\n") if line]
         return Reply(result.returncode, documents, result.stderr)
 

@@ -73,4 +73,5 @@ class Definition:
         """Replaces the VM's XML file and applies the lab's files. Returns the Reply."""
         write_file(self._xml, xml)
         return self._cluster.ctl_json(self._via, "apply", "-f",
-                                      os.path.join(self._directory, "lab.yaml"), *options)
+                                      os.path.join(self._directory, "lab.yaml"), *options,
+                                      confirm=True)

@@ -44,6 +44,7 @@ def body(scenario):
     wait_vms(cluster, "n1", {"vm1": "n1"}, DEADLINE)
     requests_are_recorded(scenario, cluster)
     rollback_keeps_the_disk(scenario, cluster)
+    removals_are_confirmed(scenario, cluster)
     failed_write_is_reported(scenario, cluster)
     records_need_no_quorum(scenario, cluster)
 
@@ -94,6 +95,28 @@ def rollback_keeps_the_disk(scenario, cluster):
     cluster.ctl("n1", "vm", "start", "vm1", timeout=DEADLINE)
     expect(overlay in vm.virsh("domblklist"), "the VM starts with the overlay")
     expect("edited" not in vm.virsh("dumpxml"), "the VM starts with the earlier XML")
+
+
+def removals_are_confirmed(scenario, cluster):
+    scenario.step("a file with only a node's label needs an option to remove its fencing")
+    path = os.path.join(cluster.topology.directory, "label.yaml")
+    write_file(path, "nodes: { n1: { labels: { rack: a } } }\n")
+    version = cluster.ctl("n1", "config", "diff", "--json")["to"]
+    removals = cluster.ctl("n2", "apply", "-f", path, "--dry-run", "--json")["removals"]
+    fencing, = (one for one in removals if one["name"] == "nodes.n1.fencing")
+    expect(fencing["added_by"].endswith(" on n1") and fencing["added_at"], f"its author: {fencing}")
+    reply = cluster.ctl_json("n2", "--yes", "apply", "-f", path, confirm=False)
+    expect(reply.rejected("ctl_removals_unconfirmed"), f"--yes does not suffice: {reply}")
+    expect(reply.final["removals"] == removals, f"the dry run has shown the same: {reply}")
+    expect(cluster.ctl("n1", "config", "diff", "--json")["to"] == version, "nothing has changed")
+    cluster.ctl("n1", "apply", "-f", path, *(f"--allow-removal={one['name']}" for one in removals))
+    shown = cluster.ctl("n1", "config", "diff", "--json")["removals"]
+    expect("nodes.n1.fencing" in [one["name"] for one in shown], f"the diff shows it: {shown}")
+
+    scenario.step("a rollback restores the fencing")
+    cluster.ctl("n1", "config", "rollback", str(version), "--yes")
+    changes = cluster.ctl("n1", "config", "diff", str(version), "--json")["changes"]
+    expect(not any("fencing" in one["path"] for one in changes), f"it is as before: {changes}")
 
 
 def failed_write_is_reported(scenario, cluster):

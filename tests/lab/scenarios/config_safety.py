@@ -39,7 +39,7 @@ class Files:
         return path
 
     def apply(self, name, text):
-        return self.cluster.ctl_json("n1", "apply", "-f", self.write(name, text))
+        return self.cluster.ctl_json("n1", "apply", "-f", self.write(name, text), confirm=True)
 
     def accepted(self, name, text):
         result = self.apply(name, text)

@@ -116,7 +116,7 @@ class Test:
             self.home.topology, os.path.join(self.home.topology.directory, "declarations"),
             sections=backups.section([self.vault]) + "\n" + sections,
             keys={"vm1": self.vault.policy()}, **self.declaration)
-        reply = self.home.ctl_json(VIA, "apply", "-f", path)
+        reply = self.home.ctl_json(VIA, "apply", "-f", path, confirm=True)
         expect(reply.returncode == 0 and all(has(reply.documents, warning, vm="vm1", disk=disk)
                                              for disk in IMAGES), f"`apply` must warn: {reply}")
 

@@ -255,7 +255,7 @@ def accepts_habits(cluster):
         expect(vms(cluster, "n1")["vm2"]["node"] == node, f"vm2 runs on {node}")
     path = os.path.join(scratch(cluster), "partial.yaml")
     write_file(path, "vms: { vm2: { priority: 1 } }")
-    found = cluster.ctl_json("n1", "apply", path).final["findings"]
+    found = cluster.ctl_json("n1", "apply", path, confirm=True).final["findings"]
     expect([one["code"] for one in found if one["severity"] == "error"] == ["ctl_file_invalid"],
            f"the missing domain is the only error: {found}")
 
@@ -306,7 +306,7 @@ def prunes(cluster):
     fails(cluster, 1, "config_unknown_fence_device", *without("fence_devices", "bmc-n1"), "--yes")
     fails(cluster, 0, "ctl_prune_section_empty", *without("vms", "vm1", "vm2"), "--yes")
     prune = without("vms", "vm1")
-    fails(cluster, 1, "ctl_not_confirmed", *prune)
+    fails(cluster, 1, "ctl_removals_unconfirmed", *prune, "--yes")
     changes = cluster.ctl("n1", *prune, "--dry-run", "--yes", "--json")["changes"]
     expect([one["path"] for one in changes] == ["vms.vm1"], f"vm1 would be deleted: {changes}")
     cluster.ctl("n1", "vm", "unmanage", "vm1")

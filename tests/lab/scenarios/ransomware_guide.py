@@ -118,7 +118,7 @@ def attack(scenario, reader, declaration):
 
     def apply(text):
         write_file(f"{reader.folder}/attack.yaml", text)
-        reply = home.ctl_json("n1", "apply", "-f", f"{reader.folder}/attack.yaml")
+        reply = home.ctl_json("n1", "apply", "-f", f"{reader.folder}/attack.yaml", confirm=True)
         expect(reply.returncode == 0, f"{reply}")
         return json.dumps(reply.final["findings"])
 

@@ -141,6 +141,28 @@ TEST_CASE_METHOD(Versions,
   CHECK(plan().kept.size() == 11);
 }
 
+TEST_CASE_METHOD(Versions, "rollback: fencing returns unless its device may switch another host") {
+  earlier = current;
+  earlier.fence_devices["bmc"].options = {{"ip", "192.0.2.1"}};
+  earlier.nodes["n1"].fencing = {{"bmc"}};
+  earlier.nodes["n2"];
+  current = earlier;
+  current.nodes["n1"].fencing.clear();
+  SECTION("removed") {
+    if (GENERATE(false, true)) current.fence_devices.clear();
+    CHECK(result() == earlier);
+  }
+  SECTION("given to another node") {
+    current.nodes["n2"].fencing = {{"bmc"}};
+    CHECK(plan().changes_nothing());
+  }
+  SECTION("replaced") {
+    current.fence_devices["new"].options = {{"ip", "192.0.2.2"}};
+    current.nodes["n1"].fencing = {{"new"}};
+    CHECK(plan().changes_nothing());
+  }
+}
+
 TEST_CASE_METHOD(Versions, "rollback: an earlier profile brings neither labels nor mounts") {
   const bool labelled = GENERATE(false, true);
   if (labelled) current.profiles["p"].labels.emplace()["team"] = "interns";

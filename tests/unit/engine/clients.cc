@@ -169,6 +169,8 @@ TEST_CASE("clients: a wait for a VM ends when the VM reaches the state or is del
   ApplyConfiguration gone;
   gone.base = bench.state().config.version;
   gone.deletions = {{ConfigSection::vms, "web"}};
+  REQUIRE(code_of(bench, gone) == ReplyCode::rejected);
+  gone.confirmed_removals = {"vms.web"};
   REQUIRE(code_of(bench, gone) == ReplyCode::done);
   bench.settle();
   CHECK(bench.control.replies.at(ClientId(90)).notices == Notices{notice::reply_vm_deleted()});

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/offers/offers.h"
@@ -318,6 +319,7 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {
   if (auto rejection = check_decision(state, body.decision)) return rejection;
   const Notice changes = summarize_changes(state.config, validated.next);
   probe_changed_resources(state, validated.next);
+  record_additions(state, validated.next, body.by + " on " + node_name(state, entry.sender));
   for (const std::string& name : body.force_vms) {
     discard_changes(state, name, validated.next.vms.at(name).domain);
   }

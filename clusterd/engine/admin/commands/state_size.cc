@@ -214,7 +214,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
                      nodes * kNodeAllowance + stored_size(config);
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
-  size += kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
+  size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;

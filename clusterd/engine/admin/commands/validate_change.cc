@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/base/serialize.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/admin/commands/state_size.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
 #include "clusterd/engine/data/offers/offers.h"
@@ -238,6 +239,9 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);
   append(check_state_limits(state, result.next));
+  if (change.confirmed_removals && first_error(result.findings) == nullptr) {
+    append(check_removals(state, result.next, *change.confirmed_removals));
+  }
   return result;
 }
 

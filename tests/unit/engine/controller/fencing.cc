@@ -89,6 +89,7 @@ TEST_CASE_METHOD(Fenceable,
   reply_status(n1, Power::unknown);
   ApplyConfiguration change;
   change.upsert.nodes["n3"] = {};
+  change.confirmed_removals = {"nodes.n3.fencing"};
   apply(change);
   wait(2s);
   CHECK(count<DispatchPower>(n1) == 1);

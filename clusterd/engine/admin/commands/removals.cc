@@ -1,0 +1,371 @@
+#include "clusterd/engine/admin/commands/removals.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/node_names.h"
+#include "clusterd/model/config/disk_identity.h"
+#include "clusterd/model/config/resolve.h"
+#include "clusterd/model/config/sections.h"
+#include "clusterd/notices/removals.h"
+
+namespace clusterd {
+namespace {
+
+struct FoundRemoval {
+  // Its name in ClusterState::additions. It differs from Removal::name for the VM of a profile, and
+  // is empty for a device that no configuration change has added.
+  std::string subject;
+  Removal removal;
+};
+
+// Compares the declarations of one VM.
+class VmRemovals {
+ public:
+  // `running` is the declaration `old` with the changes that were made while the VM ran.
+  VmRemovals(const std::string& name, const VmDeclaration& old, const VmDeclaration& now,
+             const DomainFacts& running, std::vector<FoundRemoval>& found)
+      : name_(name), old_(old), now_(now), running_(running), found_(found) {}
+
+  void compare(const Configuration& before, const Configuration& after) {
+    if (old_.domain.xml != now_.domain.xml) compare_devices();
+    const ResolvedVm was = resolve(before, old_);
+    const ResolvedVm is = resolve(after, now_);
+    if (was.state != DesiredState::unmanaged && is.state == DesiredState::unmanaged) {
+      add_policy("state", notice::removal_management(name_));
+    }
+    if (!was.preemptible && is.preemptible) {
+      add_policy("preemptible", notice::removal_guarantee(name_));
+    }
+    compare_health(was.health, is.health);
+    if (was.backup.repository.empty()) return;
+    if (is.backup.repository.empty()) {
+      return add_policy("backup", notice::removal_backups(name_, was.backup.repository));
+    }
+    if (was.backup.every != Duration(0) && is.backup.every == Duration(0)) {
+      add_policy("backup.every", notice::removal_backup_schedule(name_));
+    }
+    const std::string copy = copy_target(before, was.backup);
+    if (!copy.empty() && copy_target(after, is.backup).empty()) {
+      add_policy("backup.copy_to", notice::removal_backups(name_, copy));
+    }
+    compare_exclusions(was.backup.exclude_disks, is.backup.exclude_disks);
+  }
+
+ private:
+  void add(const std::string& key, Notice what) {
+    const std::string path = "vms." + name_ + "." + key;
+    found_.push_back({path, {path, std::move(what)}});
+  }
+
+  void add_policy(const std::string& key, Notice what) {
+    add(key, std::move(what));
+    const bool by_profile = !now_.profile.empty() && old_ == now_;
+    if (by_profile) found_.back().removal.name = "profiles." + now_.profile + "." + key;
+  }
+
+  // A recorded change of a device stays in force unless this is true (R31).
+  bool is_redeclared(const std::string& key) const {
+    return !is_same_device(find_device(old_.domain.signatures, key),
+                           find_device(now_.domain.signatures, key));
+  }
+
+  void compare_devices() {
+    for (const auto& [key, had] : running_.signatures) {
+      if (key == kVcpuKey || key == kMemoryKey || !is_redeclared(key)) continue;
+      const DeviceSignature* has = find_device(now_.domain.signatures, key);
+      const bool has_data = key.starts_with(kDiskKey) && had.hotplug != Hotplug::medium;
+      if (has == nullptr) {
+        add(key, notice::removal_device(name_, key, had.source));
+      } else if (has_data && !is_same_disk(had.source, has->source)) {
+        add(key, notice::removal_disk_replaced(name_, key, had.source, has->source));
+      } else if (had.written && !has->written) {
+        add(key, notice::removal_disk_writable(name_, key));
+      } else {
+        continue;
+      }
+      if (!old_.domain.signatures.contains(key)) found_.back().subject.clear();
+    }
+    // These have no signature, because they cannot change while the VM runs.
+    for (const auto& [key, device] : old_.domain.devices) {
+      if ((key == kNvramKey || key.starts_with("tpm/")) && !now_.domain.devices.contains(key)) {
+        add(key, notice::removal_device(name_, key, device.writes));
+      }
+    }
+  }
+
+  void compare_health(const HealthPolicy& was, const HealthPolicy& is) {
+    const auto remove = [&](const std::string& key, const std::string& check) {
+      add_policy("health." + key, notice::removal_health_check(name_, check));
+    };
+    if (was.guest_agent && !is.guest_agent) remove("guest_agent", "guest_agent");
+    for (const Probe& probe : was.probes) {
+      if (std::ranges::count(is.probes, probe.name, &Probe::name) != 0) continue;
+      remove("probes." + probe.name, probe.name);
+    }
+    const bool had_checks = was.guest_agent || !was.probes.empty();
+    const bool has_checks = is.guest_agent || !is.probes.empty();
+    if (!had_checks && !has_checks && was.default_check && !is.default_check) {
+      remove("default_check", "default_check");
+    }
+    if (had_checks && was.on_unhealthy != OnUnhealthy::alert &&
+        is.on_unhealthy == OnUnhealthy::alert) {
+      add_policy("health.on_unhealthy", notice::removal_health_action(name_));
+    }
+  }
+
+  // An exclusion names a target, so it can pass to a disk for which it was not meant. Only a disk
+  // that is added together with its exclusion loses nothing.
+  void compare_exclusions(const std::set<std::string>& was, const std::set<std::string>& is) {
+    for (const std::string& target : is) {
+      const std::string key = std::string(kDiskKey) + target;
+      const Signatures& next = is_redeclared(key) ? now_.domain.signatures : running_.signatures;
+      const DeviceSignature* disk = find_device(next, key);
+      if (disk == nullptr || !disk->written) continue;
+      bool loses = was.contains(target);
+      for (const auto& [old_key, old] : running_.signatures) {
+        if (!old.written || !is_same_disk(old.source, disk->source)) continue;
+        loses = !was.contains(old_key.substr(kDiskKey.size()));
+      }
+      if (loses)
+        add_policy("backup." + key, notice::removal_disk_backups(name_, key, disk->source));
+    }
+  }
+
+  const std::string& name_;
+  const VmDeclaration& old_;
+  const VmDeclaration& now_;
+  const DomainFacts& running_;
+  std::vector<FoundRemoval>& found_;
+};
+
+class RemovalFinder {
+ public:
+  // `state` is the cluster that has the configuration `before`, or nullptr.
+  RemovalFinder(const Configuration& before, const Configuration& after, const ClusterState* state)
+      : before_(before), after_(after), state_(state) {}
+
+  std::vector<FoundRemoval> find() && {
+    compare_fencing(before_.cluster, after_.cluster);
+    compare_reserve(before_.cluster, after_.cluster);
+    for_each_section([&](const auto& row) {
+      this->compare_section(row, before_.*row.stored, after_.*row.stored);
+    });
+    return std::move(found_);
+  }
+
+ private:
+  void add(const std::string& path, Notice what) {
+    found_.push_back({path, {path, std::move(what)}});
+  }
+
+  // The default settings protect nothing until there is a VM, so the first `apply` needs no
+  // confirmation.
+  bool has_vms() const { return !before_.vms.empty(); }
+
+  void compare_fencing(const ClusterSettings& was, const ClusterSettings& is) {
+    const auto remove = [&](const std::string& key) {
+      add("cluster." + key, notice::removal_fencing_setting(key));
+    };
+    const bool armed = was.on_quorum_loss == OnQuorumLoss::automatic
+                           ? has_vms() && (state_ == nullptr || self_fences(*state_))
+                           : was.on_quorum_loss == OnQuorumLoss::self_fence;
+    if (armed && is.on_quorum_loss != was.on_quorum_loss &&
+        is.on_quorum_loss != OnQuorumLoss::self_fence) {
+      remove("on_quorum_loss");
+    } else if (armed && was.watchdog.allow_unsafe && !is.watchdog.allow_unsafe) {
+      remove("fencing.allow_unsafe_watchdog");
+    }
+    if (was.on_daemon_death == OnDaemonDeath::fence && is.on_daemon_death != OnDaemonDeath::fence) {
+      remove("on_daemon_death");
+    }
+    if (has_vms() && was.automatic_heartbeats && !is.automatic_heartbeats) {
+      remove("automatic_heartbeats");
+    }
+    for (const auto& [storage, path] : was.storage_heartbeats) {
+      if (is.storage_heartbeats.contains(storage)) continue;
+      add("cluster.storage_heartbeats." + storage, notice::removal_heartbeats(storage));
+    }
+  }
+
+  void compare_reserve(const ClusterSettings& was, const ClusterSettings& is) {
+    const auto remove = [&](const std::string& key) {
+      add("cluster." + key, notice::removal_reserve_setting(key));
+    };
+    if (is.reserve_host_failures < was.reserve_host_failures &&
+        (has_vms() || was.reserve_host_failures != ClusterSettings().reserve_host_failures)) {
+      add("cluster.reserve.host_failures",
+          notice::removal_reserve_failures(was.reserve_host_failures, is.reserve_host_failures));
+    }
+    if (!std::ranges::includes(is.reserve_failure_domains, was.reserve_failure_domains)) {
+      remove("reserve.failure_domains");
+    }
+    if (!has_vms()) return;
+    if (was.reserve_power_loss && !is.reserve_power_loss) remove("reserve.power_loss");
+    if (was.admission == Admission::enforce && is.admission != Admission::enforce) {
+      remove("admission");
+    }
+  }
+
+  template <class Object>
+  void compare_section(const SectionTraits& section, const std::map<std::string, Object>& was,
+                       const std::map<std::string, Object>& is) {
+    for (const auto& [name, old] : was) {
+      const std::string path = object_path({section.id, name});
+      if (const auto now = is.find(name); now != is.end()) {
+        compare(path, name, old, now->second);
+      } else {
+        add(path, notice::removal_object(section.kind, name));
+      }
+    }
+  }
+
+  void compare_section(const SectionTraits& section, const VmDeclarations& was,
+                       const VmDeclarations& is) {
+    const auto compare_vm = [&](const std::string& name, const VmDeclaration* old,
+                                const VmDeclaration* now) {
+      if (old == nullptr) return;
+      if (now == nullptr || now->domain.uuid != old->domain.uuid) {
+        return add(object_path({section.id, name}), notice::removal_object(section.kind, name));
+      }
+      const bool known = state_ != nullptr && state_->vms.contains(old->domain.uuid);
+      const DomainFacts& running =
+          known ? effective_domain(state_->vms.at(old->domain.uuid), *old) : old->domain;
+      VmRemovals(name, *old, *now, running, found_).compare(before_, after_);
+    };
+    if (before_.profiles == after_.profiles && before_.repositories == after_.repositories) {
+      return for_each_difference(was, is, compare_vm);
+    }
+    for (const auto& [name, old] : was) {
+      compare_vm(name, &old, is.contains(name) ? &is.at(name) : nullptr);
+    }
+  }
+
+  // Every section of the configuration needs an overload of compare().
+  using Text = const std::string&;
+
+  void compare(Text path, Text name, const NodeDeclaration& was, const NodeDeclaration& is) {
+    for (const std::vector<std::string>& level : was.fencing) {
+      const auto includes_level = [&](const std::vector<std::string>& other) {
+        return std::ranges::all_of(
+            level, [&](Text device) { return std::ranges::count(other, device) != 0; });
+      };
+      if (std::ranges::any_of(is.fencing, includes_level)) continue;
+      add(path + ".fencing", notice::removal_fencing_level(name, level));
+    }
+    if (was.role == NodeRole::backup && is.role != NodeRole::backup) {
+      add(path + ".role", notice::removal_backup_node(name));
+    }
+    for (Text resource : was.provides) {
+      if (is.provides.contains(resource)) continue;
+      add(path + ".provides." + resource, notice::removal_provided(name, resource));
+    }
+  }
+  void compare(Text path, Text name, const MirrorDeclaration& was, const MirrorDeclaration& is) {
+    for (Text node : was.nodes) {
+      if (std::ranges::count(is.nodes, node) != 0) continue;
+      add(path + ".nodes." + node, notice::removal_mirror_copy(name, node));
+    }
+  }
+  void compare(Text path, Text, const RecoveryPlan& was, const RecoveryPlan& is) {
+    for (Text vm : was.vms) {
+      if (!is.vms.contains(vm)) add(path + ".vms." + vm, notice::removal_replication(vm, was.site));
+    }
+  }
+  void compare(Text path, Text name, const Repository& was, const Repository& is) {
+    if (!was.append_only || is.append_only) return;
+    add(path + ".append_only", notice::removal_append_only(name));
+  }
+  void compare(Text, Text, const VmPolicy&, const VmPolicy&) {}  // compared with each of its VMs
+  void compare(Text, Text, const FenceDevice&, const FenceDevice&) {}
+  void compare(Text, Text, const OcfResource&, const OcfResource&) {}
+  void compare(Text, Text, const Site&, const Site&) {}
+
+  const Configuration& before_;
+  const Configuration& after_;
+  const ClusterState* state_;
+  std::vector<FoundRemoval> found_;
+};
+
+// Returns the stored configuration with the names that the nodes have in `next`.
+Configuration with_names_of(const ClusterState& state, const Configuration& next) {
+  const auto renamed = renamed_nodes(state, next.nodes);
+  return renamed.empty() ? state.config : with_new_names(state.config, renamed);
+}
+
+// Returns the latest change that has added `subject` or an object that contains it, or nullptr.
+const Addition* find_addition(const ClusterState& state, const std::string& subject) {
+  std::vector<std::string> names{subject};
+  for (auto dot = subject.find('.'); dot != std::string::npos; dot = subject.find('.', dot + 1)) {
+    names.push_back(subject.substr(0, dot));
+  }
+  for (auto one = state.additions.rbegin(); one != state.additions.rend(); ++one) {
+    const auto is_added = [&](const std::string& name) { return one->names.contains(name); };
+    if (std::ranges::any_of(names, is_added)) return &*one;
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+std::vector<Removal> find_removals(const ClusterState& state, const Configuration& next) {
+  const Configuration before = with_names_of(state, next);
+  std::vector<Removal> removals;
+  for (auto& [subject, removal] : RemovalFinder(before, next, &state).find()) {
+    if (const Addition* addition = find_addition(state, subject)) {
+      removal.added_by = addition->by;
+      removal.added_at = addition->at;
+    }
+    removals.push_back(std::move(removal));
+  }
+  return removals;
+}
+
+std::vector<Removal> find_removals(const Configuration& before, const Configuration& after) {
+  std::vector<Removal> removals;
+  for (FoundRemoval& found : RemovalFinder(before, after, nullptr).find()) {
+    removals.push_back(std::move(found.removal));
+  }
+  return removals;
+}
+
+std::vector<Finding> check_removals(const ClusterState& state, const Configuration& next,
+                                    const std::set<std::string>& confirmed) {
+  const Configuration before = with_names_of(state, next);
+  std::vector<Finding> findings;
+  for (const auto& [subject, removal] : RemovalFinder(before, next, &state).find()) {
+    if (confirmed.contains(removal.name)) continue;
+    findings.push_back({removal.name, notice::removal_unconfirmed(removal.what)});
+  }
+  return findings;
+}
+
+// A change adds what the opposite change would remove.
+void record_additions(ClusterState& state, const Configuration& next, const std::string& by) {
+  const Configuration before = with_names_of(state, next);
+  Addition added{by, date_of(state, state.time), {}};
+  for (FoundRemoval& found : RemovalFinder(next, before, nullptr).find()) {
+    added.names.insert(std::move(found.subject));
+  }
+  added.names.erase("");
+  if (added.names.empty()) return;
+  std::vector<Addition>& all = state.additions;
+  for (Addition& earlier : all) {
+    std::erase_if(earlier.names,
+                  [&](const std::string& name) { return added.names.contains(name); });
+  }
+  std::erase_if(all, [](const Addition& one) { return one.names.empty(); });
+  all.push_back(std::move(added));
+  auto first = all.begin();
+  for (std::size_t size = encoded_size(all); size > kAdditionsLimit; ++first) {
+    size -= encoded_size(*first);
+  }
+  all.erase(all.begin(), first);
+}
+
+}  // namespace clusterd

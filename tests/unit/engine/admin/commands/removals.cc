@@ -1,0 +1,130 @@
+#include "clusterd/engine/admin/commands/removals.h"
+
+#include "clusterd/domain/domain.h"
+#include "clusterd/notices/removals.h"
+#include "tests/support/domain_text.h"
+#include "tests/support/logged_cluster.h"
+
+namespace removals_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+using Names = std::set<std::string>;
+
+Names names_of(const std::vector<Removal>& removals) {
+  Names names;
+  for (const Removal& removal : removals) names.insert(removal.name);
+  return names;
+}
+
+DomainFacts with_disks(const std::map<std::string, std::string>& sources) {
+  std::string devices;
+  for (const auto& [target, source] : sources) {
+    devices += disk_text("file", "<source file='" + source + "'/>", target);
+  }
+  return domain::read(domain_text('a', devices)).facts;
+}
+
+struct Change {
+  Configuration before;
+  Configuration after;
+
+  Change() {
+    VmDeclaration& vm = before.vms["a"];
+    vm.domain = with_disks({{"vda", "/system"}, {"vdb", "/data"}, {"vdc", "/scratch"}});
+    vm.policy.backup = BackupPolicy{.repository = "vault", .exclude_disks = {"vdc"}};
+    vm.policy.health.emplace().probes = {Probe{.name = "http"}};
+    before.nodes["n1"].fencing = {{"bmc"}, {"left", "right"}};
+    before.cluster.on_quorum_loss = OnQuorumLoss::self_fence;
+    before.cluster.storage_heartbeats = {{"san", "/san/beats"}};
+    before.recovery_plans["shop"].vms = {"a"};
+    before.mirrors["m"].nodes = {"n1", "n2"};
+    after = before;
+  }
+  [[nodiscard]] Names removed() const { return names_of(find_removals(before, after)); }
+};
+
+TEST_CASE_METHOD(Change, "removals: a disk is removed, replaced or moved, but not added") {
+  DomainFacts& domain = after.vms["a"].domain;
+  domain = with_disks({{"vda", "/system"}, {"vdb", "/data"}, {"vdc", "/scratch"}, {"vdd", "/new"}});
+  CHECK(removed().empty());
+  std::map<std::string, std::string> disks{{"vda", "/system"}, {"vdc", "/scratch"}};
+  if (GENERATE(false, true)) disks["vdb"] = "/other";
+  if (GENERATE(false, true)) disks["vdd"] = "/data";
+  after.vms["a"].domain = with_disks(disks);
+  CHECK(removed() == Names{"vms.a.disk/vdb"});
+}
+
+TEST_CASE_METHOD(Change, "removals: an exclusion must not reach another disk unnoticed") {
+  VmDeclaration& vm = after.vms["a"];
+  SECTION("of an existing disk") {
+    vm.policy.backup->exclude_disks.insert("vdb");
+    CHECK(removed() == Names{"vms.a.backup.disk/vdb"});
+  }
+  SECTION("of a target that is reused") {
+    vm.domain = with_disks({{"vda", "/system"}, {"vdb", "/data"}, {"vdc", "/other"}});
+    CHECK(removed() == Names{"vms.a.disk/vdc", "vms.a.backup.disk/vdc"});
+  }
+  SECTION("of a disk that is added with it") {
+    vm.domain =
+        with_disks({{"vda", "/system"}, {"vdb", "/data"}, {"vdc", "/scratch"}, {"vdd", "/t"}});
+    vm.policy.backup->exclude_disks.insert("vdd");
+    CHECK(removed().empty());
+  }
+}
+
+TEST_CASE_METHOD(Change, "removals: fencing, protection and the reserve each have a name") {
+  after.vms["a"].policy = {.state = DesiredState::unmanaged};
+  after.nodes["n1"].fencing = {{"bmc"}, {"left"}};
+  after.cluster = {.reserve_host_failures = 0};
+  after.recovery_plans["shop"].vms.clear();
+  after.mirrors["m"].nodes = {"n1", "n3"};
+  CHECK(removed() == Names{"vms.a.state", "vms.a.backup", "vms.a.health.probes.http",
+                           "nodes.n1.fencing", "cluster.on_quorum_loss",
+                           "cluster.storage_heartbeats.san", "cluster.reserve.host_failures",
+                           "recovery_plans.shop.vms.a", "mirrors.m.nodes.n2"});
+}
+
+TEST_CASE_METHOD(Change, "removals: the VMs of a profile share one confirmation") {
+  before.profiles["gold"] = std::exchange(before.vms["a"].policy, {});
+  before.vms["a"].profile = "gold";
+  after = before;
+  after.profiles["gold"].backup.reset();
+  CHECK(removed() == Names{"profiles.gold.backup"});
+}
+
+TEST_CASE("removals: the first configuration may lower the defaults") {
+  Configuration first;
+  first.cluster = {.reserve_host_failures = 0,
+                   .admission = Admission::warn,
+                   .on_quorum_loss = OnQuorumLoss::freeze};
+  CHECK(find_removals(Configuration(), first).empty());
+}
+
+TEST_CASE_METHOD(LoggedCluster, "removals: the log requires the name, and knows who added it") {
+  const NodeDeclaration fenced = state().config.nodes.at("n3");
+  const auto declaring = [&](const NodeDeclaration& node, const Names& confirmed) {
+    ChangeConfiguration body = change();
+    body.upsert.nodes["n3"] = node;
+    body.by = "alice";
+    body.confirmed_removals = confirmed;
+    return body;
+  };
+  NodeDeclaration bare = fenced;
+  bare.fencing.clear();
+  const auto rejection = deliver(declaring(bare, {"nodes.n2.fencing"})).rejection;
+  REQUIRE(rejection);
+  CHECK(rejection->contains(notice::removal_unconfirmed));
+  must(declaring(bare, {"nodes.n3.fencing"}));
+  must(declaring(fenced, {}));
+  const ClusterTime added = now();
+  wait(std::chrono::seconds(30));
+  Configuration next = state().config;
+  next.nodes["n3"] = bare;
+  const std::vector<Removal> removals = find_removals(state(), next);
+  REQUIRE(removals.size() == 1);
+  CHECK(removals[0].added_by == "alice on n2");
+  CHECK(removals[0].added_at == added);
+}
+
+}  // namespace removals_test
