@@ -60,8 +60,8 @@ install(FILES etc/clusterd/clusterd.yaml DESTINATION ${CMAKE_INSTALL_DOCDIR}/exa
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
   etc/examples/
   DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
-install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/examples/migration-certificates
-  DESTINATION share/clusterd)
+install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/setup/mirror-filter
+  etc/examples/migration-certificates DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(CODE "
   execute_process(COMMAND \"${packaging}/install-docs\"

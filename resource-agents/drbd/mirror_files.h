@@ -21,6 +21,8 @@ struct MirrorFiles {
   [[nodiscard]] std::string permit() const { return path("permit"); }
   // The split-brain handler creates this.
   [[nodiscard]] std::string split_brain() const { return path("split-brain"); }
+  // The addresses and the port of the connection, which etc/setup/mirror-filter reads.
+  [[nodiscard]] std::string port() const { return path("port"); }
   [[nodiscard]] std::string path(const char* suffix) const {
     return directory + "/" + mirror + "." + suffix;
   }

@@ -37,7 +37,6 @@ GUEST = "--memory 64MiB" + "".join(f" --virt-install={option}" for option in (
 # The reader's own values, and the time limits that an emulator needs.
 REPLACEMENTS = {
     "/dev/sdb": data_disk.DEVICE,
-    "eno2": "eth1",
     "--quorum-node": f"--token {mirrors.LAB['token_ms']} --quorum-node",
     "q1": "n3",
     "name: prod": f"name: prod\n  timers: {json.dumps(mirrors.TIMERS)}\n"
@@ -86,9 +85,6 @@ class MirrorTutorial:
             node.write("/root/prod/cluster.yaml", self._for_lab(block.text))
         elif "lvm.conf" in block.prose:
             node.run(["sed", "-i", f"/^devices {{/a {block.text.strip()}", "/etc/lvm/lvm.conf"])
-        elif "nftables.conf" in block.prose:
-            node.run(["tee", "-a", "/etc/nftables.conf"], stdin_text=self._for_lab(block.text))
-            node.shell("; ".join(re.findall("`(systemctl .*?)`", block.prose)))
         elif block.language == "text":
             lab.wait(lambda: all(map(lab.ctl("status").count, block.text.splitlines())),
                      f"`clusterctl status` shows {block.text!r}")
