@@ -295,7 +295,10 @@ class Validator {
     name(r.plan);
     if (r.error) text(*r.error, kSiteDetailLimit);
   }
-  void rules(const VmReplication& r) { text(r.error, kSiteDetailLimit); }
+  void rules(const VmReplication& r) {
+    text(r.error, kSiteDetailLimit);
+    if (r.obstacle) text(*r.obstacle, kSiteDetailLimit);
+  }
   void rules(const SiteCommand& c) {
     name(c.plan);
     text(c.confirm_down, limits::kName);
@@ -370,6 +373,8 @@ class Validator {
   void rules(const ReportOfferStatus& r) {
     name(r.plan);
     offer_notices(r.status.problems, r.status.omissions);
+    at_most(r.status.failing.size(), kMaxOfferNotices, "failing");
+    for (const auto& [vm, error] : r.status.failing) text(error, kSiteDetailLimit);
   }
   void rules(const ApplyOffer& a) {
     name(a.site);

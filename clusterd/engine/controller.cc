@@ -150,7 +150,7 @@ class Controller::Impl final : public StepContext, public Components {
     Coordinator::advance_time(*this, replica.time_advanced_at());
     offers.reconcile(*this);
     after_start.reconcile(*this);
-    auditor.reconcile(*this);
+    auditor.reconcile(*this, replication.observed());
     messenger.reconcile(*this);  // before the requests: a contact voids a confirmation (P5)
     requests.reconcile(*this);
 

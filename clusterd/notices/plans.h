@@ -113,12 +113,19 @@ CLUSTERD_NOTICE(plan_firmware_not_replicated, (vm),
 CLUSTERD_NOTICE(plan_vm_commanded_off, (vm),
                 "{vm} was stopped or unmanaged at the recovery site, and would stay off. Run "
                 "`clusterctl vm manage {vm}` there");
-CLUSTERD_NOTICE(plan_not_checked, (), "The recovery site has not checked the plan yet");
+CLUSTERD_NOTICE(plan_not_checked, (), "The standby site has not checked the plan yet");
 CLUSTERD_NOTICE(plan_vm_without_point, (), "it has no recovery point at the standby site");
 CLUSTERD_NOTICE(plan_check_passed, (plan, site), "A failover of {plan} to {site} would work");
 CLUSTERD_NOTICE(plan_check_failed, (plan, site), "A failover of {plan} to {site} would NOT work:");
-CLUSTERD_NOTICE(plan_check_elsewhere, (plan, site),
-                "This site has taken over {plan}. Check the way back at {site}");
+CLUSTERD_NOTICE(plan_check_unknown, (plan, site),
+                "It is not known whether a failover of {plan} to {site} would work:");
+CLUSTERD_NOTICE(plan_replica_unusable, (vm, cause),
+                "The replica of {vm} cannot be activated: {cause}");
+CLUSTERD_NOTICE(
+    plan_replica_unchecked, (vm),
+    "The receiving node has not checked the replica of {vm} recently. It may be busy, or "
+    "its storage may hang");
+CLUSTERD_NOTICE(plan_replica_error, (vm, error), "The replica of {vm} keeps failing: {error}");
 CLUSTERD_NOTICE(plan_none_owned, (), "This site owns no recovery plan");
 CLUSTERD_NOTICE(plan_problems_omitted, (count), "{count:% more problem|% more problems}");
 CLUSTERD_NOTICE(plan_not_declared, (plan), "No recovery plan is named {plan}");

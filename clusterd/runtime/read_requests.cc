@@ -74,11 +74,11 @@ ControlReply tasks_reply(const GetTasks& request, const ClusterState& state, con
 }
 
 ControlReply plan_check_reply(const ClusterState& state, const std::vector<std::string>& plans,
-                              ClusterTime now) {
+                              const LocalView& local, ClusterTime now) {
   if (plans.empty()) return {ReplyCode::done, {notice::plan_none_owned()}};
   ControlReply reply;
   for (const std::string& plan : plans) {
-    const PlanCheck check = check_plan(state, plan, now);
+    const PlanCheck check = check_plan(state, plan, local.replication, now);
     if (!check.passed) reply.code = ReplyCode::rejected;
     reply.notices.insert(reply.notices.end(), check.findings.begin(), check.findings.end());
   }
@@ -93,7 +93,7 @@ ControlReply what_if_reply(const WhatIf& request, const ClusterState& state, con
     for (const auto& [name, plan] : state.config.recovery_plans) {
       if (owns_plan(state, name)) owned.push_back(name);
     }
-    return plan_check_reply(state, owned, now);
+    return plan_check_reply(state, owned, local, now);
   }
   if (!site.empty() && !state.config.sites.contains(site)) {
     return {ReplyCode::rejected, {notice::plan_site_not_declared(site)}};
@@ -182,7 +182,7 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
                 credentials_json(state.credentials, query.kind, date_of(state, now), local.active));
           },
           [&](const WhatIf& query) { return what_if_reply(query, state, local, now, reserve); },
-          [&](const CheckPlan& query) { return plan_check_reply(state, {query.plan}, now); },
+          [&](const CheckPlan& query) { return plan_check_reply(state, {query.plan}, local, now); },
           [&](const ExportDomain& query) { return domain_reply(query, state); },
           [&](const ExportConfiguration&) { return payload_reply(serialized(state.config)); },
           [](const auto&) {

@@ -146,6 +146,7 @@ void sanitize(OffersReceived& event) {
   for (auto& [plan, status] : event.statuses) {
     limit_notices(status.problems);
     limit_notices(status.omissions);
+    for (auto& [vm, error] : status.failing) error = sanitize_line(error, kSiteDetailLimit);
     if (auto problem = problem_of(ReportOfferStatus{"plan", status})) {
       status = {status.offer, false, {notice::offer_malformed(*problem)}};
     }
@@ -176,6 +177,7 @@ void sanitize(VmReplication& replication) {
   sanitize(replication.oldest);
   if (!replication.check.is_valid()) replication.check = {};
   replication.error = sanitize_line(replication.error, kSiteDetailLimit);
+  if (auto& obstacle = replication.obstacle) *obstacle = sanitize_line(*obstacle, kSiteDetailLimit);
 }
 
 void sanitize(ReplicationTaskEnded& event) {

@@ -297,7 +297,7 @@ class RestoreJob {
   // A rename would bypass the locks with which QEMU protects an image.
   [[nodiscard]] Failed check_staged_unlocked() const {
     for (const StagedDisk& staged : staged_) {
-      if (Failed failed = check(check_unlocked(staged.disk()))) return failed;
+      if (Failed failed = check(block::check_unlocked(staged.disk()))) return failed;
     }
     return std::nullopt;
   }

@@ -18,8 +18,6 @@ namespace {
 constexpr const char* kStagedSuffix = ".clusterd-restore";
 // Stays free for the other guests on the storage, in addition to a tenth of the staged data.
 constexpr std::uint64_t kStagingMargin = 256U << 20;
-// QEMU locks these bytes while it writes to an image, and while no other program may do so.
-constexpr off_t kQemuWriteLocks[] = {101, 201};
 
 }  // namespace
 
@@ -35,21 +33,6 @@ bool can_stage(const block::Destination& disk, std::uint64_t bytes) {
          ::lgetxattr(path, "system.posix_acl_access", nullptr, 0) <= 0 &&
          ::statvfs(path, &space) == 0 &&
          space.f_bavail * space.f_frsize >= bytes + bytes / 10 + kStagingMargin;
-}
-
-Status check_unlocked(const block::Destination& disk) {
-  const block::ActingAs acting(disk.image.user);
-  const std::string& path = disk.image.path;
-  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  if (!file) return system_error("cannot open " + path, errno);
-  for (const off_t byte : kQemuWriteLocks) {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
-    if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
-      return system_error("cannot query the locks of " + path, errno);
-    }
-    if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
-  }
-  return ok_status();
 }
 
 Status discard_staged(const block::Destination& disk) {

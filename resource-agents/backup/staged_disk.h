@@ -14,9 +14,6 @@ namespace clusterd::backup {
 // That is false for a missing file, a link, a mount point, and a file with an access control list.
 [[nodiscard]] bool can_stage(const block::Destination& disk, std::uint64_t bytes);
 
-// Fails if a QEMU or one of its tools writes to the file, or relies on its content.
-[[nodiscard]] Status check_unlocked(const block::Destination& disk);
-
 class StagedDisk {
  public:
   enum class Kind : std::uint8_t {

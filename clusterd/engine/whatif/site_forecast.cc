@@ -3,23 +3,80 @@
 #include <algorithm>
 #include <map>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/plan_problems.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
+#include "clusterd/engine/data/sites/shared_instant.h"
+#include "clusterd/engine/data/sites/site_commands.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
+#include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/standby_rules.h"
 
 namespace clusterd {
 namespace {
 
+using ReplicaObservations = std::map<VmId, VmReplication>;
+
+constexpr Duration kReplicaAuditInterval{1000};
+// The logged result stays for this long while the first check of a new point or node is awaited.
+constexpr Duration kFirstCheckGrace{15'000};
+
 struct FailoverFindings {
   std::vector<Notice> problems;
   std::vector<Notice> doubts;
+  std::map<VmId, DisplayText> failing;  // as in OfferStatus
 };
+
+// Returns what the receiving node has found, and whether it may activate the replicas at all.
+FailoverFindings replica_findings(const ClusterState& state, const PlanState& plan,
+                                  const ReplicaObservations& observed, ClusterTime now) {
+  FailoverFindings findings;
+  for (const auto& [id, member] : plan.vms) {
+    const auto vm = state.vms.find(id);
+    if (!is_replica(member.disks) || !member.has_point || vm == state.vms.end() ||
+        vm->second.tombstone) {
+      continue;
+    }
+    if (auto blocker = replica_blocker(state, plan, id)) {
+      findings.problems.push_back(std::move(*blocker));
+      continue;
+    }
+    const auto found = observed.find(id);
+    const VmReplication* seen = found != observed.end() ? &found->second : nullptr;
+    if (seen == nullptr || !seen->checked || now - *seen->checked > kActivationCheckValidity) {
+      findings.problems.push_back(notice::plan_replica_unchecked(vm->second.name));
+      continue;
+    }
+    if (seen->obstacle) {
+      findings.problems.push_back(notice::plan_replica_unusable(vm->second.name, *seen->obstacle));
+    }
+    const bool lasts = seen->failing_since && now - *seen->failing_since >= kLastingReplicaError;
+    if ((seen->obstacle || lasts) && findings.failing.size() < kMaxOfferNotices) {
+      findings.failing[id] = seen->obstacle.value_or(seen->error);
+    }
+  }
+  return findings;
+}
+
+// Returns why the command itself would be rejected, apart from the operator's confirmations.
+std::optional<Notice> failover_rejection(const ClusterState& state, const std::string& plan,
+                                         const ReplicaObservations& observed) {
+  SiteCommand failover{plan, SiteOpKind::failover};
+  failover.dry_run = true;
+  const auto chosen = with_default_point(state, failover, observed);
+  if (const auto* rejection = std::get_if<Notice>(&chosen)) return *rejection;
+  return site_command_blocker(state, std::get<SiteCommand>(chosen));
+}
+
+bool is_missing_result(const Notice& problem) {
+  return problem == notice::plan_replica_unchecked || problem == notice::plan_not_checked ||
+         problem == notice::plan_check_not_current;
+}
 
 bool is_standby_for(const PlanState& plan, const std::string& site) {
   return plan.site == site && !plan.is_owner();
@@ -47,11 +104,12 @@ std::optional<Notice> missing_domain_label(const Configuration& config, const st
 }
 
 FailoverFindings findings_of_plan(const ClusterState& state, const std::string& name,
-                                  const Forecast& outcome) {
-  FailoverFindings findings;
-  std::vector<Notice>& problems = findings.problems;
+                                  const Forecast& outcome, const ReplicaObservations& observed,
+                                  ClusterTime now) {
   const auto declared = state.config.recovery_plans.find(name);
-  if (declared == state.config.recovery_plans.end()) return findings;
+  if (declared == state.config.recovery_plans.end()) return {};
+  FailoverFindings findings = replica_findings(state, state.sites.plans.at(name), observed, now);
+  std::vector<Notice>& problems = findings.problems;
   const RecoveryPlan& plan = declared->second;
   const bool by_storage = !plan.storage_adapter.empty();
   if (!by_storage && state.config.sites.at(plan.site).journal_dir.empty()) {
@@ -80,21 +138,26 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
       add_doubts(outcome.after, outcome.after.vms.at(domain.uuid), findings);
     }
   }
-  // These do not prevent a switchover, so they must not displace others from a shortened list.
-  std::stable_partition(problems.begin(), problems.end(), [](const Notice& one) {
-    return !one.contains(notice::plan_vm_without_point);
-  });
+  if (auto rejection =
+          problems.empty() ? failover_rejection(state, name, observed) : std::nullopt) {
+    problems.push_back(std::move(*rejection));
+  }
+  // These must not displace others from a shortened list.
+  std::stable_partition(problems.begin(), problems.end(),
+                        [](const Notice& one) { return !allows_switchover(one); });
   return findings;
 }
 
 // The plans of one site compete for capacity, so they share one forecast.
 std::map<std::string, FailoverFindings> failover_findings(const ClusterState& state,
                                                           const std::string& site,
+                                                          const ReplicaObservations& observed,
                                                           ClusterTime now) {
   const Forecast outcome = forecast_site_loss(state, site, {}, now);
   std::map<std::string, FailoverFindings> findings;
   for (const auto& [name, plan] : state.sites.plans) {
-    if (is_standby_for(plan, site)) findings[name] = findings_of_plan(state, name, outcome);
+    if (is_standby_for(plan, site))
+      findings[name] = findings_of_plan(state, name, outcome, observed, now);
   }
   return findings;
 }
@@ -131,7 +194,8 @@ Forecast forecast_site_loss(const ClusterState& state, const std::string& site,
   return outcome;
 }
 
-PlanCheck check_plan(const ClusterState& state, const std::string& plan, ClusterTime now) {
+PlanCheck check_plan(const ClusterState& state, const std::string& plan,
+                     const ReplicaObservations& observed, ClusterTime now) {
   const PlanState* known = plan_state(state, plan);
   const OfferStatus* status = offer_status(state, plan);
   std::vector<Notice> problems = plan_problems(state, plan);
@@ -142,19 +206,29 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan, Cluster
   FailoverFindings current;
   if (!known->is_owner()) {
     if (status != nullptr && status->accepted) problems.clear();  // the older result
-    current = failover_findings(state, known->site, now).at(plan);
+    current = failover_findings(state, known->site, observed, now).at(plan);
     problems.insert(problems.end(), current.problems.begin(), current.problems.end());
     if (auto absent = receiving_node_blocker(state, *known)) problems.push_back(*absent);
-  } else if (!known->home) {
-    return {false, {notice::plan_check_elsewhere(plan, known->site)}};
-  } else if (!site_reachable(state, known->site)) {
-    problems.push_back(notice::plan_check_not_current(known->site));
+  } else {
+    if (!known->home) {
+      const OfferStatus* reported = standby_status(state, plan);
+      problems = reported != nullptr ? reported->problems : std::vector{notice::plan_not_checked()};
+    }
+    if (!site_reachable(state, known->site)) {
+      problems.push_back(notice::plan_check_not_current(known->site));
+    }
   }
   const std::string& standby = known->is_owner() ? known->site : state.name;
+  Notice result = notice::plan_check_failed(plan, standby);
+  if (std::ranges::all_of(problems, is_missing_result)) {
+    result = problems.empty() ? notice::plan_check_passed(plan, standby)
+                              : notice::plan_check_unknown(plan, standby);
+  }
+  if (problems.empty()) {
+    for (Notice& error : replica_errors(state, plan)) current.doubts.push_back(std::move(error));
+  }
   PlanCheck check{problems.empty(), std::move(problems)};
-  check.findings.insert(check.findings.begin(), check.passed
-                                                    ? notice::plan_check_passed(plan, standby)
-                                                    : notice::plan_check_failed(plan, standby));
+  check.findings.insert(check.findings.begin(), std::move(result));
   check.findings.insert(check.findings.end(), current.doubts.begin(), current.doubts.end());
   if (status != nullptr && known->home == known->is_owner()) {
     check.findings.insert(check.findings.end(), status->omissions.begin(), status->omissions.end());
@@ -162,35 +236,68 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan, Cluster
   return check;
 }
 
-void PlanAuditor::reconcile(StepContext& context) {
+// The conditions of the replicas change without a log entry, and also by time alone.
+void PlanAuditor::poll_replicas(StepContext& context, const ReplicaObservations& observed) {
+  if (context.now() < next_poll_) return context.wake_at(next_poll_);
+  next_poll_ = context.now() + kReplicaAuditInterval;
   const ClusterState& state = context.state();
-  const PlanRecords& records = state.sites.records;
+  const auto unchecked_before = std::exchange(unchecked_since_, {});
+  Hasher conditions;
+  for (const auto& [name, plan] : state.sites.plans) {
+    if (plan.is_owner()) continue;
+    const FailoverFindings found = replica_findings(state, plan, observed, context.cluster_now());
+    for (const Notice& problem : found.problems) write(conditions, is_missing_result(problem));
+    for (const auto& [id, error] : found.failing) write(conditions, id);
+    write(conditions, std::holds_alternative<Notice>(
+                          with_default_point(state, {name, SiteOpKind::failover}, observed)));
+    if (std::ranges::none_of(found.problems, is_missing_result)) continue;
+    const Instant since =
+        unchecked_before.contains(name) ? unchecked_before.at(name) : context.now();
+    unchecked_since_[name] = since;
+    write(conditions, context.now() >= since + kFirstCheckGrace);
+  }
+  if (std::exchange(replicas_, conditions.digest()) != conditions.digest()) audited_ = {};
+}
+
+void PlanAuditor::reconcile(StepContext& context, const ReplicaObservations& observed) {
+  const ClusterState& state = context.state();
   const auto is_standby = [](const auto& plan) { return !plan.second.is_owner(); };
-  if (std::ranges::none_of(state.sites.plans, is_standby)) return;
-  if (!context.is_coordinator() || state.position.index == audited_) return;
+  if (!context.is_coordinator() || std::ranges::none_of(state.sites.plans, is_standby)) {
+    return unchecked_since_.clear();
+  }
+  poll_replicas(context, observed);
+  if (state.position.index == audited_ || view_blocker(state) == notice::view_not_committed) return;
   if (context.now() < next_) return context.wake_at(next_);
   audited_ = state.position.index;
   next_ = context.now() + Duration(1000 + 20 * state.vms.size());
   std::map<std::string, std::map<std::string, FailoverFindings>> by_site;
-  const auto audit = [&](ReportOfferStatus report, const std::string& site,
-                         const std::vector<Notice>& logged) {
+  const auto audit = [&](ReportOfferStatus report, const std::string& site) {
     const auto [found, is_new] = by_site.try_emplace(site);
-    if (is_new) found->second = failover_findings(state, site, context.cluster_now());
-    report.status.problems = found->second[report.plan].problems;
-    limit_notices(report.status.problems);
-    if (report.status.problems == logged) return;
+    if (is_new) found->second = failover_findings(state, site, observed, context.cluster_now());
+    OfferStatus& status = report.status;
+    status.problems = found->second[report.plan].problems;
+    status.failing = found->second[report.plan].failing;
+    const auto since = unchecked_since_.find(report.plan);
+    if (since == unchecked_since_.end() || context.now() < since->second + kFirstCheckGrace) {
+      const bool awaits_check = std::erase_if(status.problems, is_missing_result) != 0;
+      if (awaits_check) audited_ = {};
+      if (awaits_check && status.problems.empty()) return;
+    }
+    limit_notices(status.problems);
+    const OfferStatus* logged = standby_status(state, report.plan);
+    if (logged != nullptr && logged->problems == status.problems &&
+        logged->failing == status.failing)
+      return;
     audited_ = {};  // until the entry has been applied
     context.propose(std::move(report));
   };
-  for (const auto& [name, record] : records.offers) {
+  for (const auto& [name, record] : state.sites.records.offers) {
     if (!record.status.accepted || owns_plan(state, name)) continue;
-    audit({name, {record.status.offer, true}}, record.site, record.status.problems);
+    audit({name, {record.status.offer, true}}, record.site);
   }
   for (const auto& [name, plan] : state.sites.plans) {
     if (!plan.home || plan.is_owner() || !state.config.recovery_plans.contains(name)) continue;
-    const auto logged = records.failback_problems.find(name);
-    audit({name, {}, true}, plan.site,
-          logged == records.failback_problems.end() ? std::vector<Notice>() : logged->second);
+    audit({name, {Digest(plan.generation.value), true}, true}, plan.site);
   }
 }
 

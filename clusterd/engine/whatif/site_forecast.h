@@ -2,6 +2,7 @@
 // continuous check.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -23,23 +24,30 @@ struct PlanCheck {
       findings;  // the result, the problems, the doubts, and what the VMs would lack
 };
 
-// Checks a failover of the plan. A standby computes the result now, and the home site returns the
-// last report of the recovery site.
+// Predicts `site failover` without a choice of the point (V12). The standby computes the result
+// now, with the checks of its receiving node in `observed`. The owner returns the standby's last
+// report. The check does not pass if a result is missing or old.
 [[nodiscard]] PlanCheck check_plan(const ClusterState& state, const std::string& plan,
-                                   ClusterTime now);
+                                   const std::map<VmId, VmReplication>& observed, ClusterTime now);
 
-// On the coordinator of a standby site, keeps OfferStatus::problems and
-// PlanRecords::failback_problems up to date.
+// On the coordinator of a standby site, keeps the `problems` and `failing` of standby_status() up
+// to date.
 class PlanAuditor {
  public:
-  // Does nothing while the log is unchanged. The pause between two forecasts grows with their cost.
-  void reconcile(StepContext& context);
+  // Makes no forecast while the log and the conditions of the replicas are unchanged. The pause
+  // between two forecasts grows with their cost.
+  void reconcile(StepContext& context, const std::map<VmId, VmReplication>& observed);
 
-  CLUSTERD_FIELDS(s.audited_, s.next_);
+  CLUSTERD_FIELDS(s.audited_, s.next_, s.next_poll_, s.replicas_, s.unchecked_since_);
 
  private:
+  void poll_replicas(StepContext& context, const std::map<VmId, VmReplication>& observed);
+
   LogIndex audited_;
   Instant next_{};
+  Instant next_poll_{};
+  Digest replicas_;  // of their conditions, without the texts, which may change with each attempt
+  std::map<std::string, Instant> unchecked_since_;  // by plan
 };
 
 }  // namespace clusterd

@@ -20,6 +20,7 @@ enum class ReplicaCondition : std::uint8_t {
   diverged,   // the standby's disks are no replica until `site reprotect`
   missing,    // there is no recovery point, and no transfer makes progress
   late,       // the newest recovery point is older than the RPO
+  failing,    // the standby has a lasting error, or could not activate the replica
   unknown,    // this node has no current report
   copying,    // the first recovery point is being transferred
   switching,  // the plan is moving to the other site
@@ -29,8 +30,8 @@ enum class ReplicaCondition : std::uint8_t {
   ok,
 };
 constexpr auto yaml_values(ReplicaCondition) {
-  return schema::values_up_to<ReplicaCondition::ok>("diverged", "missing", "late", "unknown",
-                                                    "copying", "switching", "not_ready",
+  return schema::values_up_to<ReplicaCondition::ok>("diverged", "missing", "late", "failing",
+                                                    "unknown", "copying", "switching", "not_ready",
                                                     "disconnected", "ok");
 }
 

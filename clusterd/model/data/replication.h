@@ -165,6 +165,11 @@ struct ReplicationTaskEnded {
 };
 
 inline constexpr std::size_t kMaxReportedInstants = 32;
+// The receiving node checks the preconditions of an activation this often, or up to three times
+// more rarely if that is expensive. An older result than the second limit claims nothing (V12).
+inline constexpr Duration kActivationCheckInterval{10'000};
+inline constexpr Duration kActivationCheckValidity{60'000};
+inline constexpr Duration kLastingReplicaError{30'000};  // until it raises an alarm
 
 // The replication of one VM, as its sender or its receiving node sees it.
 struct VmReplication {
@@ -179,9 +184,17 @@ struct VmReplication {
   // The times of the newest points that were taken at an instant of the plan (V9), at most
   // kMaxReportedInstants. Another VM's point with the same time has the same instant.
   std::set<ClusterTime> instants{};
+  // The receiving node counts its checks of the preconditions of an activation; 0: it has no
+  // result.
+  std::uint64_t checks = 0;
+  std::optional<DisplayText> obstacle{};  // why the activation would have failed at the last one
+  // The engine of the reporting node sets these two, in cluster time.
+  std::optional<ClusterTime> checked{};        // when `checks` last changed
+  std::optional<ClusterTime> failing_since{};  // `error` has not been empty since then
 
   CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
-                  s.clock_difference, s.check, s.instants);
+                  s.clock_difference, s.check, s.instants, s.checks, s.obstacle, s.checked,
+                  s.failing_since);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 

@@ -46,14 +46,17 @@ struct OfferStatus {
   bool accepted = false;
   std::vector<Notice> problems{};   // why it refused the offer, or why a failover would not work
   std::vector<Notice> omissions{};  // as in StandbyPlan
+  // The lasting errors of at most kMaxOfferNotices replicas, also if a failover would work.
+  std::map<VmId, DisplayText> failing{};
 
-  CLUSTERD_FIELDS(s.offer, s.accepted, s.problems, s.omissions);
+  CLUSTERD_FIELDS(s.offer, s.accepted, s.problems, s.omissions, s.failing);
   friend bool operator==(const OfferStatus&, const OfferStatus&) = default;
 };
 
 // The part of a message between sites that concerns definitions.
 struct OfferExchange {
-  std::map<std::string, OfferStatus> statuses;  // by plan, of which the sender is the recovery site
+  // By plan, of which the sender is the recovery site, or is the home site and the standby.
+  std::map<std::string, OfferStatus> statuses;
   std::optional<PlanOffer> offer{};
 
   CLUSTERD_FIELDS(s.statuses, s.offer);
@@ -104,10 +107,11 @@ struct PlanRecords {
   std::map<std::string, OfferRecord> offers;    // by plan, at its recovery site
   std::map<std::string, OfferStatus> statuses;  // by plan, at its home site
   std::map<VmId, PendingAfterStart> after_start;
-  // By plan, at its home site: why a failback would not work. Valid while that site is the standby.
-  std::map<std::string, std::vector<Notice>> failback_problems{};
+  // By plan, at both sites: what the home site has found as the standby. `offer` is the plan's
+  // generation for which that is valid.
+  std::map<std::string, OfferStatus> failbacks{};
 
-  CLUSTERD_FIELDS(s.offers, s.statuses, s.after_start, s.failback_problems);
+  CLUSTERD_FIELDS(s.offers, s.statuses, s.after_start, s.failbacks);
   friend bool operator==(const PlanRecords&, const PlanRecords&) = default;
 };
 
@@ -119,11 +123,11 @@ struct ApplyOffer {
   CLUSTERD_FIELDS(s.site, s.offer);
 };
 
-// Log entry: the recovery site has found other problems. The home site logs what it was sent.
+// Log entry: the standby has found other problems. The owner logs what it was sent.
 struct ReportOfferStatus {
   std::string plan;
   OfferStatus status;
-  bool failback = false;  // `status.problems` are the home site's own; the rest is unused
+  bool failback = false;  // `status` is for PlanRecords::failbacks
 
   CLUSTERD_FIELDS(s.plan, s.status, s.failback);
 };

@@ -25,6 +25,7 @@ struct BlockNode {
   std::set<std::string> anchors{};  // the consistent, disabled bitmaps not known to be empty
   std::vector<std::string> backing_files{};
   std::string backing_digest{};
+  bool is_corrupt = false;  // QEMU opens it only for reading; set by inspect_image()
 };
 using BlockNodes = std::map<std::string, BlockNode>;  // by name
 

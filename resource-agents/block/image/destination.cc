@@ -245,6 +245,22 @@ Status check_writable(const std::string& path) {
   return system_error("cannot write to " + path, errno);
 }
 
+Status check_unlocked(const Destination& disk) {
+  const ActingAs acting(disk.image.user);
+  const std::string& path = disk.image.path;
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (!file) return system_error("cannot open " + path, errno);
+  // QEMU locks the first byte while it may write, and the second one to forbid that to others.
+  for (const off_t byte : {101, 201}) {
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
+    if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
+      return system_error("cannot query the locks of " + path, errno);
+    }
+    if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
+  }
+  return ok_status();
+}
+
 Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {
   const std::string& path = disk.image.path;
   if (path.empty()) return size;

@@ -199,6 +199,8 @@ Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& imag
   BlockNode node;
   try {
     node.size = info.at("virtual-size").get<std::uint64_t>();
+    node.is_corrupt =
+        info.value(nlohmann::json::json_pointer("/format-specific/data/corrupt"), false);
     const nlohmann::json::json_pointer bitmaps("/format-specific/data/bitmaps");
     for (const nlohmann::json& bitmap : info.value(bitmaps, nlohmann::json::array())) {
       node.bitmaps.push_back({bitmap.at("name").get<std::string>(),

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <thread>
 #include <utility>
 
 #include "clusterd/os/wall_clock.h"
@@ -12,6 +13,8 @@
 
 namespace clusterd::site {
 namespace {
+
+constexpr Duration kCheckTimerPoll{200};
 
 Error not_received_here(const VmId& vm) {
   return Error{fmt::format("this node does not have the replica of the VM {}", vm.str())};
@@ -32,6 +35,8 @@ ReceivingNode::ReceivingNode(std::shared_ptr<block::JobRunner> runner,
 
 ReceivingNode::~ReceivingNode() {
   for (const auto& replica : replicas_) replica.second->retire(nullptr);
+  const std::lock_guard lock(checked_->mutex);
+  checked_->replicas.clear();
 }
 
 void ReceivingNode::configure(const ConfigureReplication& request,
@@ -60,6 +65,27 @@ void ReceivingNode::configure(const ConfigureReplication& request,
   }
   for (const auto& replica : previous) replica.second->retire(hold);
   if (request.members) remove_journals(*request.members, hold);
+  start_checks();
+}
+
+// No request arrives after the loss of the other site, which is when the checks matter most.
+void ReceivingNode::start_checks() {
+  const std::lock_guard lock(checked_->mutex);
+  checked_->replicas.clear();
+  for (const auto& replica : replicas_) checked_->replicas.push_back(replica.second);
+  if (replicas_.empty() || checked_->has_thread) return;
+  const Status started = runner_->start([runner = runner_, checked = checked_](libvirt::Session&) {
+    for (;; std::this_thread::sleep_for(kCheckTimerPoll)) {
+      const std::lock_guard checking(checked->mutex);
+      checked->has_thread = !runner->stopping() && !checked->replicas.empty();
+      if (!checked->has_thread) return;
+      for (const auto& member : checked->replicas) {
+        if (const auto replica = member.lock()) replica->check_if_due();
+      }
+    }
+  });
+  checked_->has_thread = started.ok();
+  if (!started) runner_->options().log(started.error().in("Replicas are not checked").message);
 }
 
 // The replica disks stay, like the disks of any deleted VM.

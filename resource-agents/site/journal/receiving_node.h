@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/ports/replication.h"
@@ -56,6 +57,14 @@ class ReceivingNode {
     std::string journal;  // empty: it is being removed
   };
 
+  // The replicas whose activation is checked periodically, by a thread that may outlive this
+  // object.
+  struct Checked {
+    std::mutex mutex;
+    std::vector<std::weak_ptr<VmReplica>> replicas;
+    bool has_thread = false;
+  };
+
   struct ServedPlan {
     std::string peer;
     Duration instant_every{0};
@@ -64,6 +73,7 @@ class ReceivingNode {
 
   [[nodiscard]] std::optional<NextInstant> next_instant(const std::string& name);
   [[nodiscard]] std::shared_ptr<VmReplica> find(const VmId& vm);
+  void start_checks();
   void remove_journals(const std::map<VmId, std::string>& members,
                        const std::shared_ptr<void>& hold);
 
@@ -74,6 +84,7 @@ class ReceivingNode {
   std::map<std::string, ServedPlan> plans_;
   std::map<VmId, std::shared_ptr<VmReplica>> replicas_;
   std::map<VmId, Writer> writers_;
+  const std::shared_ptr<Checked> checked_ = std::make_shared<Checked>();
 };
 
 }  // namespace clusterd::site

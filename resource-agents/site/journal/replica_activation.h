@@ -5,8 +5,8 @@
 
 namespace clusterd::site {
 
-// Carries out `task` on a prepared replica, as ReplicationTaskKind::activate describes it. Blocks.
-// It may be repeated after any failure.
+// Carries out `task` as ReplicationTaskKind::activate describes it, after check_activation() has
+// passed. Blocks. It may be repeated after any failure.
 [[nodiscard]] Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job,
                                                             ReplicaWriter& writer,
                                                             const RunReplicationTask& task);

@@ -60,14 +60,15 @@ std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan
   return oldest;
 }
 
-std::uint64_t end_of_batch(const JournalContent& content, const ReplicaDisks& declared) {
+std::uint64_t end_of_batch(const JournalContent& content, const ReplicaDisks& declared,
+                           bool is_urgent) {
   const std::uint64_t applied = content.record.applied;
   if (!content.record.base.time || has_undeclared_disk(content.record.base, declared)) {
     return applied;
   }
   std::uint64_t end = applied;
   std::uint64_t bytes = 0;
-  bool is_due = false;
+  bool is_due = is_urgent;
   for (std::uint64_t number = applied + 1; number <= content.last(); ++number) {
     const PointRecord& delta = content.at(number);
     if (has_undeclared_disk(delta, declared)) break;

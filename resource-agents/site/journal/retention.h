@@ -23,9 +23,9 @@ namespace clusterd::site {
                                            bool shrinks);
 
 // Returns the last delta of the batch that should now be applied with undo deltas, or
-// `record.applied` if none is due.
+// `record.applied` if none is due. With `is_urgent`, a batch of any age is due.
 [[nodiscard]] std::uint64_t end_of_batch(const JournalContent& content,
-                                         const ReplicaDisks& declared);
+                                         const ReplicaDisks& declared, bool is_urgent = false);
 
 // Decides when a delta for which the file system has no room is discarded. A new one can be
 // smaller, because it has each block once, and lacks what the guest has discarded meanwhile. Only

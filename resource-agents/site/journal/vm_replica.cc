@@ -9,6 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/os/wall_clock.h"
+#include "resource-agents/site/journal/activation_check.h"
 #include "resource-agents/site/journal/replica_activation.h"
 #include "resource-agents/site/journal/replica_preparation.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
@@ -20,7 +21,8 @@ constexpr Duration kReplicaPoll{20};
 constexpr Duration kReplicaRetryPause{3000};
 constexpr Duration kLongestPinWait{2000};
 constexpr Duration kLongestServeWait{400};
-constexpr Duration kDiskCheckInterval{60'000};
+// A check takes at most this fraction of the time, because opening an encrypted disk is expensive.
+constexpr int kCheckDutyDivisor = 20;
 // The points of one VM, which each need memory. The second limit applies while the minimum age
 // keeps them, and lasts for 15 days at the default RPO.
 constexpr std::size_t kMaxJournalPoints = 16'384;
@@ -101,6 +103,10 @@ void VmReplica::activate(const RunReplicationTask& task) {
   wake();
 }
 
+void VmReplica::check_if_due() {
+  if (Clock::now() >= check_at_.load()) wake();
+}
+
 void VmReplica::retire(std::shared_ptr<void> hold) {
   {
     const std::lock_guard lock(control_);
@@ -151,6 +157,7 @@ void VmReplica::work(libvirt::Session& session) {
     const auto cancelled = [&] { return ended() || (now->tasks.empty() && has_tasks()); };
     std::optional<Result<ReplicationTaskEnded>> activated;
     Status done = Error{"this node no longer has the replica"};
+    bool is_prepared = false;
     const auto run = [&](block::JobContext& context) {
       const KeptPlan& plan = now->plan->kept;
       const ReplicaJob job{context, now->plan->name,  plan,
@@ -159,12 +166,16 @@ void VmReplica::work(libvirt::Session& session) {
       done = disks ? ok_status() : disks.error();
       if (!done) return;
       ReplicaWriter writer(job, std::move(disks).value());
+      is_prepared = true;
       if (now->tasks.empty()) {
         done = maintain(*now->plan, writer);
-      } else {
-        await_unpinned();
-        activated = activate_replica(job, writer, now->tasks.front());
+        const Status checked = rehearse(job, *now->plan, writer, !done);
+        if (done) done = checked;
+        return;
       }
+      const RunReplicationTask& task = now->tasks.front();
+      const Status possible = check(job, *now->plan, writer, &task);
+      activated = possible ? activate_replica(job, writer, task) : possible.error();
     };
     if (!ended()) {
       if (const Status ran = services_.runner->run_job(session, cancelled, run); !ran) done = ran;
@@ -174,6 +185,14 @@ void VmReplica::work(libvirt::Session& session) {
     applying_ = false;
     failure_ = has_failed ? done.error().message : "";
     retry_at_ = has_failed ? Clock::now() + kReplicaRetryPause : Clock::time_point();
+    if (has_failed && !is_prepared) {
+      record_check(done);  // an activation begins in the same way
+      check_at_ = retry_at_.load();
+    }
+    if (activated) {
+      oversized_ = {};  // it may have given up that batch
+      check_at_ = Clock::time_point();
+    }
     if (ended()) journal_.close();
     const bool must_repeat = journal_.prepared != now->definition && !ended();
     publish();
@@ -194,7 +213,7 @@ Result<ReplicaDisks> VmReplica::prepare(const ReplicaJob& job, const Orders& now
       job, {now.definition, !now.tasks.empty(), [this] { return is_pinned(); }, services_.seed});
   if (!disks) return disks;
   const std::lock_guard lock(mutex_);
-  report_.checked = Clock::now();
+  if (journal_.prepared != now.definition) check_at_ = Clock::time_point();
   disks_ = disks.value();
   if (journal_.has_failed) return Error{"the journal has failed"};
   journal_.prepared = now.definition;
@@ -207,12 +226,11 @@ Status VmReplica::maintain(const ReceivedPlan& plan, ReplicaWriter& writer) {
   const auto due = due_work(plan);
   applying_ = due.has_value();
   lock.unlock();
-  const Result<GoalOutcome> outcome = due ? writer.reach(*due) : GoalOutcome::reached;
+  const Result<GoalOutcome> outcome = due ? pursue(*due, writer) : GoalOutcome::reached;
   if (!due || due->kind != DiskGoal::Kind::advance) must_shrink_ = false;
   if (!outcome) return outcome.error().in("cannot apply the journal");
   if (outcome.value() == GoalOutcome::damaged) return ok_status();
   lock.lock();
-  if (outcome.value() == GoalOutcome::oversized) oversized_ = {due->number, due->undo_limit};
   if (Status removed = journal_.stored(journal_.log->remove_expired()); !removed) return removed;
   if (due && due_work(plan)) wake();
   lock.unlock();
@@ -238,13 +256,66 @@ Status VmReplica::provide_needs(ReplicaWriter& writer, const std::optional<DiskS
   return ok_status();
 }
 
-// An activation waits only briefly for a test.
-void VmReplica::await_unpinned() {
-  const auto deadline = Clock::now() + kLongestPinWait;
+Result<GoalOutcome> VmReplica::pursue(const DiskGoal& goal, ReplicaWriter& writer) {
+  auto outcome = writer.reach(goal);
+  const std::lock_guard lock(mutex_);
+  if (outcome && outcome.value() == GoalOutcome::oversized) {
+    oversized_ = {goal.number, goal.undo_limit};
+  }
+  return outcome;
+}
+
+Status VmReplica::check(const ReplicaJob& job, const ReceivedPlan& plan, ReplicaWriter& writer,
+                        const RunReplicationTask* task) {
+  const auto deadline = Clock::now() + (task != nullptr ? kLongestPinWait : Duration(0));
   std::unique_lock lock(mutex_);
-  applying_ = true;
-  oversized_ = {};  // the activation may give up that batch
+  applying_ = true;  // no test begins meanwhile
   while (is_pinned() && Clock::now() < deadline) changed_.wait_for(lock, kReplicaPoll);
+  RunReplicationTask failover;
+  for (const ClusterTime instant : reported_instants(journal_.log->content(), plan.kept)) {
+    failover.point = instant;
+  }
+  ActivationMeans means{task == nullptr, is_pinned(), plan.replicas.size(), {}};
+  lock.unlock();
+  means.apply_batch = [&](std::uint64_t number) -> Result<bool> {
+    lock.lock();
+    const JournalContent& content = journal_.log->content();
+    const auto batch = batch_up_to(plan, std::min(number, end_of_batch(content, disks_, true)));
+    lock.unlock();
+    if (!batch || means.is_pinned) return false;
+    const auto outcome = pursue(*batch, writer);
+    if (!outcome) return outcome.error().in("cannot apply the journal");
+    return outcome.value() != GoalOutcome::oversized;
+  };
+  return check_activation(job, writer, task != nullptr ? *task : failover, means);
+}
+
+Status VmReplica::rehearse(const ReplicaJob& job, const ReceivedPlan& plan, ReplicaWriter& writer,
+                           bool has_failed) {
+  const auto begun = Clock::now();
+  std::unique_lock lock(mutex_);
+  if (begun < check_at_.load() && (!has_failed || report_.obstacle)) return ok_status();
+  check_at_ = begun + kActivationCheckInterval;
+  if (!job.vm.receives || (!job.vm.has_point && !journal_.log->content().newest().time)) {
+    report_.checks = 0;
+    report_.obstacle.reset();
+    return ok_status();
+  }
+  lock.unlock();
+  const Status result = check(job, plan, writer, nullptr);
+  lock.lock();
+  if (job.context.cancelled()) return result;
+  record_check(result);
+  const Duration pause = std::chrono::ceil<Duration>(kCheckDutyDivisor * (Clock::now() - begun));
+  check_at_ = begun + std::clamp(pause, result ? kActivationCheckInterval : kReplicaRetryPause,
+                                 kActivationCheckValidity / 2);
+  return journal_.has_failed ? result : ok_status();
+}
+
+void VmReplica::record_check(const Status& result) {
+  ++report_.checks;
+  report_.obstacle.reset();
+  if (!result) report_.obstacle = sanitize_line(result.error().message, kBackupDetailLimit);
 }
 
 DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
@@ -362,8 +433,8 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
     wake();
     return reject(DataCode::failed, done.error().message);
   }
-  const bool has_work =
-      due_work(plan) || !failure_.empty() || Clock::now() >= report_.checked + kDiskCheckInterval;
+  if (part.last && report_.checks == 0) check_at_ = Clock::time_point();  // the first point
+  const bool has_work = due_work(plan) || !failure_.empty() || Clock::now() >= check_at_.load();
   if (has_work && Clock::now() >= retry_at_.load()) wake();
   return {};
 }
@@ -532,16 +603,21 @@ std::uint64_t VmReplica::undo_limit(const ReceivedPlan& plan, std::uint64_t last
 
 std::optional<DiskGoal> VmReplica::due_work(const ReceivedPlan& plan) const {
   const JournalContent& content = journal_.log->content();
-  const std::uint64_t applied = content.record.applied;
   // A failover may have chosen any of the points.
   if (content.record.activated || is_pinned() || !plan.kept.vms.at(vm_).receives)
     return std::nullopt;
-  if (content.record.touched > applied)
-    return DiskGoal{DiskGoal::Kind::advance, content.record.touched};
+  if (content.record.touched > content.record.applied)
+    return batch_up_to(plan, content.record.touched);
   const bool shrinks = must_shrink_ || journal_.log->delta_space() > own_share(plan);
   const std::uint64_t oldest = oldest_to_keep(content, plan.kept, disks_, wall_now(), shrinks);
   if (oldest > content.first()) return DiskGoal{DiskGoal::Kind::expire, oldest};
-  const std::uint64_t last = end_of_batch(content, disks_);
+  return batch_up_to(plan, end_of_batch(content, disks_));
+}
+
+std::optional<DiskGoal> VmReplica::batch_up_to(const ReceivedPlan& plan, std::uint64_t last) const {
+  const ReplicaRecord& record = journal_.log->content().record;
+  const std::uint64_t applied = record.applied;
+  if (record.touched > applied) return DiskGoal{DiskGoal::Kind::advance, record.touched};
   // Such a batch waits until the points before it have expired, or until there is far more room.
   const bool is_oversized =
       applied < oversized_.last && undo_limit(plan, last) <= 2 * oversized_.limit;
@@ -564,6 +640,8 @@ void VmReplica::publish() {
   VmReplication report{plan->kept.generation, std::nullopt, std::nullopt, report_.bytes};
   report.error = DisplayText(
       sanitize_line(failure_.empty() ? journal_.rejection : failure_, kBackupDetailLimit));
+  report.checks = report_.checks;
+  report.obstacle = report_.obstacle;
   if (journal_.log) {
     const JournalContent& content = journal_.log->content();
     update_usage(*plan);

@@ -51,10 +51,12 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   VmReplica(ReplicaServices services, const VmId& vm, std::weak_ptr<void> predecessor)
       : services_(std::move(services)), vm_(vm), predecessor_(std::move(predecessor)) {}
 
-  // These four do not block. The VM must be in `plan`.
+  // These five do not block. The VM must be in `plan`.
   [[nodiscard]] bool continues_in(const ReceivedPlan& plan);
   void update(std::shared_ptr<const ReceivedPlan> plan);
   void activate(const RunReplicationTask& task);
+  // Checks the preconditions of an activation if that is due. Call it at least once a second.
+  void check_if_due();
   // Cancels all work. The destructor releases `hold`.
   void retire(std::shared_ptr<void> hold);
 
@@ -90,7 +92,14 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   // Provides what serve() waits for, and applies the deltas that are due.
   [[nodiscard]] Status maintain(const ReceivedPlan& plan, ReplicaWriter& writer);
   [[nodiscard]] Status provide_needs(ReplicaWriter& writer, const std::optional<DiskSizes>& sizes);
-  void await_unpinned();
+  [[nodiscard]] Result<GoalOutcome> pursue(const DiskGoal& goal, ReplicaWriter& writer);
+  // Runs check_activation() for `task`, or for a failover without options if that is null.
+  [[nodiscard]] Status check(const ReplicaJob& job, const ReceivedPlan& plan, ReplicaWriter& writer,
+                             const RunReplicationTask* task);
+  // Runs check() and records its result, if it is due or `has_failed` puts the last one in doubt.
+  // Fails only if the journal must be opened again.
+  [[nodiscard]] Status rehearse(const ReplicaJob& job, const ReceivedPlan& plan,
+                                ReplicaWriter& writer, bool has_failed);
 
   // The caller of the remaining functions holds `mutex_`.
   [[nodiscard]] DataReply handle(const DataRequest& request);
@@ -113,6 +122,10 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   [[nodiscard]] DataReply reject(DataCode code, std::string message);
   // Returns the next change of the disks or of the history, if one is due.
   [[nodiscard]] std::optional<DiskGoal> due_work(const ReceivedPlan& plan) const;
+  // Returns the batch that ends with the delta `last`, unless its undo deltas are known not to fit.
+  [[nodiscard]] std::optional<DiskGoal> batch_up_to(const ReceivedPlan& plan,
+                                                    std::uint64_t last) const;
+  void record_check(const Status& result);
   void publish();
 
   const ReplicaServices services_;
@@ -130,6 +143,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   std::atomic<bool> can_shrink_{false};
   std::atomic<bool> must_shrink_{false};
   std::atomic<Clock::time_point> retry_at_{};  // after `failure_`
+  std::atomic<Clock::time_point> check_at_{};
 
   std::mutex mutex_;  // guards the rest
   std::condition_variable changed_;
@@ -147,7 +161,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   struct Report {
     std::uint64_t bytes = 0;
     std::optional<VmReplication> posted;
-    Clock::time_point checked;  // when the disks were last searched for
+    std::uint64_t checks = 0;  // with `obstacle`, as in VmReplication
+    std::optional<DisplayText> obstacle;
   } report_;
 };
 

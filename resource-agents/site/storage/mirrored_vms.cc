@@ -14,7 +14,7 @@ namespace {
 
 constexpr Duration kMirrorTick{200};
 constexpr Duration kMirrorRetryPause{1000};
-constexpr Duration kLongestMirrorCycle{30000};  // for a standby, whose cycle only asks
+constexpr Duration kLongestMirrorCycle{20000};  // for a standby, whose cycle only asks
 constexpr Duration kMirrorTaskTimeout{60000};   // then the engine shows the error, and retries
 
 struct MirrorWork {
@@ -102,6 +102,11 @@ class MirroredVms::Worker {
 
   void report(const Status& done) {
     observed_.error = done ? "" : done.error().message;
+    // The adapter has no dry run of a promotion, but its status opens the same disks.
+    if (work_.replica) {
+      ++observed_.checks;
+      observed_.obstacle = done ? std::nullopt : std::optional(observed_.error);
+    }
     if (!cancelled() && std::exchange(posted_, observed_) != observed_) {
       post_(ReplicationObserved{id_, observed_});
     }

@@ -38,20 +38,20 @@ const PlanVm* standby_disks(const ClusterState& state, const std::string& name,
 }
 
 ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
-                                   const ReplicaReport& replica, Duration rpo) {
+                                   const ReplicaReport& replica, Duration rpo, bool is_failing) {
   using enum ReplicaCondition;
   if (plan.operation && plan.operation->phase != SitePhase::resyncing) return switching;
   if (standby == nullptr) return missing;
   if (standby->disks == DiskRole::activating) return switching;
   // After a failover, the last view of the lost site still shows its disks as live.
   if (!is_replica(standby->disks)) return diverged;
-  if (replica.age) return *replica.age > rpo ? late : ok;
+  if (replica.age) return *replica.age > rpo ? late : is_failing ? failing : ok;
   // Without a node that may open the disks, the age would stay unknown and raise no alarm.
   const bool out_of_reach = replica.reason == notice::disks_out_of_reach ||
                             replica.reason == notice::replica_out_of_reach;
   // The same holds for a journal that this site cannot read.
   const bool unreadable = !plan.is_owner() && replica.reason == notice::replica_cycle_failed;
-  if (standby->has_point && !out_of_reach && !unreadable) return unknown;
+  if (standby->has_point && !out_of_reach && !unreadable) return is_failing ? failing : unknown;
   return replica.reason ? missing : copying;
 }
 
@@ -86,6 +86,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
   const RecoveryPlan& declaration = state.config.recovery_plans.at(name);
   const bool reachable = site_reachable(state, plan.site);
   const ClusterTime date = date_of(state, now);
+  const OfferStatus* status = standby_status(state, name);
   for (const std::string& vm : declaration.vms) {
     const auto declared = state.config.vms.find(vm);
     if (declared == state.config.vms.end()) continue;
@@ -107,6 +108,9 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
         replica.reason = notice::replica_cycle_failed(latest.error);
       }
     }
+    const bool is_failing = status != nullptr && status->failing.contains(id);
+    if (is_failing && !replica.reason)
+      replica.reason = notice::replica_cycle_failed(status->failing.at(id));
     if (!reachable) {
       replica.reason = notice::replica_link_down(plan.site);
     } else if (standby == nullptr) {
@@ -114,7 +118,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
     } else if (auto problem = access_problem(state, plan, id)) {
       replica.reason = std::move(problem);
     }
-    replica.state = replica_condition(plan, standby, replica, declaration.rpo);
+    replica.state = replica_condition(plan, standby, replica, declaration.rpo, is_failing);
     if (!local.active) replica.state = std::min(replica.state, ReplicaCondition::unknown);
     report_replica_check(check, declaration.compare_every, date, replica);
   }
@@ -231,9 +235,19 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
   }
   report_shared_instant(state, local, now, report);
   report.problems = plan_problems(state, name);
+  // In the other states, a failback is not expected to work yet.
+  const bool has_points = report.state == ReplicaCondition::ok ||
+                          report.state == ReplicaCondition::late ||
+                          report.state == ReplicaCondition::failing;
+  const OfferStatus* status = standby_status(state, name);
+  if (has_points && status != nullptr && plan.home != report.owner)
+    report.problems = status->problems;
+  if (report.instant_alarm) std::erase(report.problems, notice::plan_has_no_instant(name));
+  if (report.state == ReplicaCondition::failing && report.problems.empty()) {
+    report.reason =
+        notice::alarm_plan_not_ready(name, replica_errors(state, name).at(0), std::nullopt);
+  }
   if (report.state == ReplicaCondition::ok) {
-    const auto& failback = state.sites.records.failback_problems;
-    if (plan.home && !report.owner && failback.contains(name)) report.problems = failback.at(name);
     if (report.instant_alarm) report.state = ReplicaCondition::late;
     if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
     if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;

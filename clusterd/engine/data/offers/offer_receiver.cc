@@ -25,8 +25,15 @@ void OfferReceiver::reconcile(StepContext& context) {
   };
   for (auto& [site, event] : std::exchange(received_, {})) {
     for (const auto& [name, plan] : state.config.recovery_plans) {
-      if (plan.received || plan.site != site) continue;
+      if (plan.site != site) continue;
       const OfferStatus& reported = event.statuses[name];
+      if (plan.received) {
+        const OfferStatus* logged = standby_status(state, name);
+        if (is_failback_status(state, name, reported) && (!logged || *logged != reported)) {
+          propose(ReportOfferStatus{name, reported, true});
+        }
+        continue;
+      }
       const OfferStatus* known = offer_status(state, name);
       if (reported == (known == nullptr ? OfferStatus{} : *known)) continue;
       propose(ReportOfferStatus{name, reported});

@@ -114,6 +114,11 @@ OfferExchange offer_exchange(const ClusterState& state, const std::string& site)
   for (const auto& [name, record] : records.offers) {
     if (record.site == site) exchange.statuses[name] = record.status;
   }
+  for (const auto& [name, status] : records.failbacks) {
+    const PlanState* plan = plan_state(state, name);
+    if (plan == nullptr || !plan->home || plan->site != site || plan->is_owner()) continue;
+    exchange.statuses.try_emplace(name, status);
+  }
   for (const auto& [name, plan] : state.config.recovery_plans) {
     if (plan.received || plan.site != site || !owns_plan(state, name)) continue;
     const OfferStatus* status = find_named(records.statuses, name);
@@ -228,7 +233,7 @@ void update_plan_records(ClusterState& state, const Configuration& next) {
     const RecoveryPlan* plan = find_named(next.recovery_plans, status.first);
     return plan == nullptr || plan->site != before.recovery_plans.at(status.first).site;
   });
-  std::erase_if(records.failback_problems,
+  std::erase_if(records.failbacks,
                 [&](const auto& plan) { return !next.recovery_plans.contains(plan.first); });
   std::erase_if(records.after_start, [&](const auto& pending) {
     const auto vm = state.vms.find(pending.first);
@@ -266,8 +271,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportOfferStatus& body) {
   const RecoveryPlan* plan = find_named(state.config.recovery_plans, body.plan);
   if (plan == nullptr) return notice::offer_outdated(body.plan);
   if (body.failback) {
-    if (plan->received) return notice::offer_outdated(body.plan);
-    state.sites.records.failback_problems[body.plan] = body.status.problems;
+    state.sites.records.failbacks[body.plan] = body.status;
     return std::nullopt;
   }
   if (!plan->received) {
@@ -280,6 +284,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportOfferStatus& body) {
     return notice::offer_outdated(body.plan);
   }
   record->second.status.problems = body.status.problems;
+  record->second.status.failing = body.status.failing;
   return std::nullopt;
 }
 

@@ -3,6 +3,7 @@
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/notices/plans.h"
+#include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
 
@@ -15,6 +16,42 @@ const OfferStatus* offer_status(const ClusterState& state, const std::string& pl
   }
   const auto record = records.offers.find(plan);
   return record == records.offers.end() ? nullptr : &record->second.status;
+}
+
+bool is_failback_status(const ClusterState& state, const std::string& plan,
+                        const OfferStatus& status) {
+  const PlanState* known = plan_state(state, plan);
+  return known != nullptr && known->home != known->is_owner() &&
+         status.offer == Digest(known->generation.value);
+}
+
+const OfferStatus* standby_status(const ClusterState& state, const std::string& plan) {
+  const PlanState* known = plan_state(state, plan);
+  if (known == nullptr || known->home == known->is_owner()) return offer_status(state, plan);
+  const auto& failbacks = state.sites.records.failbacks;
+  const auto found = failbacks.find(plan);
+  const bool is_current =
+      found != failbacks.end() && is_failback_status(state, plan, found->second);
+  return is_current ? &found->second : nullptr;
+}
+
+std::vector<Notice> replica_errors(const ClusterState& state, const std::string& plan) {
+  std::vector<Notice> errors;
+  const OfferStatus* status = standby_status(state, plan);
+  if (status == nullptr) return errors;
+  for (const std::string& vm : state.config.recovery_plans.at(plan).vms) {
+    const auto declared = state.config.vms.find(vm);
+    if (declared == state.config.vms.end()) continue;
+    const auto found = status->failing.find(declared->second.domain.uuid);
+    if (found != status->failing.end())
+      errors.push_back(notice::plan_replica_error(vm, found->second));
+  }
+  return errors;
+}
+
+bool allows_switchover(const Notice& problem) {
+  return problem.contains(notice::plan_vm_without_point) ||
+         problem == notice::plan_replica_unchecked || problem == notice::plan_has_no_instant;
 }
 
 std::vector<Notice> plan_problems(const ClusterState& state, const std::string& plan) {

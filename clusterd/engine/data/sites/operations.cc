@@ -244,7 +244,15 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
       return notice::plan_peer_lacks_replica(vm_name(state, id), plan.site);
     }
   }
-  if (!plan.home) return std::nullopt;
+  if (!plan.home) {
+    // After the handover, the VMs would run at neither site.
+    const OfferStatus* status = standby_status(state, name);
+    for (const Notice& problem : status != nullptr ? status->problems : std::vector<Notice>()) {
+      if (problem == notice::plan_replica_unusable)
+        return notice::plan_peer_has_problem(plan.site, problem);
+    }
+    return std::nullopt;
+  }
   // One node receives all replicas of a plan, so a failback would be impossible.
   const auto declared = state.config.recovery_plans.find(name);
   if (declared != state.config.recovery_plans.end() &&
@@ -252,11 +260,9 @@ std::optional<Notice> switchover_blocker(const ClusterState& state, const std::s
     return notice::plan_mirrors_without_common_node(name);
   }
   const std::vector<Notice> problems = plan_problems(state, name);
-  // Missing points are listed last. Those of the live VMs were checked above, and any other VM gets
-  // none: it returns to the disks that the other site has kept.
-  if (problems.empty() || problems.front().contains(notice::plan_vm_without_point)) {
-    return std::nullopt;
-  }
+  // Such problems are listed last. The points of the live VMs were checked above, and any other VM
+  // gets none: it returns to the disks that the other site has kept.
+  if (problems.empty() || allows_switchover(problems.front())) return std::nullopt;
   return notice::plan_peer_has_problem(plan.site, problems.front());
 }
 

@@ -18,8 +18,13 @@ const PlanState* plan_observed(const ClusterState& state, const VmId& vm,
 
 }  // namespace
 
-void ReplicationBoard::observe(const ReplicationObserved& event) {
-  own_[event.vm] = event.replication;
+void ReplicationBoard::observe(const ReplicationObserved& event, ClusterTime now) {
+  VmReplication& own = own_[event.vm];
+  const VmReplication before = std::exchange(own, event.replication);
+  own.checked = own.checks == before.checks ? before.checked : now;
+  own.failing_since = before.failing_since.value_or(now);
+  if (own.checks == 0) own.checked.reset();
+  if (own.error.empty()) own.failing_since.reset();
   unshared_.insert(event.vm);
 }
 

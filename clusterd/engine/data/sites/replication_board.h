@@ -12,7 +12,8 @@ namespace clusterd {
 
 class ReplicationBoard {
  public:
-  void observe(const ReplicationObserved& event);
+  // Stores an observation of this node, and dates its check and its error with `now`.
+  void observe(const ReplicationObserved& event, ClusterTime now);
   void on(StepContext& context, const ShareReplication& message);
 
   // Sends this node's new observations, at most once each second, and all of them in a new view.

@@ -36,10 +36,11 @@ void ReplicationExecutor::on(StepContext&, const ReplicationConfigured& event) {
   if (confirmed_ >= revision_) changing_.clear();
 }
 
-void ReplicationExecutor::on(StepContext&, const ReplicationObserved& event) {
+void ReplicationExecutor::on(StepContext& context, const ReplicationObserved& event) {
   const auto assigned = configured_.vms.find(event.vm);
   if (assigned == configured_.vms.end()) return;
-  if (assigned->second.generation == event.replication.generation) board_.observe(event);
+  if (assigned->second.generation != event.replication.generation) return;
+  board_.observe(event, context.cluster_now());
 }
 
 void ReplicationExecutor::on(StepContext& context, const ReplicationTaskEnded& event) {

@@ -244,6 +244,15 @@ Status DeltaLog::save(ReplicaRecord record) {
   return done;
 }
 
+Status DeltaLog::probe() {
+  for (std::uint64_t number = content_.record.applied + 1; number <= content_.last(); ++number) {
+    const auto trailer = read_trailer(delta_path(path_, number), number);
+    if (!trailer) return trailer.error();
+    if (!trailer.value()) return Error{delta_path(path_, number) + " is missing or damaged"};
+  }
+  return write_record(content_.record);
+}
+
 Status DeltaLog::remove_expired() {
   for (; removed_ < content_.first(); ++removed_) {
     if (Status done = remove_journal_file(undo_path(path_, removed_ + 1)); !done) return done;

@@ -74,6 +74,8 @@ class DeltaLog {
   // Replaces the record durably, and removes the redo deltas up to `record.applied`.
   // Precondition: `record.applied` does not decrease.
   [[nodiscard]] Status save(ReplicaRecord record);
+  // Fails unless the record can be written, and each redo delta still has its file.
+  [[nodiscard]] Status probe();
   // Removes the undo deltas of the points that are gone. A failover does not wait for this.
   [[nodiscard]] Status remove_expired();
 

@@ -62,4 +62,18 @@ Result<std::uint64_t> select_point(const JournalContent& content, const RunRepli
   return *number;
 }
 
+std::uint64_t unapplied_bytes(const JournalContent& content, std::uint64_t number) {
+  std::uint64_t bytes = 0;
+  for (; number > content.record.applied; --number) bytes += content.at(number).unpacked;
+  return bytes;
+}
+
+DiskRoom estimate_room(const ImageSpace& image, std::uint64_t bytes, std::size_t sharing) {
+  constexpr std::uint64_t kCluster = 64U << 10;  // the default of qcow2, which one extent can cost
+  constexpr std::uint64_t kMetadata = 1U << 20;
+  if (image.free / sharing >= bytes * (kCluster / kExtentUnit) + kMetadata) return DiskRoom::ample;
+  const std::uint64_t unallocated = image.size - std::min(image.size, image.allocated);
+  return image.free < std::min(bytes, unallocated) ? DiskRoom::lacking : DiskRoom::doubtful;
+}
+
 }  // namespace clusterd::site

@@ -42,4 +42,17 @@ struct OutdatedDisks {
 [[nodiscard]] Result<std::uint64_t> select_point(const JournalContent& content,
                                                  const RunReplicationTask& task);
 
+// Returns the bytes of data in the deltas that lead from the disks to the later point `number`.
+[[nodiscard]] std::uint64_t unapplied_bytes(const JournalContent& content, std::uint64_t number);
+
+struct ImageSpace {
+  std::uint64_t size = 0;       // bytes of the disk, as the guest sees it
+  std::uint64_t allocated = 0;  // bytes that its file occupies
+  std::uint64_t free = 0;       // bytes in the file system
+};
+enum class DiskRoom : std::uint8_t { ample, doubtful, lacking };
+// Estimates whether `bytes` of deltas fit into an image, if `sharing` VMs each write as much.
+[[nodiscard]] DiskRoom estimate_room(const ImageSpace& image, std::uint64_t bytes,
+                                     std::size_t sharing);
+
 }  // namespace clusterd::site

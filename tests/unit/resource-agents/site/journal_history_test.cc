@@ -190,15 +190,43 @@ TEST_CASE("An interrupted return to an earlier point is completed before anythin
   Recorded bench;
   bench.add_changes(6);
   bench.await_applied(5);
+  bench.stop();
   {
-    const Descriptor lock = bench.forbid_writes();
-    REQUIRE(bench.activate(bench.times[2]).error);
-    bench.stop();
+    DeltaLog log = DeltaLog::open(bench.journal()).value();
+    REQUIRE(log.begin_rewind(3, DeltaRange(log, 3).as_rewind()));
   }
   overwrite(bench.path("vda"), kBlock);
   bench.add(DiskContents(bench.versions[2]));
   CHECK(bench.blocks_sent == 0);
   CHECK(bench.recovers(1));
+}
+
+TEST_CASE("The check of a replica finds what makes its activation fail, and costs no point") {
+  Recorded bench("qcow2");
+  bench.add_changes(3);
+  Recorded::await([&] { return bench.observed()->checks != 0; });
+  CHECK_FALSE(bench.observed()->obstacle);
+  bench.stop();
+  Descriptor lock;
+  const std::string image = Recorded::read(bench.path("vda"));
+  SECTION("another program has locked the disk") {
+    lock = bench.forbid_writes();
+  }
+  SECTION("the header is damaged") {
+    overwrite(bench.path("vda"), 0);
+  }
+  SECTION("QEMU has marked the image as corrupt") {
+    std::fstream(bench.path("vda")).seekp(79).put(2);  // in the incompatible features of qcow2
+  }
+  bench.forget_observed();
+  bench.configure();
+  Recorded::await([&] { return bench.observed() && bench.observed()->checks != 0; });
+  CHECK(bench.observed()->obstacle);
+  CHECK(bench.activate().error);
+  lock = Descriptor();
+  std::fstream(bench.path("vda")) << image;
+  Recorded::await([&] { return !bench.observed()->obstacle; });  // without any request
+  CHECK(bench.recovers(0));
 }
 
 TEST_CASE("A delta whose undo would not fit waits, and the history stays") {

@@ -2,6 +2,7 @@
 
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/replica_disks.h"
+#include "resource-agents/site/journal/rules/disk_steps.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
@@ -325,14 +326,13 @@ TEST_CASE("A switchover needs the final delta") {
 TEST_CASE("An interrupted application is repeated, and the points before it are gone") {
   Bench bench;
   const History history(bench);
-  {
-    // This lock of QEMU's protocol keeps qemu-nbd from writing.
-    const Descriptor disk(::open(bench.path("vda").c_str(), O_RDWR | O_CLOEXEC));
-    const struct flock lock = {F_RDLCK, SEEK_SET, 201, 1, 0};
-    REQUIRE(::fcntl(disk.get(), F_OFD_SETLK, &lock) == 0);
-    REQUIRE(bench.activate(history.times[1]).error);
-  }
   bench.stop();
+  {
+    DeltaLog log = DeltaLog::open(bench.journal()).value();
+    ReplicaRecord record = log.content().record;
+    begin_step(record, {DiskStep::Kind::overwrite, 2});
+    REQUIRE(log.save(record));
+  }
   damage(bench.path("vda"), kBlock);  // in a block of the second delta
   CHECK(bench.activate(history.times[0]).error);
   CHECK(bench.activate().point == history.times[2]);

@@ -215,13 +215,24 @@ TEST_CASE("site status: a plan with current replicas is not ok if a failover wou
     site.state.sites.records.offers["shop"].status = {Digest(1), true, problems};
   }
   SECTION("at the home site, before a failback") {
-    site.state.sites.records.failback_problems["shop"] = problems;
+    site.state.sites.records.failbacks["shop"] = {Digest(1), true, problems};
     site.state.config.recovery_plans.at("shop").received = false;
     site.record().home = true;
     site.record().generation = site.record().generation.next();
     REQUIRE_FALSE(site.record().is_owner());
   }
   CHECK(site.plan().state == ReplicaCondition::not_ready);
+  CHECK(site.has_alarm(notice::alarm_plan_not_ready));
+}
+
+TEST_CASE("site status: a lasting error of a current replica raises one alarm") {
+  Standby site;
+  OfferStatus& status = site.state.sites.records.offers["shop"].status = {Digest(1), true};
+  status.failing[site.cluster.vm_id("db")] = "no space";
+  if (GENERATE(false, true)) status.problems = {notice::plan_replica_unusable("db", "no space")};
+  CHECK(site.plan().state == ReplicaCondition::failing);
+  CHECK(site.plan().vms.at(1).state == ReplicaCondition::ok);
+  CHECK(site.status().alarms.size() == 1);
   CHECK(site.has_alarm(notice::alarm_plan_not_ready));
 }
 

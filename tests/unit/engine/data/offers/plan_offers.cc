@@ -28,6 +28,7 @@ const VmId kApp{numbered_uuid(9, 2)};
 // The bench is the recovery site. `home` declares the plan shop with the VMs db and app.
 struct TwoSites : ComponentBench {
   LoggedCluster home;
+  std::map<VmId, VmReplication> observed;
 
   TwoSites() {
     ChangeConfiguration there = home.change();
@@ -63,6 +64,10 @@ struct TwoSites : ComponentBench {
     reply();
     for (auto& [id, vm] : cluster.state().vms.edit_all()) vm.awaiting.clear();
     for (auto& [id, member] : cluster.state().sites.plans.at("shop").vms) member.has_point = true;
+    renew_checks();
+  }
+  void renew_checks() {
+    for (const VmId& id : {kDb, kApp}) observed[id].checked = cluster_now();
   }
   Notice refusal(const ApplyOffer& entry) {
     const Configuration before = state().config;
@@ -319,9 +324,9 @@ TEST_CASE_METHOD(TwoSites, "offers: invalid values from a peer never reach the l
 
 TEST_CASE_METHOD(TwoSites, "plan check: a failover needs points, a journal and capacity") {
   receive();
-  CHECK(check_plan(state(), "shop", cluster_now()).passed);
+  CHECK(check_plan(state(), "shop", observed, cluster_now()).passed);
   const auto problem = [&] {
-    const PlanCheck check = check_plan(state(), "shop", cluster_now());
+    const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
     CHECK_FALSE(check.passed);
     return check.findings.at(1);
   };
@@ -332,6 +337,14 @@ TEST_CASE_METHOD(TwoSites, "plan check: a failover needs points, a journal and c
   SECTION("no journal") {
     declare_peer("");
     CHECK(problem() == notice::plan_no_journal);
+  }
+  SECTION("the replica cannot be activated") {
+    observed.at(kDb).obstacle = "no space";
+    CHECK(problem() == notice::plan_replica_unusable("db", "no space"));
+  }
+  SECTION("the command would be rejected") {
+    cluster.state().config.recovery_plans.at("shop").instant_every = Duration(60'000);
+    CHECK(problem() == notice::plan_has_no_instant);
   }
   SECTION("no room") {
     for (const char* node : {"n1", "n2", "n3"}) {
@@ -346,7 +359,7 @@ TEST_CASE_METHOD(TwoSites, "plan check: an inconclusive check is shown, but is n
   receive();
   VmReadiness& readiness = cluster.vm_state("db").readiness;
   readiness.needs = Digest(1);
-  const PlanCheck check = check_plan(state(), "shop", cluster_now());
+  const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
   CHECK(check.passed);
   CHECK(check.findings.at(1) == notice::plan_vm_unready);
 }
@@ -372,15 +385,38 @@ TEST_CASE_METHOD(TwoSites, "plan check: preemptible VMs make room for a failover
 TEST_CASE_METHOD(TwoSites, "plan check: the home site receives the result, which is logged once") {
   receive();
   PlanAuditor auditor;
-  auditor.reconcile(*this);
+  auditor.reconcile(*this, observed);
   cluster.must(only<ReportOfferStatus>());
   reply();
   CHECK(plan_problems(home.state(), "shop").empty());
-  CHECK(check_plan(home.state(), "shop", cluster_now()).findings.at(1) ==
+  CHECK(check_plan(home.state(), "shop", {}, cluster_now()).findings.at(1) ==
         notice::plan_check_not_current);
   next_step(Duration(60000));
-  auditor.reconcile(*this);
+  renew_checks();
+  auditor.reconcile(*this, observed);
   CHECK(none<ReportOfferStatus>());
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a missing or old result claims nothing") {
+  receive();
+  observed.at(kDb).checked.reset();
+  if (GENERATE(false, true))
+    observed.at(kDb).checked = cluster_now() + -2 * kActivationCheckValidity;
+  const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
+  CHECK_FALSE(check.passed);
+  CHECK(check.findings.at(0) == notice::plan_check_unknown);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a lasting error reaches the home site, but is no problem") {
+  receive();
+  observed.at(kDb).error = "rejected";
+  observed.at(kDb).failing_since = cluster_now() + -kLastingReplicaError;
+  PlanAuditor().reconcile(*this, observed);
+  cluster.must(only<ReportOfferStatus>());
+  reply();
+  CHECK(replica_errors(home.state(), "shop") ==
+        std::vector{notice::plan_replica_error("db", "rejected")});
+  CHECK(check_plan(state(), "shop", observed, cluster_now()).passed);
 }
 
 TEST_CASE_METHOD(TwoSites, "after_start: the command is repeated until it succeeds once") {
@@ -462,12 +498,12 @@ TEST_CASE_METHOD(TwoSites, "offers: an operator can neither change nor forge a r
 
 TEST_CASE_METHOD(TwoSites, "plan check: a plan that this site cannot check does not pass") {
   take_over();
-  const PlanCheck unknown = check_plan(state(), "mail", cluster_now());
+  const PlanCheck unknown = check_plan(state(), "mail", observed, cluster_now());
   CHECK_FALSE(unknown.passed);
   CHECK(unknown.findings.at(0) == notice::plan_not_declared);
-  const PlanCheck owned = check_plan(state(), "shop", cluster_now());
+  const PlanCheck owned = check_plan(state(), "shop", observed, cluster_now());
   CHECK_FALSE(owned.passed);
-  CHECK(owned.findings.at(0) == notice::plan_check_elsewhere);
+  CHECK(owned.findings.at(0) == notice::plan_check_unknown);
 }
 
 }  // namespace plan_offers_test

@@ -1,0 +1,105 @@
+#include "resource-agents/site/journal/activation_check.h"
+
+#include <fmt/core.h>
+#include <sys/stat.h>
+
+#include <cerrno>
+
+#include "clusterd/base/units.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/free_space.h"
+#include "resource-agents/site/journal/rules/journal_rules.h"
+
+namespace clusterd::site {
+namespace {
+
+// Takes no lock, so that it disturbs neither a test nor an operator who copies the disk.
+Status check_replica_disk(const ReplicaJob& job, const ReplicaDisk& disk, std::uint64_t size,
+                          bool is_pinned) {
+  const block::DiskImage& image = disk.image;
+  if (auto fits = block::check_destination(disk.destination(true), size); !fits)
+    return fits.error();
+  if (Status opened = block::check_readable(job.context, image); !opened) return opened;
+  if (image.format == "qcow2") {
+    const auto found = block::inspect_image(job.context, image);
+    if (!found) return found.error();
+    if (found.value().is_corrupt) return Error{"QEMU has marked the image as corrupt"};
+  }
+  if (is_pinned || image.path.empty()) return ok_status();
+  return block::check_unlocked(disk.destination(true));
+}
+
+// Returns whether the deltas up to the point `number` should be applied to prove that they fit.
+// With `is_final`, that is not possible, and this fails if they probably do not fit.
+Result<bool> is_room_doubtful(const ReplicaJob& job, const ReplicaDisks& disks,
+                              std::uint64_t number, const ActivationMeans& means, bool is_final) {
+  const auto [sizes, pending] = job.journal.read([&](const DeltaLog& log) {
+    return std::pair(log.content().at(number).disks, unapplied_bytes(log.content(), number));
+  });
+  bool is_doubtful = false;
+  for (const auto& [key, disk] : disks) {
+    if (pending == 0 || !sizes.contains(key)) continue;
+    // The room in a thin pool is unknown. An activation does not delay the VM to find it out.
+    if (!disk.destination(true).is_file()) {
+      is_doubtful = is_doubtful || means.is_rehearsal;
+      continue;
+    }
+    const std::string& path = disk.image.path;
+    const block::ActingAs acting(disk.image.user);
+    struct stat status {};
+    if (::stat(path.c_str(), &status) != 0) return system_error("cannot examine " + path, errno);
+    const auto space = measure_space(path);
+    if (!space) return space.error();
+    const ImageSpace image{sizes.at(key), static_cast<std::uint64_t>(status.st_blocks) * 512,
+                           space.value().free};
+    const DiskRoom room = estimate_room(image, pending, means.sharing);
+    if (is_final && room == DiskRoom::lacking) {
+      return Error{fmt::format(
+          "the file system of {} has too little room for the unapplied deltas of {}. Add space",
+          path, format_size(pending))};
+    }
+    is_doubtful = is_doubtful || room != DiskRoom::ample;
+  }
+  return is_doubtful;
+}
+
+}  // namespace
+
+Status check_activation(const ReplicaJob& job, const ReplicaWriter& writer,
+                        const RunReplicationTask& task, const ActivationMeans& means) {
+  const SharedJournal& journal = job.journal;
+  // A batch can find a damaged delta, so the point is selected again after each one.
+  for (bool is_first = true;; is_first = false) {
+    const auto point =
+        journal.read([&](const DeltaLog& log) { return select_point(log.content(), task); });
+    if (!point) return point.error();
+    if (journal.record().activated) return ok_status();
+    const std::uint64_t number = point.value();
+    if (is_first) {
+      if (Status usable = journal.change(&DeltaLog::probe); !usable) return usable;
+      const DiskSizes sizes =
+          journal.read([&](const DeltaLog& log) { return log.content().at(number).disks; });
+      for (const auto& [key, disk] : writer.disks()) {
+        if (!sizes.contains(key)) continue;
+        const Status usable = check_replica_disk(job, disk, sizes.at(key), means.is_pinned);
+        if (!usable) return usable.error().in("cannot use " + disk.identity.location);
+      }
+    }
+    const ReplicaRecord before = journal.record();
+    if (number < before.touched) return ok_status();  // undo deltas lead to the point
+    auto doubtful = is_room_doubtful(job, writer.disks(), number, means, false);
+    if (!doubtful) return doubtful.error();
+    // An application that has failed is not expected to succeed until it has.
+    if (!doubtful.value() && before.touched == before.applied) return ok_status();
+    const auto applied = means.apply_batch(number);
+    if (applied && applied.value()) continue;
+    // An activation needs no undo deltas, so a failure to record them is harmless.
+    if (const ReplicaRecord after = journal.record(); after.touched > after.applied) {
+      return applied ? Error{"a test prevents the repetition of a failed write"} : applied.error();
+    }
+    doubtful = is_room_doubtful(job, writer.disks(), number, means, true);
+    return doubtful ? ok_status() : doubtful.error();
+  }
+}
+
+}  // namespace clusterd::site
