@@ -226,6 +226,7 @@ class Validator {
   void rules(const MirrorFailure& f) { text(f.detail, kMirrorProblemLimit); }
   void rules(const Mirror& m) {
     not_empty(m.copies.size() != 2 || !m.copies.contains(m.primary), "copies");
+    not_empty(m.leaving && !m.copies.contains(m.leaving->id), "leaving");
   }
   void rules(const ReportMirror& r) { name(r.mirror); }
   void rules(const MirrorCommand& c) {

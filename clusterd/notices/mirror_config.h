@@ -17,7 +17,8 @@ CLUSTERD_NOTICE(config_mirror_two_nodes, (), "expected two different nodes");
 CLUSTERD_NOTICE(config_mirror_copy_unlisted, (node),
                 "{node} is not one of the mirror's `nodes`. Remove this entry");
 CLUSTERD_NOTICE(config_mirror_invalid_device, (),
-                "expected a path below /dev without spaces, quotes or backslashes");
+                "expected a path below /dev of at most 255 characters, without spaces, quotes or "
+                "backslashes");
 CLUSTERD_NOTICE(config_mirror_needs_mirroring, (node),
                 "{node} has no volume group or no address for this copy. Declare both in "
                 "nodes.{node}.mirroring");

@@ -26,6 +26,9 @@ CLUSTERD_NOTICE(mirror_state_unconfigured, (node),
 CLUSTERD_NOTICE(mirror_state_disconnected, (reason),
                 "{reason}, and DRBD is not connected although both nodes are up");
 CLUSTERD_NOTICE(mirror_state_differing, (bytes), "a verification has found {bytes} that differ");
+CLUSTERD_NOTICE(mirror_state_kept_apart, (reason, bytes),
+                "{reason}. It is not resynchronized until you choose a copy, because a "
+                "verification has found {bytes} that differ");
 CLUSTERD_NOTICE(mirror_state_explained, (mirror, state, reason),
                 "Mirror {mirror} has the state {state}: {reason}");
 

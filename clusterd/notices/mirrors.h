@@ -21,6 +21,14 @@ CLUSTERD_NOTICE(mirror_copy_unconfirmed, (mirror, node, peer),
                 "the copy of {mirror} on {node} has not been compared with the one on {peer} since "
                 "it was attached. If that one is lost, run `clusterctl mirror accept {mirror} "
                 "{node}`");
+CLUSTERD_NOTICE(mirror_copy_unchosen, (mirror),
+                "the copies of {mirror} differ, and DRBD would overwrite one if they connected. "
+                "Choose the copy to continue with: `clusterctl mirror accept {mirror} NODE`");
+CLUSTERD_NOTICE(mirror_copy_hung, (mirror, node),
+                "the disk with the copy of {mirror} on {node} does not respond");
+CLUSTERD_NOTICE(mirror_copy_leaving, (mirror, node, peer),
+                "the copy of {mirror} on {node} is being moved, which continues when {peer} alone "
+                "uses the mirror");
 CLUSTERD_NOTICE(mirror_copy_not_up_to_date, (mirror, node, disk),
                 "DRBD reports the copy of {mirror} on {node} as {disk}");
 CLUSTERD_NOTICE(mirror_not_connected, (mirror), "the copies of {mirror} are not connected");
@@ -104,7 +112,8 @@ CLUSTERD_NOTICE(
 CLUSTERD_NOTICE(
     mirror_accept_replica, (mirror, site),
     "{mirror} is a replica of a disk at {site}, whose recovery points do not fit a stale copy. "
-    "Bring the other copy back, or remove the VM from its recovery plan first");
+    "It cannot be replicated again, because the VM does not have its current disks there. Bring "
+    "the other copy back, or recover the VM at {site} first");
 CLUSTERD_NOTICE(mirror_copy_in_use, (mirror, node, vm),
                 "{vm} may be using the copy of {mirror} on {node}. Stop or migrate it first");
 CLUSTERD_NOTICE(mirror_no_source, (mirror, reason),

@@ -6,7 +6,6 @@ namespace clusterd::drbd {
 namespace {
 
 constexpr std::chrono::seconds kProbeInterval{10};
-constexpr std::chrono::seconds kProbeTimeout{30};  // Linux's default for SCSI and NVMe commands
 
 }  // namespace
 
@@ -26,11 +25,10 @@ bool DiskProbe::poll(const std::string& device, Clock::time_point now) {
   }
   const auto ended = reader_->wait(Duration(5), [](std::string_view) {});
   if (ended || reader_->exit_fd() < 0) reader_.reset();
-  if (!ended) {
-    if (now >= *began_ + kProbeTimeout)
-      status_ = Error{"a read of " + device + " hangs. Check its disk"};
-    return false;
-  }
+  is_hung_ = !ended && now >= *began_ + timeout_;
+  if (is_hung_) status_ = Error{"a read of " + device + " hangs. Check its disk"};
+  if (!ended) return false;
+  timeout_ = kTimeout;
   if (ended->by_signal) return false;
   status_ = ended->succeeded() ? ok_status() : Error{"cannot read " + device + ". Check its disk"};
   return !ended->succeeded();

@@ -14,6 +14,11 @@ namespace clusterd::drbd {
 class DiskProbe {
  public:
   using Clock = std::chrono::steady_clock;
+  // Linux's default for SCSI and NVMe commands.
+  static constexpr std::chrono::seconds kTimeout{30};
+
+  // The first read is overdue after `first_timeout`, and each later one after kTimeout.
+  explicit DiskProbe(std::chrono::seconds first_timeout = kTimeout) : timeout_(first_timeout) {}
 
   // Collects the result of the running read, or begins one if it is due. Returns whether a read has
   // failed since the last call. Does not wait for the disk, and never runs two reads at once.
@@ -23,8 +28,12 @@ class DiskProbe {
   [[nodiscard]] const Status& status() const { return status_; }
   // Returns whether the last read has succeeded, and no other one is running.
   [[nodiscard]] bool is_readable() const { return began_ && !reader_ && status_.ok(); }
+  // Returns whether the running read is overdue.
+  [[nodiscard]] bool is_hung() const { return is_hung_; }
 
  private:
+  std::chrono::seconds timeout_;
+  bool is_hung_ = false;
   std::optional<ChildProcess> reader_;
   std::optional<Clock::time_point> began_;  // the last read
   Status status_ = ok_status();

@@ -71,6 +71,7 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
     facts.volume_id = inspection.volume_id;
     facts.capacity = inspection.capacity;
     facts.problem = inspection.problem;
+    facts.hung = inspection.hung && facts.disk > MirrorDisk::diskless;
   }
   return facts;
 }

@@ -10,6 +10,7 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
+#include "resource-agents/drbd/port_filter.h"
 #include "resource-agents/drbd/proc_status.h"
 #include "resource-agents/drbd/programs.h"
 #include "resource-agents/drbd/settings.h"
@@ -131,6 +132,7 @@ Inspection LocalCopy::inspect() {
   // A wrong declaration names another device than the attached one.
   if (check_backing(settings)) found.volume_id = volume_id_;
   if (probe_ && !probe_->status()) found.problem = probe_->status().error().message;
+  found.hung = probe_ && (probe_->data.is_hung() || probe_->metadata.is_hung());
   if (!handlers_) found.problem = handlers_.error().message;
   if (examined_) found.volume = examined_.value();
   if (found.volume == MirrorVolume::absent) return found;
@@ -153,15 +155,15 @@ Status LocalCopy::examine_volume(bool is_attached) {
     // attach() creates the probe, so another program or an earlier daemon has attached this disk.
     if (!probe_) {
       volume_id_.reset();
-      probe_.emplace();
-      // The first facts must identify it, or the engine would use it unchecked (M8).
-      const auto deadline = Clock::now() + kFirstProbeTimeout;
+      probe_.emplace(kFirstProbeTimeout);
+      // The first facts must identify it or show that it hangs, or the engine would use it (M8).
+      const auto deadline = Clock::now() + 2 * kFirstProbeTimeout;
       while (!probe_->is_readable() && probe_->status() && Clock::now() < deadline) {
         if (Status probed = probe_disk(); !probed) return probed;
       }
     }
     // This thread must not wait for a disk that hangs.
-    if (!probe_->is_readable()) return ok_status();
+    if (!probe_->metadata.is_readable()) return ok_status();
   } else {
     probe_.reset();
     if (Clock::now() >= examine_at_) {
@@ -244,6 +246,7 @@ Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected)
 Status LocalCopy::supervise() {
   if (Clock::now() >= check_handlers_at_ && path_exists(files_.resource())) {
     handlers_ = check_handlers(files_);
+    if (handlers_) handlers_ = filter_port(files_, setup_);
     check_handlers_at_ = Clock::now() + (handlers_ ? kHandlerInterval : kRetryInterval);
   }
   const Status probed = probe_disk();
@@ -252,8 +255,11 @@ Status LocalCopy::supervise() {
 
 // DRBD notices a failed disk only when it uses it, so an idle copy would remain current (M4).
 Status LocalCopy::probe_disk() {
-  const std::string& path = volume_->devices().metadata;
-  if (!probe_ || !probe_->poll(path, Clock::now())) return ok_status();
+  if (!probe_) return ok_status();
+  const BackingDevices& paths = volume_->devices();
+  const bool data_fails = probe_->data.poll(paths.data, Clock::now());
+  if (!probe_->metadata.poll(paths.metadata, Clock::now()) && !data_fails) return ok_status();
+  const std::string& path = data_fails ? paths.data : paths.metadata;
   const auto device = read_device();
   if (!device) return ok_status();  // inspect() reports this
   const auto& [settings, state] = device.value();
@@ -393,7 +399,7 @@ Status LocalCopy::attach(bool for_rebuild, std::optional<VolumeId> expected) {
   request[Attribute::metadata_device] = text_value(devices.metadata);
   request[Attribute::metadata_index] =
       binary_value(devices.is_internal() ? kInternalMetadata : kExternalMetadata);
-  probe_.emplace();
+  probe_.emplace(DiskProbe::kTimeout);
   return call_kernel(Operation::attach, setup_.minor, request);
 }
 
@@ -404,6 +410,7 @@ Status LocalCopy::connect(Attributes overrides) const {
   if (!secret) return secret.error();
   Attributes request = combined(std::move(overrides), addresses.value());
   if (Status free = test_listening(request[Attribute::local_address], setup_); !free) return free;
+  if (Status filtered = filter_port(files_, setup_); !filtered) return filtered;
   request.merge(required_net_settings(secret.value()));
   request.merge(initial_net_settings());
   request[Attribute::resource] = text_value(files_.mirror);
@@ -453,6 +460,7 @@ Status LocalCopy::remove() {
   Status done =
       path_exists(files_.resource()) && path_exists(kProcStatus) ? take_down() : ok_status();
   if (done && volume_) done = volume_->abandon_draft();
+  if (done) done = release_port(files_);
   for (const std::string& path : {files_.permit(), files_.split_brain(), files_.resource()}) {
     if (done) done = remove_file(path);
   }

@@ -25,6 +25,7 @@ struct Inspection {
   std::optional<VolumeId> volume_id{};
   std::uint64_t capacity = 0;
   std::string problem{};
+  bool hung = false;
 
   friend bool operator==(const Inspection&, const Inspection&) = default;
 };
@@ -45,8 +46,8 @@ class LocalCopy {
   [[nodiscard]] Status perform(MirrorAction action, std::optional<VolumeId> expected = {});
 
   // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
-  // been held despite the permit. Detaches a disk that has failed while it was idle. Call this
-  // periodically, between actions.
+  // been held despite the permit. Restores the filter of the port, and detaches a disk that has
+  // failed while it was idle. Call this periodically, between actions.
   [[nodiscard]] Status supervise();
 
  private:
@@ -54,6 +55,19 @@ class LocalCopy {
   struct Device {
     Attributes settings{};  // empty while the resource is down
     MirrorFacts state{};
+  };
+
+  // The two volumes may be on different disks.
+  struct Probes {
+    explicit Probes(std::chrono::seconds first_timeout)
+        : data(first_timeout), metadata(first_timeout) {}
+    DiskProbe data;
+    DiskProbe metadata;
+
+    [[nodiscard]] const Status& status() const {
+      return metadata.status() ? data.status() : metadata.status();
+    }
+    [[nodiscard]] bool is_readable() const { return data.is_readable() && metadata.is_readable(); }
   };
 
   [[nodiscard]] Status examine_volume(bool is_attached);
@@ -84,7 +98,7 @@ class LocalCopy {
   Clock::time_point load_at_;
   Status handlers_ = ok_status();
   Clock::time_point check_handlers_at_;
-  std::optional<DiskProbe> probe_;  // of the attached disk
+  std::optional<Probes> probe_;  // of the attached disk
   std::optional<Clock::time_point> held_since_;
   bool is_stopping_ = false;  // the running verification will end early
 };

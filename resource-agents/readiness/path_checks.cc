@@ -31,6 +31,7 @@ namespace fs = std::filesystem;
 
 constexpr std::size_t kMarkerSize = 33;  // 32 hexadecimal digits and a line break
 constexpr int kMaxChain = 200;           // libvirt's limit
+constexpr unsigned kDrbdMajor = 147;     // Linux, Documentation/admin-guide/devices.txt
 
 // Runs a system call with QEMU's permissions. The raw calls affect only this thread.
 template <class Call>
@@ -301,6 +302,12 @@ ResourceResult check_backing_chain(PathRequest image, std::set<Digest>& reads) {
     std::string real;
     struct statx status {};
     ResourceResult result = check_access(image, real, status);
+    // Only the domain XML makes the primary role of a mirror follow the VM (M5).
+    if (image.path.starts_with("/dev/drbd") ||
+        (S_ISBLK(status.stx_mode) && status.stx_rdev_major == kDrbdMajor)) {
+      return {CheckCause::no_access,
+              "the domain XML must name its backing file " + image.path + " in a <backingStore>"};
+    }
     if (result.cause == CheckCause::none) {
       if (is_image(real, status)) reads.insert(local_identity(image.user, real, status));
       continue;

@@ -67,6 +67,7 @@ void Player::add_mirrors() {
     const NodeId host = node(word(w, 2)).id();
     if (word(w, 3) == "replaced") return world().replace_disk(w[1], host);
     if (w[3] == "put-back") return world().replace_disk(w[1], host, true);
+    if (w[3] == "hangs") return world().hang(w[1], host);
     if (w[3] == "rots") return world().rot(w[1], host);
     world().set_failed(w[1], host, either(w[3], "fails", "returns"));
   };
@@ -106,6 +107,7 @@ std::string Player::check_mirror(const Words& condition) const {
     if (what == "writes") return end.primary && !drbd.blocks(end) && drbd.readable(end) != nullptr;
     if (what == "copied") return drbd.copied == number(word(condition, 3));
     if (what == "phase") return record.phase == value_of<MirrorPhase>(word(condition, 3));
+    if (what == "altered") return end.volume && end.volume->altered.any();
     if (what == "identical") {
       return end.is_connected() && end.volume && drbd.ends.at(end.peer).volume &&
              sim::differing_blocks(*end.volume, *drbd.ends.at(end.peer).volume).none();

@@ -56,6 +56,7 @@ struct DrbdVolume {
   DrbdBits altered{};  // by a defect of the disk, or by a writer outside the cluster
   std::optional<DrbdMetadata> metadata{};
   bool failed = false;
+  bool hung = false;  // only the periodic read of the daemon is affected
 };
 
 struct DrbdWrite {

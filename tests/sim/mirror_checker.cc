@@ -10,6 +10,10 @@ void MirrorChecker::on_command(MirrorCommandKind kind, NodeId node) {
 }
 
 void MirrorChecker::follow(const Mirror& record) {
+  const bool are_complete = std::ranges::all_of(record.copies, [&](const auto& copy) {
+    return drbd_.ends.at(copy.first).disk == MirrorDisk::up_to_date;
+  });
+  keeps_both_ = record.mismatch != 0 && (keeps_both_ || are_complete);
   record_ = record;
   if (record.phase != MirrorPhase::accepting || accepted_.erase(record.primary) == 0) return;
   allow_discard(record.primary);
@@ -34,6 +38,9 @@ std::optional<Violation> MirrorChecker::check_read(NodeId node, const std::strin
 std::optional<Violation> MirrorChecker::check_copies() const {
   for (const auto& [id, copy] : record_.copies) {
     const DrbdEnd& end = drbd_.ends.at(id);
+    if (keeps_both_ && end.link == MirrorLink::sync_target) {
+      return Violation{"M6", "the differing copy of " + name_of(id) + " is overwritten"};
+    }
     if (copy.state != CopyState::current || end.disk != MirrorDisk::up_to_date) continue;
     // M4: no VM starts on a copy that its node reports as only consistent. A primary would
     // use it nevertheless.

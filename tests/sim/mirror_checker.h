@@ -28,7 +28,7 @@ class MirrorChecker {
   // M1: the data that `reader` finds on the node includes every acknowledged write.
   [[nodiscard]] std::optional<Violation> check_read(NodeId node, const std::string& reader) const;
   // M2: so does each copy that is current in the log and up to date in DRBD. M6: some volume has
-  // all acknowledged writes, and no protected data is overwritten.
+  // all acknowledged writes, and neither protected data nor a known difference is overwritten.
   [[nodiscard]] std::optional<Violation> check_copies() const;
   // Describes why the mirror is not redundant, identical and at rest. Returns "" if it is.
   [[nodiscard]] std::string unsettled(const MirrorDeclaration& declared) const;
@@ -36,6 +36,7 @@ class MirrorChecker {
  private:
   SimDrbd& drbd_;
   Mirror record_;
+  bool keeps_both_ = false;  // the log has a difference that was found between complete copies
   std::set<NodeId> protected_;
   std::set<NodeId> accepted_;  // by commands that have not taken effect
 };

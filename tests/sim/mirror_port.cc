@@ -102,6 +102,8 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     if (end.has_disk()) facts.out_of_sync = block * end.metadata().out_of_sync.count();
     if (end.link == MirrorLink::verifying) facts.unverified = block * end.unverified;
     if (facts.volume == MirrorVolume::unknown) facts.problem = "I/O error";
+    facts.hung = end.has_disk() && end.volume->hung;
+    if (facts.hung) facts.problem = "a read hangs";
     if (lacks_module(end)) facts.problem = "no module";
     return facts;
   }

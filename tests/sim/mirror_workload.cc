@@ -142,7 +142,8 @@ void MirrorWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"mirror_command", 200, &MirrorWorkload::command},
       {"mirror_declaration", 300, &MirrorWorkload::redeclare},
       {"mirror_added", 300, &MirrorWorkload::declare_during_migration},
-      {"mirror_differs", 300, &MirrorWorkload::verify_during_drain}};
+      {"mirror_differs", 300, &MirrorWorkload::verify_during_drain},
+      {"mirror_disk_hangs", 150, &MirrorWorkload::hang_disk}};
   if (mirrors_.all.empty()) return;
   mirrors_.faults.separate_network = prng_.chance(500);
   mirrors_.env.resync_time = seconds(prng_.between(1, 30));
@@ -198,6 +199,12 @@ void MirrorWorkload::fail_disk(const Target& target, Prng& prng) {
   later(between(prng, milliseconds(1), seconds(prng.chance(300) ? 1 : 60)),
         [this, target] { mirrors_.set_failed(target.name, target.end.id, false); });
   if (prng.chance(300)) interrupt(target, prng);
+}
+
+void MirrorWorkload::hang_disk(const Target& target, Prng& prng) {
+  mirrors_.hang(target.name, target.end.id);
+  later(between(prng, seconds(1), seconds(60)),
+        [this, target] { mirrors_.set_failed(target.name, target.end.id, false); });
 }
 
 // No protocol survives the loss of both copies, and a command to discard one may be delayed.
@@ -348,6 +355,11 @@ void MirrorWorkload::redeclare(const Target& target, Prng& prng) {
     }
   }
   cluster_.send(target.via, std::move(change));
+  if (moves && prng.chance(300)) {
+    later(between(prng, milliseconds(0), milliseconds(200)), [this, target, prng]() mutable {
+      fail_disk({target.name, target.peer, target.end, target.via}, prng);
+    });
+  }
   if (!moves || prng.chance(500)) return;
   later(between(prng, seconds(1), mirrors_.env.resync_time), [this, target, undo]() mutable {
     if (!cluster_.node(target.via).running()) return;
@@ -382,6 +394,20 @@ void MirrorWorkload::gather_copies(const SimNode& via, const PlanState& plan) {
   cluster_.send(via.id(), std::move(change));
 }
 
+// A guest that has failed over to a copy that was being moved keeps that copy in the mirror.
+void MirrorWorkload::withdraw_stalled_move(const SimNode& via, const std::string& name) {
+  const ClusterState& state = via.state();
+  const Mirror& mirror = state.mirrors.at(name);
+  if (!mirror.leaving || !is_in_use_on(state, mirror, mirror.leaving->id)) return;
+  ApplyConfiguration change{.base = state.config.version};
+  for (const auto& [sibling, record] : state.mirrors) {
+    if (record.vm != mirror.vm) continue;
+    MirrorDeclaration& kept = change.upsert.mirrors[sibling] = state.config.mirrors.at(sibling);
+    kept.nodes = {name_of(record.copies.begin()->first), name_of(record.copies.rbegin()->first)};
+  }
+  cluster_.send(via.id(), std::move(change));
+}
+
 void MirrorWorkload::unblock() {
   const SimNode* best = cluster_.authority();
   if (best == nullptr) return;
@@ -389,6 +415,8 @@ void MirrorWorkload::unblock() {
   for (const auto& [name, plan] : state.sites.plans) gather_copies(*best, plan);
   for (const auto& [name, mirror] : state.mirrors) {
     const SimDrbd& drbd = mirrors_.at(name).drbd;
+    if (mirror.mismatch != 0) attended_.insert(name);
+    withdraw_stalled_move(*best, name);
     for (const auto& [id, copy] : mirror.copies) {
       const DrbdEnd& end = drbd.ends.at(id);
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
@@ -432,6 +460,7 @@ void MirrorWorkload::unblock() {
         }
         command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
       } else if (mirror.copies.at(peer).state == CopyState::diverged ||
+                 (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
         command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
       }

@@ -38,6 +38,7 @@ class MirrorWorkload final : public Actor {
 
  private:
   void gather_copies(const SimNode& via, const PlanState& plan);
+  void withdraw_stalled_move(const SimNode& via, const std::string& name);
   void check_verification();
   void end_periodic_verification();
   // A declared copy, chosen at random.
@@ -55,6 +56,7 @@ class MirrorWorkload final : public Actor {
   void cut_link(const Target& target, Prng& prng);
   void cut_power(const Target& target, Prng& prng);
   void fail_disk(const Target& target, Prng& prng);
+  void hang_disk(const Target& target, Prng& prng);
   void replace_disk(const Target& target, Prng& prng);
   void disturb_host(const Target& target, Prng& prng);
   void interrupt(const Target& target, Prng& prng);

@@ -216,8 +216,14 @@ void SimMirrors::set_failed(const std::string& name, NodeId host, bool failed) {
   DrbdEnd& end = mirror.drbd.ends.at(host);
   if (!end.volume) return;
   end.volume->failed = failed;
+  end.volume->hung = false;
   if (failed) mirror.drbd.detach(end);
   let_guests_write(mirror);
+  changed();
+}
+
+void SimMirrors::hang(const std::string& name, NodeId host) {
+  if (auto& volume = at(name).drbd.ends.at(host).volume) volume->hung = true;
   changed();
 }
 
@@ -305,7 +311,8 @@ void SimMirrors::on_applied(const ClusterState& state) {
     MirrorChecker& checker = entry.second.checker;
     const auto found = state.mirrors.find(entry.first);
     const Mirror record = found == state.mirrors.end() ? Mirror{} : found->second;
-    if (record.revision == checker.record().revision) {
+    if (record.revision == checker.record().revision &&
+        record.mismatch == checker.record().mismatch) {
       // The checker also needs to know which copies are only consistent.
       const auto are_alike = [](const auto& a, const auto& b) {
         const auto is_consistent = [](const MirrorCopy& copy) {

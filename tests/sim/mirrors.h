@@ -65,8 +65,10 @@ class SimMirrors final : public WorldObserver {
 
   // ---- faults ----
   void set_link(NodeId host, bool up);
-  // A failed volume keeps its content and its metadata. Both do nothing if there is no volume.
+  // A failed volume keeps its content and its metadata. These do nothing if there is no volume.
+  // set_failed() also ends a hang.
   void set_failed(const std::string& name, NodeId host, bool failed);
+  void hang(const std::string& name, NodeId host);
   void rot(const std::string& name, NodeId host);
   // Installs an empty disk, or with `puts_back` the one that the last replacement has removed.
   void replace_disk(const std::string& name, NodeId host, bool puts_back = false);

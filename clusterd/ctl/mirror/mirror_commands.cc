@@ -13,6 +13,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_mirror.h"
 #include "clusterd/notices/ctl_operator.h"
+#include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
 #include "clusterd/notices/removals.h"
 #include "clusterd/os/tool.h"
@@ -167,6 +168,9 @@ WaitResult check_mirrors_healthy(const Options& options) {
     const auto mirror = std::ranges::find(status.mirrors, name, &MirrorReport::name);
     if (mirror == status.mirrors.end())
       return ControlReply{ReplyCode::rejected, {notice::mirror_unknown(name)}};
+    // The operator's next step may take the guest to a copy that has not been verified.
+    const Notice uncompared = notice::alarm_mirror_uncompared(name, mirror->vm);
+    if (std::ranges::count(status.alarms, uncompared) != 0) unmet.push_back(uncompared);
     if (mirror->state == MirrorCondition::healthy) continue;
     unmet.push_back(notice::ctl_wait_pending(name, text_of(mirror->state), render(mirror->reason)));
   }

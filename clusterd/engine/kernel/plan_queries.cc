@@ -119,6 +119,14 @@ bool after_start_pending(const ClusterState& state, const VmId& vm) {
   return known != state.vms.end() && should_run(known->second);
 }
 
+void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member) {
+  const bool created = member.origin == ReplicaOrigin::created;
+  member = {{DiskRole::replica, false},
+            created ? ReplicaOrigin::created : ReplicaOrigin::reprotected,
+            plan.generation,
+            state.time};
+}
+
 void update_gates(ClusterState& state, const PlanState& plan) {
   for (const auto& [id, member] : plan.vms) {
     const auto found = state.vms.find(id);

@@ -45,6 +45,9 @@ namespace clusterd {
 // Returns whether the VM should run, and its plan's `after_start` command has not succeeded yet.
 [[nodiscard]] bool after_start_pending(const ClusterState& state, const VmId& vm);
 
+// Begins a new replica of a member, and gives up its recovery points. Its disks may have any
+// content, or count as activated. If the plan changes its owner, it must have its new generation.
+void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);
 // Copies gate_of() to the plan's VMs. Call it after every change of the plan.
 void update_gates(ClusterState& state, const PlanState& plan);
 // Changes a copy of the state, for a forecast, as if a failover of the plan had recovered all

@@ -31,7 +31,7 @@ constexpr auto yaml_values(MirrorCondition) {
                                                         "resyncing", "differing", "healthy");
 }
 
-// Returns whether the mirror is known to survive the loss of either node.
+// Returns whether a mirror with this protection_of() is known to survive the loss of either node.
 [[nodiscard]] constexpr bool has_two_copies(MirrorCondition condition) {
   return condition == MirrorCondition::healthy || condition == MirrorCondition::differing;
 }
@@ -60,7 +60,7 @@ struct MirrorReport {
   std::uint64_t size = 0;  // of the device in bytes; as declared until a node has reported it
   std::string primary{};   // the node that the log names; empty if there is none
   bool writable = false;   // that node reports the device as promoted and not suspended
-  std::vector<MirrorCopyReport> copies{};  // in the order of the declaration
+  std::vector<MirrorCopyReport> copies{};  // as declared, except while a move begins
   std::optional<BackupProgress> resync{};  // set while a resynchronization runs
   std::optional<BackupProgress> verify{};  // set while a verification runs
   std::optional<ClusterTime> verified{};   // the end of the last complete verification
@@ -68,5 +68,14 @@ struct MirrorReport {
   CLUSTERD_FIELDS(s.name, s.state, s.reason, s.vm, s.device, s.size, s.primary, s.writable,
                   s.copies, s.resync, s.verify, s.verified, s.differing);
 };
+
+// Returns the state of the mirror, or `degraded` if its copies differ and one of them is unusable.
+[[nodiscard]] inline MirrorCondition protection_of(const MirrorReport& mirror) {
+  if (mirror.state != MirrorCondition::differing) return mirror.state;
+  for (const MirrorCopyReport& copy : mirror.copies) {
+    if (!copy.usable) return MirrorCondition::degraded;
+  }
+  return mirror.state;
+}
 
 }  // namespace clusterd

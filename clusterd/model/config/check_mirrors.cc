@@ -15,10 +15,13 @@ namespace clusterd {
 namespace {
 
 constexpr std::uint64_t kMirrorSizeStep = 4096;
+// The longest string that drbdadm reads from a resource file.
+constexpr std::size_t kLongestDevicePath = 255;
 
 bool is_plain_device_path(const std::string& path) {
   const auto is_plain = [](char c) { return c > ' ' && c <= '~' && c != '"' && c != '\\'; };
-  return path.starts_with("/dev/") && std::ranges::all_of(path, is_plain);
+  return path.starts_with("/dev/") && path.size() <= kLongestDevicePath &&
+         std::ranges::all_of(path, is_plain);
 }
 
 // Returns the paths of the logical volumes that resource-agents/drbd creates for a copy.

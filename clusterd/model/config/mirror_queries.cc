@@ -52,6 +52,12 @@ const std::string* raw_mirror_of(const Configuration& config, const DeviceFacts&
   return has_header ? nullptr : mirror_at(config, device.writes);
 }
 
+bool has_probed_backing(const DeviceFacts& device) {
+  return std::ranges::any_of(device.needs, [](const Need& need) {
+    return need.details.contains(need_detail::kProbedFormat);
+  });
+}
+
 bool has_copy_on(const MirrorDeclaration& mirror, const std::string& node) {
   return std::ranges::count(mirror.nodes, node) != 0;
 }

@@ -25,6 +25,10 @@ namespace clusterd {
 [[nodiscard]] const std::string* raw_mirror_of(const Configuration& config,
                                                const DeviceFacts& device);
 
+// Returns whether libvirt takes a backing file of the device from the header of an image, because
+// the domain XML has no <backingStore> there. That file may be a mirror.
+[[nodiscard]] bool has_probed_backing(const DeviceFacts& device);
+
 // Returns whether the mirror is declared with a copy on the node.
 [[nodiscard]] bool has_copy_on(const MirrorDeclaration& mirror, const std::string& node);
 

@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/digest.h"
 #include "clusterd/base/display_text.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
@@ -87,6 +88,7 @@ struct MirrorFacts {
   std::uint64_t unverified = 0;         // the bytes that a running verification has yet to compare
   DisplayText problem{};                // why the node cannot use DRBD or its volume; empty: it can
   std::optional<VolumeId> volume_id{};  // nullopt: the metadata has not been read
+  bool hung = false;                    // a read of the attached disk is overdue (M4)
 
   [[nodiscard]] bool is_connected() const { return link >= MirrorLink::connected; }
   [[nodiscard]] bool is_syncing() const { return link >= MirrorLink::sync_source; }
@@ -98,7 +100,7 @@ struct MirrorFacts {
 
   CLUSTERD_FIELDS(s.volume, s.disk, s.peer_disk, s.link, s.primary, s.peer_primary, s.suspended,
                   s.permit, s.configured, s.two_primaries, s.split_brain, s.verified, s.capacity,
-                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id);
+                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung);
   friend bool operator==(const MirrorFacts&, const MirrorFacts&) = default;
 };
 
@@ -156,7 +158,7 @@ struct CopyObservation {
 enum class CopyState : std::uint8_t {
   undecided,
   current,    // it has every acknowledged write, provided that DRBD finds it up to date (M1)
-  stale,      // it is resynchronized automatically
+  stale,      // it is resynchronized automatically, unless Mirror::mismatch is set
   diverged,   // it is stale and may have writes of its own, so it stays disconnected (M6)
   discarded,  // an operator has given up its data; it becomes stale when its metadata is erased
 };
@@ -178,6 +180,8 @@ struct MirrorCopy {
   BootId boot{};  // these two identify the daemon that has sent `observed`
   Incarnation reporter{};
   std::optional<CopyObservation> observed{};
+  // The volume may have been rolled back while it was detached, and has not been verified (M8).
+  bool was_detached = false;
 
   // Returns whether the copy must not be connected with the data that it has.
   [[nodiscard]] bool is_isolated() const {
@@ -190,7 +194,7 @@ struct MirrorCopy {
   }
 
   CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.volume_id, s.claim,
-                  s.boot, s.reporter, s.observed);
+                  s.boot, s.reporter, s.observed, s.was_detached);
   friend bool operator==(const MirrorCopy&, const MirrorCopy&) = default;
 };
 
@@ -215,6 +219,18 @@ struct MirrorVerification {
   friend bool operator==(const MirrorVerification&, const MirrorVerification&) = default;
 };
 
+// Where a copy is stored and reached.
+struct MirrorEnd {
+  NodeId id{};
+  std::string node{};
+  std::string address{};
+  std::string volume_group{};
+  std::string device{};  // these two are set for an adopted copy, which ignores `volume_group`
+  std::string metadata{};
+  CLUSTERD_FIELDS(s.id, s.node, s.address, s.volume_group, s.device, s.metadata);
+  friend bool operator==(const MirrorEnd&, const MirrorEnd&) = default;
+};
+
 struct Mirror {
   std::map<NodeId, MirrorCopy> copies{};  // always two
   MirrorPhase phase = MirrorPhase::undecided;
@@ -228,9 +244,19 @@ struct Mirror {
   ClusterTime verify_from{};                 // `verify_every` counts from here
   std::optional<ClusterTime> verify_by{};    // one is due then, regardless of `verify_every`
   std::optional<ClusterTime> verified_at{};  // the end of the last complete verification
-  std::uint64_t mismatch = 0;  // the bytes in which it found the copies to differ, until repaired
+  // The bytes in which a verification has found the copies to differ. Until an operator gives one
+  // of them up, neither is resynchronized (M6).
+  std::uint64_t mismatch = 0;
   // The log does not know the history of a copy, and no verification has completed since (M7).
   bool needs_comparison = false;
+  // A key of `copies` that is no longer declared, with its last settings. The declared node takes
+  // its place when the other copy continues alone (M7).
+  std::optional<MirrorEnd> leaving{};
+  // The digest of the path of the last overlay that its VM has run with. The domain XML may omit
+  // that the mirror is its backing file.
+  std::optional<Digest> overlay{};
+
+  [[nodiscard]] bool is_leaving(NodeId node) const { return leaving && leaving->id == node; }
 
   // Returns whether the primary has yet to declare its copy up to date.
   [[nodiscard]] bool awaits_forced_promotion() const {
@@ -239,7 +265,7 @@ struct Mirror {
 
   CLUSTERD_FIELDS(s.copies, s.phase, s.primary, s.revision, s.vm, s.resync, s.resync_bytes,
                   s.verification, s.declared_at, s.verify_from, s.verify_by, s.verified_at,
-                  s.mismatch, s.needs_comparison);
+                  s.mismatch, s.needs_comparison, s.leaving, s.overlay);
   friend bool operator==(const Mirror&, const Mirror&) = default;
 };
 
@@ -281,17 +307,6 @@ struct MirrorCommandEntry {
 };
 
 // ---- Requests to the port, and its events (ports/mirrors.h) ----
-
-struct MirrorEnd {
-  NodeId id{};
-  std::string node{};
-  std::string address{};
-  std::string volume_group{};
-  std::string device{};  // these two are set for an adopted copy, which ignores `volume_group`
-  std::string metadata{};
-  CLUSTERD_FIELDS(s.id, s.node, s.address, s.volume_group, s.device, s.metadata);
-  friend bool operator==(const MirrorEnd&, const MirrorEnd&) = default;
-};
 
 struct MirrorSetup {
   std::uint32_t minor = 0;

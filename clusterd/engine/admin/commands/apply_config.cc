@@ -194,6 +194,7 @@ void install_configuration(ClusterState& state, Configuration config) {
   const std::set<VmId> deleted = vms_deleted_by(state, config);
   keep_former_storage(state, deleted);
   update_plan_records(state, config);
+  begin_mirror_moves(state, config);
   state.config = std::move(config);
   assign_names(state);
   for (const auto& [name, vm] : affected.vms) {

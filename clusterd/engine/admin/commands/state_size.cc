@@ -40,8 +40,9 @@ constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shor
 constexpr std::size_t kOutcomeAllowance = 384;   // of a backup job, without repository names
 constexpr std::size_t kScanAllowance = 96;       // KnownPoints, without the repository's name
 constexpr std::size_t kCheckAllowance = 64;      // RepositoryCheck
-// A Mirror with its name, its task, and two explanations of a failure for each copy.
-constexpr std::size_t kMirrorAllowance = 1024 + kTaskAllowance + 4 * kMirrorProblemLimit;
+// A Mirror with its name, its task, the settings of a copy that is being moved, and two
+// explanations of a failure for each copy.
+constexpr std::size_t kMirrorAllowance = 2048 + kTaskAllowance + 4 * kMirrorProblemLimit;
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 

@@ -77,7 +77,7 @@ StatusReport report_current_status(const ClusterState& state, const LocalView& l
   }
   std::set<std::string> unmirrored;
   for (const MirrorReport& mirror : report.mirrors) {
-    if (!has_two_copies(mirror.state)) unmirrored.insert(mirror.vm);
+    if (!has_two_copies(protection_of(mirror))) unmirrored.insert(mirror.vm);
   }
   for (VmReport& vm : report.vms) {
     if (unrecovered.contains(vm.node) || unmirrored.contains(vm.name)) vm.downtime.reset();

@@ -94,6 +94,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
         if (replica_blocker(state, plan, id)) continue;
         work.vms[id] = {name, plan.generation, true, false, {}, member.term};
         write(inputs, member.origin);
+        write(inputs, member.since);
         write(inputs, member.has_point);
       } else {
         // A VM is sent only while the other site lists it, so that its removal can be confirmed.

@@ -38,14 +38,6 @@ bool is_only_copy(const PlanMember& member, const PlanVm* theirs) {
          (theirs->disks == DiskRole::replica || theirs->disks == DiskRole::activating);
 }
 
-void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member) {
-  const bool created = member.origin == ReplicaOrigin::created;
-  member = {{DiskRole::replica, false},
-            created ? ReplicaOrigin::created : ReplicaOrigin::reprotected,
-            plan.generation,
-            state.time};
-}
-
 TaskKind task_kind(SiteOpKind kind) {
   switch (kind) {
     case SiteOpKind::switchover:

@@ -31,9 +31,6 @@ void note_confirmation(const ClusterState& state, PlanState& plan, const PlanVie
 // Returns whether a replica that was not activated has the only data of its VM. `theirs` is the
 // other site's member, or nullptr. A new replica would discard its recovery points.
 [[nodiscard]] bool is_only_copy(const PlanMember& member, const PlanVm* theirs);
-// Begins a new replica of a member that this site has owned but not recovered. Its disks may be
-// partly written, or count as activated. Call it when the plan has its new generation.
-void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);
 
 // Returns the kind of task that an operation is. Precondition: `kind` is not `cancel`.
 [[nodiscard]] TaskKind task_kind(SiteOpKind kind);

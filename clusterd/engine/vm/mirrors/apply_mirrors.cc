@@ -7,9 +7,12 @@
 #include <tuple>
 #include <vector>
 
+#include "clusterd/engine/kernel/node_names.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/mirrors/task_records.h"
 #include "clusterd/engine/vm/mirrors/transitions.h"
+#include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
@@ -17,10 +20,22 @@ namespace {
 
 // ---- Declarations ----
 
+// M7: until the remaining copy is unconnected, its disk can fail and leave the newest writes only
+// on the copy that is leaving.
+bool may_finish_move(const ClusterState& state, const Mirror& mirror) {
+  if (!mirror.leaving || mirror.phase != MirrorPhase::alone || view_blocker(state)) return false;
+  const NodeId kept = peer_of(mirror, mirror.leaving->id);
+  const MirrorFacts* facts = fresh_facts(state, mirror, kept);
+  return mirror.primary == kept && facts != nullptr && facts->link == MirrorLink::standalone &&
+         is_usable(state, mirror, kept) && !is_in_use_on(state, mirror, mirror.leaving->id);
+}
+
 void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId first,
                            NodeId second) {
   Mirror& mirror = state.mirrors[name];
   if (mirror.copies.contains(first) && mirror.copies.contains(second)) return;
+  if (mirror.leaving && !may_finish_move(state, mirror)) return;
+  mirror.leaving.reset();
   MirrorTransitions change(state, name);
   const NodeId kept = mirror.copies.contains(first) ? first : second;
   if (!is_current(mirror, kept)) {
@@ -38,10 +53,18 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
   // M7: an earlier volume may still be attached, and would receive only the blocks that the
   // unfinished copy lacks.
   if (dropped.needs_rebuild) change.mark(added, CopyState::diverged);
+  change.forget_difference();
   change.require_comparison();
 }
 
 void link_mirrors_of(ClusterState& state, const VmId& id, const VmState& vm) {
+  for (const auto& [key, device] : vm.definition.running) {
+    for (const auto& [detail, value] : device.details) {
+      const std::string* name = mirror_at(state.config, value);
+      if (name == nullptr || !state.mirrors.contains(*name) || vm.holders.empty()) continue;
+      state.mirrors.at(*name).overlay = digest_of(device.source);
+    }
+  }
   for (const std::string& name : mirrors_of(state, vm)) {
     const auto mirror = state.mirrors.find(name);
     if (mirror == state.mirrors.end()) continue;
@@ -89,7 +112,7 @@ bool awaits_guest_on(const ClusterState& state, const Mirror& mirror, NodeId nod
 auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
                const std::vector<const Mirror*>& siblings) {
   const auto serves = [&](const Mirror* one) {
-    if (!is_usable(state, *one, node)) return false;
+    if (!is_usable(state, *one, node) || is_given_up(state, *one, node)) return false;
     if (synced_member(state, node) != nullptr) return true;
     // A restart of the primary's daemon does not move the role.
     const CopyObservation* peer = last_observation(state, *one, peer_of(*one, node));
@@ -155,6 +178,22 @@ bool offers_current_copy(const ClusterState& state, const Mirror& mirror, NodeId
                                             facts.problem.empty() && !seen->failure);
 }
 
+// Deltas must not continue from data that an accepted copy may lack. Returns why the replica on
+// the mirror cannot begin again instead.
+std::optional<Notice> restart_replica_on(ClusterState& state, const std::string& name) {
+  const Mirror& mirror = state.mirrors.at(name);
+  if (receiving_plan(state, mirror) == nullptr) return std::nullopt;
+  const std::string& plan_name = *plan_of(state, *mirror.vm);
+  PlanState& plan = state.sites.plans.at(plan_name);
+  PlanMember& member = plan.vms.at(*mirror.vm);
+  if (member.disks == DiskRole::diverged) return std::nullopt;
+  if (plan.is_owner() || !is_live_at(peer_view(state, plan_name), *mirror.vm)) {
+    return notice::mirror_accept_replica(name, plan.site);
+  }
+  restart_replica(state, plan, member);
+  return std::nullopt;
+}
+
 std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, NodeId id) {
   ClusterState& state = entry.state;
   const Mirror& mirror = state.mirrors.at(name);
@@ -167,20 +206,22 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   if (facts->disk == MirrorDisk::unknown || lacks_data(facts->disk)) {
     return notice::mirror_accept_unreadable(name, node, yaml_value(facts->disk));
   }
+  if (facts->hung) return notice::mirror_copy_hung(name, node);
   const auto other = state.nodes.find(peer);
   const bool gone = other == state.nodes.end() || counts_as_dead(state, other->second);
   if (!gone && fresh_facts(state, mirror, peer) == nullptr) {
     return notice::mirror_peer_unconfirmed(name, node_name(state, peer));
   }
-  if (offers_current_copy(state, mirror, peer) && copy.state != CopyState::diverged) {
+  const bool may_be_better = copy.state == CopyState::diverged || mirror.mismatch != 0;
+  if (offers_current_copy(state, mirror, peer) && !may_be_better) {
     return notice::mirror_accept_needless(name, node_name(state, peer));
   }
   if (auto used = use_blocker(state, name, peer)) return used;
-  // Deltas and incremental backups must not continue from data that this copy may lack.
-  const PlanState* plan = receiving_plan(state, mirror);
-  const bool may_be_old = copy.stale_since || copy.is_isolated();
-  if (plan != nullptr && plan->vms.at(*mirror.vm).disks != DiskRole::diverged && may_be_old)
-    return notice::mirror_accept_replica(name, plan->site);
+  // A replica that no other site can send again keeps its points if the copy is not known to be
+  // old.
+  const std::optional<Notice> irreplaceable = restart_replica_on(state, name);
+  if (irreplaceable && (copy.stale_since || copy.is_isolated())) return irreplaceable;
+  // Incremental backups must not continue from data that this copy may lack.
   if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
   entry.note = notice::mirror_copy_accepted(name, node, copy.stale_since);
   // A copy that was stale already has nothing that the accepted one lacks.
@@ -203,12 +244,17 @@ std::optional<Notice> discard_copy(ApplyContext& entry, const std::string& name,
   const MirrorFacts* facts = fresh_facts(state, mirror, id);
   if (facts != nullptr && facts->volume == MirrorVolume::no_metadata && !is_current(mirror, id)) {
     change.begin_rebuild(id, true);  // a replaced disk, even below a running guest
+  } else if (mirror.mismatch != 0 && !is_current(mirror, id) && is_in_use_on(state, mirror, id)) {
+    // The guest runs on the other copy. This one is attached again, and receives the marked blocks.
+    change.require_comparison();
+    change.enter(mirror.phase);
   } else {
     if (auto used = use_blocker(state, name, id)) return used;
     change.assign_roles(peer);
     change.keep_only(peer);
     change.mark(id, CopyState::discarded);
   }
+  change.forget_difference();
   entry.note = notice::mirror_copy_discarded(name, node_name(state, id));
   return std::nullopt;
 }
@@ -226,10 +272,19 @@ std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body) {
   MirrorCopy& copy = mirror->second.copies.at(host->node);
   // After a reboot, the copy may have been promoted by hand, or its device may be another disk.
   if (copy.boot != host->boot) copy.expendable = false;
+  const CopyObservation* before = last_observation(state, mirror->second, host->node);
+  const bool was_verifying = before != nullptr && before->facts.link == MirrorLink::verifying;
+  // DRBD may have been taken down while no daemon observed it, which has made the copy stale.
+  const bool was_unobserved =
+      copy.reporter != entry.message.incarnation && copy.state != CopyState::current;
+  const bool was_detached = before == nullptr || was_unobserved || !before->facts.volume_id ||
+                            before->facts.disk <= MirrorDisk::diskless;
   copy.boot = host->boot;
   copy.reporter = entry.message.incarnation;
   copy.observed = body.observed;
-  MirrorTransitions(state, body.mirror).follow_attached_volume(host->node, body.observed.facts);
+  MirrorTransitions change(state, body.mirror);
+  change.follow_attached_volume(host->node, body.observed.facts, was_detached);
+  change.follow_marked_blocks(host->node, body.observed.facts, was_verifying);
   return std::nullopt;
 }
 
@@ -253,6 +308,25 @@ std::optional<Notice> on(ApplyContext& entry, const MirrorCommandEntry& body) {
   return std::nullopt;
 }
 
+void begin_mirror_moves(ClusterState& state, const Configuration& next) {
+  if (state.mirrors.empty()) return;
+  const std::map<std::string, std::string> renamed = renamed_nodes(state, next.nodes);
+  for (auto& [name, mirror] : state.mirrors) {
+    if (!next.mirrors.contains(name) || !state.config.mirrors.contains(name)) continue;
+    std::optional<MirrorEnd> leaving;
+    for (const auto& [id, copy] : mirror.copies) {
+      const std::string node = node_name(state, id);
+      if (has_copy_on(next.mirrors.at(name), renamed.contains(node) ? renamed.at(node) : node)) {
+        continue;
+      }
+      if (!is_empty_successor(state, mirror, id)) leaving = mirror_setup(state, name, id).local;
+    }
+    if (leaving == mirror.leaving) continue;
+    mirror.leaving = std::move(leaving);
+    MirrorTransitions(state, name).enter(mirror.phase);
+  }
+}
+
 void follow_mirror_declarations(ClusterState& state) {
   const MirrorDeclarations& declared = state.config.mirrors;
   std::erase_if(state.mirrors, [&](const auto& one) { return !declared.contains(one.first); });
@@ -265,6 +339,9 @@ void follow_mirror_declarations(ClusterState& state) {
   if (state.mirrors.empty()) return;
   for (auto& [name, mirror] : state.mirrors) mirror.vm.reset();
   for (const auto& [id, vm] : state.vms) link_mirrors_of(state, id, vm);
+  for (auto& [name, mirror] : state.mirrors) {
+    if (!mirror.vm) mirror.overlay.reset();
+  }
 }
 
 void settle_mirrors(ClusterState& state, const Body& body, bool reconfigured) {
@@ -287,6 +364,8 @@ void settle_mirrors(ClusterState& state, const Body& body, bool reconfigured) {
       if (mirror.revision != before) follow_holders(state, name, siblings);
     }
   }
+  const auto is_moved = [&](const auto& one) { return may_finish_move(state, one.second); };
+  if (std::ranges::any_of(state.mirrors, is_moved)) follow_mirror_declarations(state);
   settle_mirror_tasks(state);
 }
 

@@ -12,6 +12,10 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body);
 [[nodiscard]] std::optional<Notice> on(ApplyContext& entry, const MirrorCommandEntry& body);
 
+// Records the copies that `next` moves to other nodes, as Mirror::leaving. Call it before `next`
+// replaces the configuration, which has their settings.
+void begin_mirror_moves(ClusterState& state, const Configuration& next);
+
 // Creates, changes and erases the records of mirrors as they are declared, and finds their VMs.
 // Takes O(VMs) if there is a mirror.
 void follow_mirror_declarations(ClusterState& state);

@@ -7,6 +7,7 @@
 namespace clusterd {
 
 void assume_healthy_mirrors(ClusterState& copy) {
+  for (auto& [name, mirror] : copy.mirrors) mirror.leaving.reset();
   follow_mirror_declarations(copy);
   for (auto& [name, mirror] : copy.mirrors) {
     mirror.phase = MirrorPhase::mirrored;

@@ -25,6 +25,11 @@ std::vector<std::string> copy_location(const Configuration& config, const std::s
   return {declared->second.mirroring->volume_group};
 }
 
+std::vector<std::string> copy_location(const MirrorEnd& end) {
+  if (!end.device.empty()) return {end.device, end.metadata};
+  return {end.volume_group};
+}
+
 bool is_migrating(const VmState* vm) {
   return vm != nullptr && vm->operation && is_migration(vm->operation->kind);
 }
@@ -78,13 +83,14 @@ class MirrorChangeChecker {
       if (!has_copy_on(after, next_name(node))) {
         dropped.push_back(id);
       } else if (is_in_use(*mirror, id, before.existing.contains(node)) &&
-                 copy_location(state_.config, name, node) !=
+                 copy_location(mirror_setup(state_, name, id).local) !=
                      copy_location(next_, name, next_name(node))) {
         error(name, notice::config_mirror_volume_fixed(name, node));
       }
     }
     if (dropped.empty()) check_link(name, *mirror);
-    if (dropped.size() == 1) check_move(name, *mirror, dropped.front());
+    const bool is_under_way = mirror->leaving && after.nodes == before.nodes;
+    if (dropped.size() == 1 && !is_under_way) check_move(name, *mirror, dropped.front());
     if (dropped.size() == 2) {
       error(name + ".nodes", notice::config_mirror_both_moved(name, before.nodes));
     }
@@ -124,7 +130,8 @@ class MirrorChangeChecker {
     const std::string key = name + ".nodes";
     const std::string from = node_name(state_, dropped);
     const NodeId kept = peer_of(mirror, dropped);
-    if (const auto reason = unusable_source(state_, name, kept)) {
+    const auto reason = unusable_source(state_, name, kept);
+    if (reason && !is_empty_successor(state_, mirror, dropped)) {
       return error(key, notice::config_mirror_move_unsafe(from, *reason));
     }
     // The dropped copy would stay connected, and have the only data if the other disk then failed.
@@ -177,9 +184,6 @@ class MirrorChangeChecker {
     const auto* used =
         known == state_.vms.end() ? nullptr : effective_domain(state_, known->second);
     if (used == nullptr) return;
-    const auto is_probed = [](const Need& need) {
-      return need.details.contains(need_detail::kProbedFormat);
-    };
     for (const auto& [key, device] : used->devices) {
       for (const std::string& source : device.reads) {
         const std::string* mirror = mirror_at(state_.config, source);
@@ -188,7 +192,7 @@ class MirrorChangeChecker {
           continue;
         }
         for (const auto& [next_key, next] : declared.devices) {
-          if (next.writes != device.writes || std::ranges::none_of(next.needs, is_probed)) continue;
+          if (next.writes != device.writes || !has_probed_backing(next)) continue;
           error(*mirror, notice::config_mirror_backing_omitted(name, next.writes, source));
         }
       }

@@ -40,6 +40,8 @@ bool is_committed(const StepContext& context, const OpId& revision) {
 bool is_safe_with_permit(const Mirror& mirror, const LocalMirror& local) {
   const MirrorFacts& facts = local.seen.facts;
   if (facts.disk == MirrorDisk::unknown) return local.watch.permit;
+  // M6: the permit begins a generation, after which any connection overwrites the marked blocks.
+  if (mirror.mismatch != 0 && facts.link != MirrorLink::standalone) return false;
   return facts.primary || facts.disk == MirrorDisk::up_to_date || mirror.awaits_forced_promotion();
 }
 
@@ -101,7 +103,11 @@ void report_copy(StepContext& context, const std::string& name, const MirrorCopy
     progressed.facts.unverified = facts.unverified;
     if (progressed == entry.observed) {
       if (!facts.is_connected()) return;  // every write of the guest changes the counter
-      if (context.now() < local.next_progress) return context.wake_at(local.next_progress);
+      // The first difference that a verification finds is logged at once (M6).
+      const bool is_first_mark = copy.observed->facts.out_of_sync == 0 && facts.out_of_sync != 0;
+      if (context.now() < local.next_progress && !is_first_mark) {
+        return context.wake_at(local.next_progress);
+      }
     }
   }
   if (context.propose(std::move(entry))) {

@@ -34,7 +34,11 @@ class MirrorReporter {
     report_.verified = mirror_.verified_at;
     report_.differing = mirror_.mismatch;
     for (MirrorCopyReport& copy : report_.copies) {
-      const std::optional<NodeId> node = node_by_name(state_, copy.node);
+      std::optional<NodeId> node = node_by_name(state_, copy.node);
+      if (mirror_.leaving && !(node && mirror_.copies.contains(*node))) {
+        node = mirror_.leaving->id;
+        copy.node = node_name(state_, *node);
+      }
       if (node && mirror_.copies.contains(*node)) fill_copy(*node, copy);
     }
     if (const MirrorFacts* own = facts(mirror_.primary)) {
@@ -171,6 +175,10 @@ class MirrorReporter {
       if (!reason) continue;
       const MirrorFacts* seen = facts(node);
       if (seen != nullptr && seen->disk > MirrorDisk::diskless && !seen->is_connected()) {
+        if (mirror_.mismatch != 0) {
+          return Condition{MirrorCondition::differing,
+                           notice::mirror_state_kept_apart(reason, Bytes{mirror_.mismatch})};
+        }
         reason = notice::mirror_state_disconnected(reason);
       }
       return Condition{MirrorCondition::degraded, reason};
@@ -242,7 +250,7 @@ MirrorReport report_mirror(const ClusterState& state, const LocalView& local,
 MirrorCondition worst_mirror_condition(const ClusterState& state, const VmState& vm) {
   MirrorCondition worst = MirrorCondition::healthy;
   for (const std::string& name : mirrors_of(state, vm)) {
-    worst = std::min(worst, report_mirror(state, LocalView{.active = true}, name).state);
+    worst = std::min(worst, protection_of(report_mirror(state, LocalView{.active = true}, name)));
   }
   return worst;
 }
@@ -262,7 +270,7 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
   const auto add = [&](const auto& type, const auto&... more) {
     alarms.push_back(type(mirror.name, mirror.vm, more...));
   };
-  switch (mirror.state) {
+  switch (protection_of(mirror)) {
     case MirrorCondition::conflict:  // a diverged copy has its alarm below
       if (mirror.reason != notice::mirror_split_brain) break;
       add(notice::alarm_mirror_split_brain, mirror.reason);
@@ -280,10 +288,9 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
     case MirrorCondition::resyncing:
       add(notice::alarm_mirror_degraded, mirror.reason);
       break;
-    // The remedies of these alarms need both copies.
     case MirrorCondition::differing:
-      add(notice::alarm_mirror_differing, Bytes{mirror.differing});
       break;
+    // The remedy of these alarms needs both copies.
     case MirrorCondition::healthy:
       if (state.mirrors.at(mirror.name).needs_comparison) {
         add(notice::alarm_mirror_uncompared);
@@ -292,6 +299,7 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
       }
       break;
   }
+  if (mirror.differing != 0) add(notice::alarm_mirror_differing, Bytes{mirror.differing});
   for (const MirrorCopyReport& copy : mirror.copies) {
     if (!copy.problem || copy.problem == notice::mirror_split_brain) continue;
     const bool diverged = copy.state == CopyState::diverged;

@@ -16,7 +16,7 @@ namespace clusterd {
 [[nodiscard]] MirrorReport report_mirror(const ClusterState& state, const LocalView& local,
                                          const std::string& name);
 
-// Returns the worst condition among the mirrors of the VM, or `healthy` if it has none.
+// Returns the worst protection_of() the mirrors of the VM, or `healthy` if it has none.
 [[nodiscard]] MirrorCondition worst_mirror_condition(const ClusterState& state, const VmState& vm);
 
 // Appends a reason for each mirror of the VM that is not healthy.

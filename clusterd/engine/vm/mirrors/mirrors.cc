@@ -11,7 +11,9 @@
 namespace clusterd {
 namespace {
 
-MirrorEnd mirror_end(const ClusterState& state, const MirrorDeclaration& declared, NodeId id) {
+MirrorEnd mirror_end(const ClusterState& state, const std::string& name, NodeId id) {
+  if (const Mirror& mirror = state.mirrors.at(name); mirror.is_leaving(id)) return *mirror.leaving;
+  const MirrorDeclaration& declared = state.config.mirrors.at(name);
   MirrorEnd end{id, node_name(state, id)};
   end.address = mirror_address(state.config, declared, end.node);
   const NodeDeclaration* node = node_declaration(state, id);
@@ -67,6 +69,20 @@ std::set<std::string> opened_mirrors(const ClusterState& state, const VmState& v
   for (const auto& [key, device] : vm.definition.running) {
     add(device.source);
     for (const auto& [detail, value] : device.details) add(value);
+  }
+  return names;
+}
+
+// Returns the mirrors that an earlier run has found below the overlays whose backing files the
+// domain XML omits. libvirt will find them in the headers again.
+std::set<std::string> probed_mirrors(const ClusterState& state, const Devices& devices) {
+  std::set<std::string> names;
+  for (const auto& [key, device] : devices) {
+    if (!has_probed_backing(device)) continue;
+    const Digest overlay = digest_of(device.writes);
+    for (const auto& [name, mirror] : state.mirrors) {
+      if (mirror.overlay == overlay && state.config.mirrors.contains(name)) names.insert(name);
+    }
   }
   return names;
 }
@@ -155,7 +171,7 @@ MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, Nod
   const Mirror& mirror = state.mirrors.at(name);
   const NodeId peer = peer_of(mirror, node);
   MirrorSetup setup{declared.minor, declared.port, declared.size.value_or(0),
-                    mirror_end(state, declared, node), mirror_end(state, declared, peer)};
+                    mirror_end(state, name, node), mirror_end(state, name, peer)};
   // DRBD refuses a copy that is smaller than the device, which may exceed the declared size. A
   // larger copy would have a part that no resynchronization overwrites, so a copy grows only when
   // it is current.
@@ -168,7 +184,19 @@ MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, Nod
 
 bool is_usable(const ClusterState& state, const Mirror& mirror, NodeId node) {
   const CopyObservation* seen = last_observation(state, mirror, node);
-  return is_current(mirror, node) && seen != nullptr && seen->facts.disk == MirrorDisk::up_to_date;
+  return is_current(mirror, node) && seen != nullptr &&
+         seen->facts.disk == MirrorDisk::up_to_date && !seen->facts.hung;
+}
+
+bool is_given_up(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  return mirror.is_leaving(node) && is_usable(state, mirror, peer_of(mirror, node));
+}
+
+bool is_empty_successor(const ClusterState& state, const Mirror& mirror, NodeId node) {
+  const MirrorCopy& copy = mirror.copies.at(node);
+  const bool has_data = copy.observed && copy.observed->facts.disk > MirrorDisk::inconsistent;
+  return mirror.phase == MirrorPhase::alone && copy.needs_rebuild && !has_data &&
+         !is_usable(state, mirror, peer_of(mirror, node));
 }
 
 bool is_redundant(const ClusterState& state, const Mirror& mirror) {
@@ -197,6 +225,10 @@ bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node) {
 std::optional<Notice> unusable_copy(const ClusterState& state, const std::string& name, NodeId id) {
   const Mirror* mirror = find_mirror(state, name);
   if (mirror == nullptr) return notice::mirror_undecided(name);
+  if (is_given_up(state, *mirror, id)) {
+    return notice::mirror_copy_leaving(name, node_name(state, id),
+                                       node_name(state, peer_of(*mirror, id)));
+  }
   if (is_usable(state, *mirror, id)) return std::nullopt;
   const std::string node = node_name(state, id);
   if (!mirror->copies.contains(id)) return notice::mirror_copy_missing(name, node);
@@ -207,7 +239,9 @@ std::optional<Notice> unusable_copy(const ClusterState& state, const std::string
   }
   const CopyObservation* seen = last_observation(state, *mirror, id);
   if (seen == nullptr) return notice::mirror_copy_unreported(name, node);
+  if (seen->facts.hung) return notice::mirror_copy_hung(name, node);
   if (seen->facts.disk == MirrorDisk::consistent && mirror->phase != MirrorPhase::accepting) {
+    if (mirror->mismatch != 0) return notice::mirror_copy_unchosen(name);
     return notice::mirror_copy_unconfirmed(name, node, node_name(state, peer_of(*mirror, id)));
   }
   return notice::mirror_copy_not_up_to_date(name, node, yaml_value(seen->facts.disk));
@@ -254,6 +288,7 @@ std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm
   std::set<std::string> names;
   if (const DomainFacts* domain = effective_domain(state, vm)) {
     names = mirrors_of(state.config, domain->devices);
+    names.merge(probed_mirrors(state, domain->devices));
   }
   if (!vm.holders.empty()) names.merge(opened_mirrors(state, vm));
   return {names.begin(), names.end()};

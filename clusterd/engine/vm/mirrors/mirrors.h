@@ -57,8 +57,16 @@ namespace clusterd {
 [[nodiscard]] MirrorSetup mirror_setup(const ClusterState& state, const std::string& name,
                                        NodeId node);
 
-// Returns whether the log and DRBD agree that the node's copy has every acknowledged write (M1).
+// Returns whether the log and DRBD agree that the node's copy has every acknowledged write (M1),
+// and its disk does not hang.
 [[nodiscard]] bool is_usable(const ClusterState& state, const Mirror& mirror, NodeId node);
+
+// Returns whether the node's copy is being moved away, and is not needed in place of the other one.
+[[nodiscard]] bool is_given_up(const ClusterState& state, const Mirror& mirror, NodeId node);
+
+// Returns whether the node's copy has never been complete, and cannot become so because the other
+// one is not usable. Replacing it loses nothing, and may bring a former volume back (M7).
+[[nodiscard]] bool is_empty_successor(const ClusterState& state, const Mirror& mirror, NodeId node);
 
 // Returns whether both copies are usable and connected.
 [[nodiscard]] bool is_redundant(const ClusterState& state, const Mirror& mirror);
@@ -70,7 +78,7 @@ namespace clusterd {
 // Returns whether the node is to be primary, and has reported since that it is.
 [[nodiscard]] bool is_promoted(const ClusterState& state, const Mirror& mirror, NodeId node);
 
-// Returns why is_usable() does not hold, or nullopt.
+// Returns why is_usable() does not hold, or that is_given_up() does. Otherwise returns nullopt.
 [[nodiscard]] std::optional<Notice> unusable_copy(const ClusterState& state,
                                                   const std::string& name, NodeId node);
 // Returns why the other copy must not be given up in favor of this node's. Unlike unusable_copy(),

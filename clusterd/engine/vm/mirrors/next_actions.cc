@@ -29,6 +29,13 @@ class CopyPlanner {
     if (is_diskless() && !own_.primary && !awaits_stale_record()) return MirrorAction::disconnect;
     if (may_have_lost_last_copy() && !own_.is_connected()) return MirrorAction::disconnect;
     if (both_are_targets()) return MirrorAction::disconnect;
+    // M6: DRBD would reconnect by itself, and overwrite the blocks that differ.
+    const bool serves_guest = own_.peer_primary && own_.peer_disk == MirrorDisk::diskless;
+    if (mirror_.mismatch != 0 && deserves_permit(mirror_, self_) && !is_diskless() &&
+        !serves_guest) {
+      return MirrorAction::disconnect;
+    }
+    if (drops_peer() && !own_.peer_primary) return MirrorAction::disconnect;
     if (!own_.is_connected() || mirror_.primary != self_ || !copy_.claim) return {};
     // M3: DRBD copies the marked blocks only in a new generation, which a disconnection begins.
     const bool has_marks = own_.out_of_sync != 0 ||
@@ -79,9 +86,9 @@ class CopyPlanner {
     // M8: another volume is attached only in isolation, so that an operator can accept it.
     if (is_exchanged(mirror_, self_, own_) && (!copy_.is_isolated() || own_.primary)) return {};
     // Only the peer has a record of the writes that the disk of a primary has missed.
-    const bool ready = own_.primary
-                           ? own_.peer_disk == MirrorDisk::up_to_date || has_lost_last_copy()
-                           : own_.link == MirrorLink::standalone;
+    const bool has_source = own_.peer_disk == MirrorDisk::up_to_date && mirror_.mismatch == 0;
+    const bool ready =
+        own_.primary ? has_source || has_lost_last_copy() : own_.link == MirrorLink::standalone;
     return step_if(ready,
                    copy_.awaits_volume() ? MirrorAction::attach_for_rebuild : MirrorAction::attach);
   }
@@ -103,7 +110,10 @@ class CopyPlanner {
     const bool extended = other_ != nullptr && other_->capacity >= setup_.size;
     const bool at_rest = mirror_.phase == MirrorPhase::mirrored && own_.primary &&
                          own_.link == MirrorLink::connected && !mirror_.copies.at(peer_).claim;
-    return step_if(own_.size < setup_.size && extended && at_rest, MirrorAction::resize);
+    // M6: the new space of an adopted device is resynchronized, with all other marked blocks.
+    const bool overwrites = mirror_.mismatch != 0 && (is_adopted() || !setup_.peer.device.empty());
+    return step_if(own_.size < setup_.size && extended && at_rest && !overwrites,
+                   MirrorAction::resize);
   }
 
   // `begun` is the last verification that this daemon has begun.
@@ -140,6 +150,18 @@ class CopyPlanner {
            other_ != nullptr && other_->link == MirrorLink::sync_target;
   }
 
+  // M7: a move continues when this copy has been observed as up to date and unconnected.
+  [[nodiscard]] bool drops_peer() const {
+    return mirror_.is_leaving(peer_) && mirror_.primary == self_ && is_current(mirror_, self_) &&
+           is_up_to_date() && !own_.hung;
+  }
+
+  // Returns whether a connection would serve a primary without a disk, and so copy nothing.
+  [[nodiscard]] bool has_diskless_primary() const {
+    if (own_.primary) return is_diskless();
+    return other_ != nullptr && other_->primary && other_->disk == MirrorDisk::diskless;
+  }
+
   // Returns whether the report of the failed disk is about to make this copy stale (M4).
   [[nodiscard]] bool awaits_stale_record() const {
     return mirror_.phase == MirrorPhase::mirrored && own_.peer_disk == MirrorDisk::up_to_date;
@@ -170,6 +192,7 @@ class CopyPlanner {
 
   [[nodiscard]] bool may_connect() const {
     if (copy_.is_isolated() || mirror_.copies.at(peer_).is_isolated()) return false;
+    if (drops_peer() || (mirror_.mismatch != 0 && !has_diskless_primary())) return false;
     // M4: a guest that runs on the peer's copy does not depend on the peer's daemon.
     if (own_.primary && copy_.claim && copy_.state == CopyState::stale) return true;
     if (other_ == nullptr || may_have_lost_last_copy()) return false;

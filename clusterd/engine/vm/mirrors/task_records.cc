@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
+#include "clusterd/engine/vm/mirrors/transitions.h"
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
@@ -64,8 +65,9 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
   mirror.verified_at = mirror.verify_from = state.time;
   mirror.verify_by.reset();
   mirror.needs_comparison = false;
-  mirror.mismatch = seen->facts.out_of_sync;
+  mirror.mismatch = std::max(mirror.mismatch, seen->facts.out_of_sync);
   if (mirror.mismatch == 0) {
+    MirrorTransitions(state, name).forget_difference();
     return end(TaskOutcome::succeeded, EventKind::storage, notice::mirror_copies_identical(name));
   }
   end(TaskOutcome::failed, EventKind::alarm,

@@ -34,7 +34,8 @@ void MirrorTransitions::follow_reports() {
   }
 }
 
-void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& seen) {
+void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& seen,
+                                               bool was_detached) {
   if (seen.disk <= MirrorDisk::diskless || !seen.volume_id) return;
   MirrorCopy& copy = mirror_.copies.at(node);
   if (is_exchanged(mirror_, node, seen)) {
@@ -46,7 +47,33 @@ void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& s
       isolate(node);
     }
   }
+  // An earlier image of this volume has the same device UUID, and often the same generation.
+  if (was_detached && copy.volume_id && mirror_.phase != MirrorPhase::creating) {
+    copy.was_detached = true;
+    require_comparison();
+  }
   copy.volume_id = seen.volume_id;
+}
+
+void MirrorTransitions::follow_marked_blocks(NodeId node, const MirrorFacts& seen,
+                                             bool was_verifying) {
+  if (mirror_.phase != MirrorPhase::mirrored || seen.out_of_sync <= mirror_.mismatch) return;
+  // DRBD also marks the writes that one of the disks has missed.
+  const bool misses_writes = seen.is_connected() ? seen.peer_disk != MirrorDisk::up_to_date
+                                                 : seen.primary && !seen.suspended;
+  if (seen.disk != MirrorDisk::up_to_date || misses_writes) return;
+  // A verification by `drbdadm` may have ended unobserved. It leaves its marks on both copies.
+  const CopyObservation* other = last_observation(state_, mirror_, peer_of(mirror_, node));
+  const bool are_both_marked = is_redundant(state_, mirror_) && other->facts.out_of_sync != 0;
+  const bool verifies = mirror_.verification || was_verifying || seen.link == MirrorLink::verifying;
+  if (!verifies && !are_both_marked) return;
+  mirror_.mismatch = seen.out_of_sync;
+  demand_durable(state_);
+}
+
+void MirrorTransitions::forget_difference() {
+  mirror_.mismatch = 0;
+  for (auto& [node, copy] : mirror_.copies) copy.was_detached = false;
 }
 
 void MirrorTransitions::assign_roles(NodeId primary, bool both) {
@@ -198,6 +225,7 @@ void MirrorTransitions::follow_lost_peer() {
   const NodeId node = mirror_.primary;
   const MirrorFacts* own = facts(node);
   if (own == nullptr || own->is_connected() || own->disk != MirrorDisk::up_to_date) return;
+  if (own->hung) return;  // the other copy may be the only one that works
   const bool changes = is_current(mirror_, node) ? mirror_.phase != MirrorPhase::alone
                                                  : own->primary && own->suspended;
   if (changes) keep_only(node);
@@ -233,7 +261,6 @@ void MirrorTransitions::follow_rejoin() {
   if (mirror_.phase == MirrorPhase::rejoining) {
     if (!are_equal()) return enter(MirrorPhase::alone);
     if (own->permit) return;
-    if (own->out_of_sync == 0) mirror_.mismatch = 0;
     return keep_both();
   }
   // After a move, the primary may still be connected to the former node.

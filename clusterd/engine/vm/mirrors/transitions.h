@@ -22,8 +22,14 @@ class MirrorTransitions {
 
   // Makes the change that the fresh reports of the two nodes justify, if there is one.
   void follow_reports();
-  // Records the volume that the facts show as attached, if any. They need not be fresh (M8).
-  void follow_attached_volume(NodeId node, const MirrorFacts& seen);
+  // Records the volume that the facts show as attached, if any. They need not be fresh. With
+  // `was_detached`, the volume may have been changed since the node's previous report (M8).
+  void follow_attached_volume(NodeId node, const MirrorFacts& seen, bool was_detached);
+  // Records the differences that the facts show, also of a verification that never completes (M6).
+  // `was_verifying` refers to the node's previous report.
+  void follow_marked_blocks(NodeId node, const MirrorFacts& seen, bool was_verifying);
+  // Records that the copies are equal, or that an operator has given one of them up.
+  void forget_difference();
   // Assigns the primary role to `primary`, and with `both` also to its peer.
   void assign_roles(NodeId primary, bool both = false);
   // Makes the node's copy the only current one, and lets the primary run alone.

@@ -17,6 +17,16 @@ namespace {
 // How long a start, a migration or a restore waits for the primary role.
 constexpr Duration kPromotionTimeout{60000};
 
+// Returns the node whose copy is the likelier to be right. A verification does not show that, but a
+// guest has worked with its own, and only a detached volume can have been rolled back.
+NodeId trusted_copy(const Mirror& mirror, const VmState& vm) {
+  if (const std::optional<NodeBoot> host = active_on(vm)) return host->node;
+  for (const auto& [node, copy] : mirror.copies) {
+    if (!copy.was_detached && mirror.copies.at(peer_of(mirror, node)).was_detached) return node;
+  }
+  return vm.last_host ? vm.last_host->node : mirror.primary;
+}
+
 class MirrorStorage final : public VmStorage {
  public:
   bool limits_nodes(const ClusterState& state, const VmState& vm) const override {
@@ -30,13 +40,11 @@ class MirrorStorage final : public VmStorage {
                                       NodeId target) const override {
     return mirror_migration_blocker(state, vm, target);
   }
-  // A verification does not show which copy is wrong, but the guest has worked with its own.
   std::optional<Notice> doubt_on(const ClusterState& state, const VmState& vm,
                                  NodeId node) const override {
-    const std::optional<NodeBoot> host = active_on(vm) ? active_on(vm) : vm.last_host;
     for (const std::string& name : mirrors_of(state, vm)) {
       const Mirror* mirror = find_mirror(state, name);
-      if (mirror == nullptr || node == (host ? host->node : mirror->primary)) continue;
+      if (mirror == nullptr || node == trusted_copy(*mirror, vm)) continue;
       if (differing_bytes(state, *mirror) != 0) return notice::excluded_copy_differs(name);
       if (mirror->needs_comparison) return notice::excluded_copy_uncompared(name);
     }

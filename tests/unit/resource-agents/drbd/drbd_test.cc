@@ -142,6 +142,7 @@ TEST_CASE("A disk probe reports a read that hangs, without waiting for it or cal
   for (const int seconds : {0, 29, 30, 600}) {
     CHECK_FALSE(probe.poll(device, start + std::chrono::seconds(seconds)));
     CHECK(probe.status().ok() == (seconds < 30));
+    CHECK(probe.is_hung() == (seconds >= 30));
     CHECK_FALSE(probe.is_readable());
   }
 }

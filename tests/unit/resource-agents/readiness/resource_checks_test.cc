@@ -128,6 +128,12 @@ TEST_CASE_METHOD(Storage, "path checks: only the header of a qcow2 image is foll
   CHECK(node.check({shared + "/disk", true, true, qemu}).cause == CheckCause::none);
 }
 
+TEST_CASE_METHOD(Storage, "path checks: a mirror below an overlay must be in the domain XML") {
+  write_overlay(shared + "/disk", "/dev/drbd7");
+  CHECK(node.check({shared + "/disk", true, true, qemu}).cause == CheckCause::no_access);
+  CHECK(node.check({shared + "/disk", true, false, qemu}).cause == CheckCause::none);
+}
+
 TEST_CASE_METHOD(Storage, "path checks: QEMU's user must be able to enter the directory") {
   const PathRequest request{shared + "/disk", false, false, QemuUser{65534, 65534}};
   fs::permissions(folder.path, fs::perms::owner_all | fs::perms::others_exec);

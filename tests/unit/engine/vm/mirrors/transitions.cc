@@ -391,6 +391,45 @@ TEST_CASE("A guest that only reads a mirror also needs its primary role") {
   CHECK_FALSE(is_primary_of_all(bench.state(), vm, n2));
 }
 
+TEST_CASE("A mirror stays with an overlay whose backing file the domain XML omits") {
+  Mirrored bench;
+  VmState& vm = bench.vm_state("web");
+  vm.definition.disks.clear();
+  DeviceFacts& declared = bench.declaration("web").domain.devices["disk/vda"];
+  declared.writes = "/overlay";
+  declared.needs = {
+      Need{NeedKind::writable_file, "/overlay", {{need_detail::kProbedFormat, "qcow2"}}}};
+  vm.definition.running["disk/vda"] = DeviceSignature{"/overlay", {{"backing1", "/dev/drbd1"}}};
+  follow_mirror_declarations(bench.state());
+  bench.vm_state("web").holders.clear();
+  bench.vm_state("web").definition.running.clear();
+  follow_mirror_declarations(bench.state());
+  CHECK(mirror_blocker(bench.state(), bench.vm_state("web"), n3) == notice::mirror_copy_missing);
+  bench.declaration("web").domain.devices["disk/vda"].needs.clear();  // it was flattened
+  CHECK_FALSE(mirror_blocker(bench.state(), bench.vm_state("web"), n3));
+}
+
+TEST_CASE("A difference is recorded although the link fails before the verification reports it") {
+  Mirrored bench;
+  MirrorFacts facts = primary();
+  const bool verifies = GENERATE(false, true);
+  if (verifies) facts.link = MirrorLink::verifying;
+  bench.report(n1, facts);
+  facts = primary(up_to_date, unknown);
+  facts.link = MirrorLink::connecting;
+  facts.out_of_sync = 4096;
+  bench.report(n1, facts);
+  CHECK(bench.would(n1, MirrorAction::disconnect, facts) == verifies);
+}
+
+TEST_CASE("A primary whose disk hangs does not make the other copy stale") {
+  Mirrored bench;
+  MirrorFacts facts = primary(up_to_date, unknown);
+  facts.hung = true;
+  bench.report(n1, facts);
+  CHECK(bench.copy(n2) == CopyState::current);
+}
+
 TEST_CASE("The mirror of a stopped VM is primary on the node that has its other disks") {
   Mirrored bench;
   bench.vm_state("web").holders.clear();
