@@ -15,7 +15,7 @@ from clusterlab.topology import REPOSITORY  # noqa: E402
 
 FILTER = os.path.join(REPOSITORY, "etc/setup/mirror-filter")
 PORT = 7800
-NOBODY = 65534
+USER = 65534
 LISTEN = """import os, socket, sys
 os.setuid(int(sys.argv[1]))
 server = socket.create_server((sys.argv[2], int(sys.argv[3])))
@@ -56,10 +56,10 @@ def body(scenario):
     intruders = {
         "another node": (n3.enter(),),
         "another host": (network.enter(cluster.topology.switch_namespace),),
-        "a local user": (n1.enter(), NOBODY),
-        "a user of the peer": (n2.enter(), NOBODY),
+        "a local user": (n1.enter(), USER),
+        "a user of the peer": (n2.enter(), USER),
         "a guest of the peer": ([*n2.enter(), "ip", "netns", "exec", "guest"],),
-        "a user who listens on the port": (n2.enter(), 0, NOBODY)}
+        "a user who listens on the port": (n2.enter(), 0, USER)}
     for name, intruder in intruders.items():
         expect(connects(*intruder), f"{name} gets a connection without the filter")
     for node, peer in ((n1, n2), (n2, n1)):
