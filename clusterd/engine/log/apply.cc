@@ -33,6 +33,7 @@
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/vm/conditions/apply_conditions.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/firmware/apply_firmware.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
@@ -166,6 +167,9 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   }
   record_author(state, entry, first_event, rejection);
   expire_readiness(state, entry.message.body);
+  if (const auto* checked = std::get_if<ReportReadiness>(&entry.message.body)) {
+    if (!rejection) record_disk_files(state, context.sender, *checked);
+  }
   settle_failovers(state);
   settle_mirrors(state, entry.message.body, reconfigured);
   // No task could work while the cluster was down, and a new `job_timeout` applies to open jobs

@@ -1,5 +1,5 @@
 // Which disk is which (docs/decisions/0128). A target such as vdb and a source such as a path only
-// say where a disk is now. Restore points, recovery points and exclusions name a disk by its id.
+// show where a disk is now. Restore points, recovery points and exclusions name a disk by its id.
 #pragma once
 
 #include <cstddef>

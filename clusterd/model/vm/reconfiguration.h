@@ -68,7 +68,7 @@ struct LiveChanges {
   // The entries of DomainFacts::settings that the run has, where the declaration has others.
   std::map<std::string, Digest> settings{};
   // The keys of the declared devices that the run has lost without a declaration. A guest can eject
-  // a device, which looks the same as `virsh detach-device`, so the next start has them again.
+  // a device, with the same event as `virsh detach-device`, so the next start has them again.
   std::set<std::string> ejected{};
 
   CLUSTERD_FIELDS(s.pending, s.task, s.attempts, s.reserved, s.disk_sizes, s.settings, s.ejected);

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/definition.h"
@@ -137,6 +138,16 @@ std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& be
     no_longer_excluded.push_back(target);
   }
   return no_longer_excluded;
+}
+
+void record_disk_files(ClusterState& state, NodeId sender, const ReportReadiness& report) {
+  for (const auto& [id, conclusion] : report.vms) {
+    if (conclusion.files.empty() || !state.vms.contains(id)) continue;
+    VmState& vm = state.vms.at(id);
+    if (vm.tombstone || reference_node(vm) != sender) continue;
+    for (const auto& [source, file] : conclusion.files) vm.disks.files[source] = file;
+    update_known_disks(state, vm);
+  }
 }
 
 void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids) {

@@ -20,6 +20,9 @@ void attach_known_disks(const ClusterState& state, VmState& vm);
 // ended, because the successor may be other data. Call update_known_disks() afterwards.
 [[nodiscard]] std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before);
 
+// Records the files in an accepted report of `sender`, so that a renamed disk gets its id back.
+void record_disk_files(ClusterState& state, NodeId sender, const ReportReadiness& report);
+
 // Gives the disks at these sources the ids of the content that a restore or an activation has put
 // there. Another disk of the VM that had one of these ids gets a new one. Call it before or after
 // the VM's declaration or recorded changes name the sources. Ignores the id 0 and repeated ids.

@@ -4,7 +4,6 @@
 #include <concepts>
 
 #include "clusterd/base/serialize.h"
-#include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/readiness/former_storage.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/readiness/shared_file_systems.h"
@@ -185,10 +184,6 @@ std::optional<Notice> on(ApplyContext& entry, const ReportReadiness& body) {
     if (report.storage) {
       if (!may_keep_storage(vm->second, {entry.sender, member->boot})) continue;
       replace_reference(state, id, entry.sender, *report.storage);
-    }
-    if (!report.files.empty() && reference_node(vm->second) == entry.sender) {
-      for (const auto& [source, file] : report.files) vm->second.disks.files[source] = file;
-      update_known_disks(state, vm->second);
     }
     follow_repair(state, vm->second, entry.sender, report.problems);
     VmReadiness& known = vm->second.readiness;
