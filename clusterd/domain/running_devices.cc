@@ -475,7 +475,8 @@ Result<std::string> apply_changes(const std::string& declared, const DeviceChang
   return print(document, "  ", pugi::format_indent);
 }
 
-Result<std::string> running_domain(const std::string& next, const std::string& live, bool pending) {
+Result<std::string> running_domain(const std::string& next, const std::string& live, bool pending,
+                                   const std::set<std::string>& ejected) {
   pugi::xml_document declared;
   pugi::xml_document running;
   if (!declared.load_string(next.c_str()) || !running.load_string(live.c_str())) {
@@ -485,7 +486,11 @@ Result<std::string> running_domain(const std::string& next, const std::string& l
   const Signatures found = read_signatures(running.child("domain"));
   if (!pending && has_disks_of(wanted, found) && has_disks_of(found, wanted)) return next;
   make_declarable(running.child("domain"), declared.child("domain"));
-  return print(running, "  ", pugi::format_indent);
+  DeviceChanges returned;
+  for (const auto& [key, device] : read_running_devices(declared.child("domain"))) {
+    if (ejected.contains(key) && !key.starts_with(kDiskKey)) returned[key] = device;
+  }
+  return apply_changes(print(running, "  ", pugi::format_indent), returned);
 }
 
 }  // namespace clusterd::domain

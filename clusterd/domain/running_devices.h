@@ -3,6 +3,7 @@
 #pragma once
 
 #include <pugixml.hpp>
+#include <set>
 #include <string>
 
 #include "clusterd/base/result.h"
@@ -49,8 +50,11 @@ inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
 
 // Returns a domain XML that starts the guest as it runs now. `next` is the XML of its next start,
 // `live` is libvirt's migratable XML, and `pending` is LiveChanges::pending. The result is `next`
-// itself unless a change is pending or the disks differ. Fails if either XML is malformed.
+// itself unless a change is pending or the disks differ. It keeps the devices `ejected`, except for
+// disks, because a guest must not change what a recovery declares. Fails if either XML is
+// malformed.
 [[nodiscard]] Result<std::string> running_domain(const std::string& next, const std::string& live,
-                                                 bool pending);
+                                                 bool pending,
+                                                 const std::set<std::string>& ejected = {});
 
 }  // namespace clusterd::domain

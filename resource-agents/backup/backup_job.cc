@@ -88,7 +88,8 @@ class BackupRun {
     if (job_.active) {
       const libvirt::Text live(virDomainGetXMLDesc(found.get(), VIR_DOMAIN_XML_MIGRATABLE));
       if (!live) return libvirt::last_error("cannot read the domain's XML");
-      const auto running = domain::running_domain(xml_, live.get(), job_.vm.pending);
+      const auto running =
+          domain::running_domain(xml_, live.get(), job_.vm.pending, job_.vm.ejected);
       if (!running) return running.error();
       request_.files[mover::kDomainFile] = running.value();
       const auto resolved = block::running_xml(session, job_.vm.id);

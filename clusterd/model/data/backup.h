@@ -233,10 +233,11 @@ struct BackupSubject {
   Declarations declarations;
   ChangeRecord changed_blocks{};  // of a stopped VM
   KnownDisks disks{};
-  bool pending = false;  // its run lacks a declared change
+  bool pending = false;             // its run lacks a declared change
+  std::set<std::string> ejected{};  // as in LiveChanges
 
   CLUSTERD_FIELDS(s.id, s.name, s.xml, s.changes, s.firmware, s.declarations, s.changed_blocks,
-                  s.disks, s.pending);
+                  s.disks, s.pending, s.ejected);
 };
 
 // Runs a job on this node. The reply is BackupJobEnded.

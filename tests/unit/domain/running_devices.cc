@@ -184,6 +184,10 @@ TEST_CASE("running devices: the domain of a run is the declared one unless they 
   CHECK_THAT(pending, Catch::Contains("secret") && !Catch::Contains("5900"));
   const std::string ejected = domain::running_domain(declared, domain_with(""), false).value();
   CHECK_FALSE(devices_of(ejected).contains("disk/vda"));
+  const std::string random = domain_with(system + "<rng model='virtio'/>");
+  const RunningDevices left = devices_of(
+      domain::running_domain(random, domain_with(""), true, {"rng/0", "disk/vda"}).value());
+  CHECK((left.contains("rng/0") && !left.contains("disk/vda")));
 }
 
 }  // namespace running_devices_test

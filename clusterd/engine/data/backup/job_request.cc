@@ -41,6 +41,7 @@ BackupSubject backup_subject(const ClusterState& state, const VmId& id) {
   subject.changed_blocks = vm.disks.changed_blocks;
   subject.disks = vm.disks.known;
   subject.pending = vm.live.pending;
+  subject.ejected = vm.live.ejected;
   Declarations& declared = subject.declarations;
   declared.vms[vm.name] = declaration;
   declared.domain_xml[declaration.domain.xml] = config.domain_xml.at(declaration.domain.xml);
