@@ -165,8 +165,8 @@ std::optional<Notice> adapt_saved_domain(const mover::Manifest& manifest, const 
 }
 
 // The new VM has the point's targets.
-std::optional<Notice> choose_destinations(const PointDisks& saved, const NewVmOptions& options,
-                                          NewVm& vm) {
+std::optional<Notice> choose_destinations(const Configuration& config, const PointDisks& saved,
+                                          const NewVmOptions& options, NewVm& vm) {
   const std::set<std::string> stored = targets_of(saved, PointDiskState::stored);
   for (const std::string& target : options.skip) {
     if (!stored.contains(target)) return notice::ctl_restore_unknown_target(target);
@@ -183,7 +183,11 @@ std::optional<Notice> choose_destinations(const PointDisks& saved, const NewVmOp
         .overwrite = options.overwrite && options.sources.contains(disk.target),
         .id = disk.id};
     // The point's declaration may have been meant for a pending disk with the same target.
-    if (auto& policy = vm.declaration.policy.backup) policy->exclude_disks.erase(disk.target);
+    const BackupPolicy* inherited = effective_value(config, vm.declaration, &VmPolicy::backup);
+    if (inherited == nullptr || !inherited->exclude_disks.contains(disk.target)) continue;
+    BackupPolicy policy = *inherited;
+    policy.exclude_disks.erase(disk.target);
+    vm.declaration.policy.backup = std::move(policy);
   }
   return vm.disks.empty() ? std::optional(notice::ctl_restore_no_disk()) : std::nullopt;
 }
@@ -245,7 +249,7 @@ std::variant<NewVm, Notice> plan_new_vm(const mover::Manifest& manifest,
   if (options.copy) detach_from_original(vm.declaration.policy);
   omit_unknown_names(config, vm.declaration.policy, vm.omissions);
 
-  if (const auto problem = choose_destinations(disks.disks, options, vm)) return *problem;
+  if (const auto problem = choose_destinations(config, disks.disks, options, vm)) return *problem;
   // libvirt names its default firmware files after the name and the UUID of the domain. A forged
   // point could choose those of a domain outside the cluster, except for a copy.
   vm.overwrite_firmware = options.overwrite && (options.copy || options.trust_point) &&

@@ -42,9 +42,9 @@ bool is_for_operators(const NodeCommand& request) {
 
 // Another repository may have other readers and writers, and no prune removes a named point.
 bool is_for_operators(const BackupCommand& request) {
-  const auto& [kind, vm, repository, point, point_name, wait] = request;
+  const auto& [kind, vm, repository, point, point_name, wait, damaged] = request;
   return (kind == BackupJobKind::test || (kind == BackupJobKind::backup && point.empty())) &&
-         repository.empty() && point_name.empty();
+         repository.empty() && point_name.empty() && !damaged;
 }
 
 // A kept test holds the replica disks for an unlimited time.
