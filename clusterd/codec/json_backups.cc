@@ -20,7 +20,7 @@ static void describe(JsonObject& out, const DiskDifference& difference) {
   out("bytes", difference.bytes);
 }
 
-static void describe(JsonObject& out, const PointDisk& disk) {
+void describe(JsonObject& out, const PointDisk& disk) {
   out("id", to_string(disk.id));
   out("target", disk.target);
   out("size", disk.size, "In bytes. 0 unless the disk is stored.");

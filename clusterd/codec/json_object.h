@@ -340,6 +340,7 @@ class JsonObject {
 // The descriptions that several files use.
 void describe(JsonObject& out, const Notice& notice);
 void describe(JsonObject& out, const BackupProgress& progress);
+void describe(JsonObject& out, const PointDisk& disk);
 void describe(JsonObject& out, const BackupJobReport& job);
 void describe(JsonObject& out, const BackupReport& report);
 void describe(JsonObject& out, const FinishedSiteTest& test);

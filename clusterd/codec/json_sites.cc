@@ -16,6 +16,11 @@ static void describe(JsonObject& out, const ReplicaReport& replica) {
   out("compared_time", replica.compared,
       "All data has been compared with the VM's disks since this time.");
   out("check_alarm", replica.check_alarm);
+  out("disks", replica.disks, "Of the newest point. Empty if the storage replicates the disks.");
+  out("omitted_disks", replica.omitted,
+      "At the standby: the targets of declared disks that the newest point lacks.");
+  out("complete_point_time", replica.complete,
+      "At the standby: the newest point without a missing disk.");
 }
 
 static void describe(JsonObject& out, const SiteOperationReport& operation) {

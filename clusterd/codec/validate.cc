@@ -286,7 +286,13 @@ class Validator {
     at_most(members, kMaxSiteViewVms, "vms");
   }
   // The other site must not be able to make the generation wrap around.
-  void rules(const PlanView& v) { at_most(v.generation.value, 1ULL << 48, "generation"); }
+  void rules(const PlanView& v) {
+    at_most(v.generation.value, 1ULL << 48, "generation");
+    at_most(v.pending_disks.size(), v.vms.size(), "pending_disks");
+    for (const auto& [vm, targets] : v.pending_disks) {
+      at_most(targets.size(), kMaxPendingDisks, "pending_disks");
+    }
+  }
   void rules(const ReportSiteContact& r) { name(r.site); }
   void rules(const ReportSiteSilent& r) {
     name(r.site);

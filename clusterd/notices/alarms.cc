@@ -279,6 +279,8 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl site status {plan}"},
     {"alarm_replica_difference", warning, "ReplicaCheck", "After you have removed the cause",
      "clusterctl site test {plan}"},
+    {"alarm_replica_incomplete", warning, "ReplicaCheck", "Restart the VM with all its disks",
+     "clusterctl vm restart {vm}"},
     {"alarm_replica_not_compared", warning, "ReplicaCheck", "Find the cause",
      "clusterctl site status {plan}"},
     {"alarm_plan_instant_late", warning, "PlanInstantLate", "Find the cause",

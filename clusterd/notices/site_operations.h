@@ -70,6 +70,14 @@ CLUSTERD_NOTICE(plan_has_only_old_disks, (plan, site),
 CLUSTERD_NOTICE(plan_overwrite_unconfirmed, (plan, vms),
                 "The disks of {vms} at this site contain writes that the owner of {plan} does not "
                 "have. Copy what you need, and add --yes to overwrite them");
+CLUSTERD_NOTICE(plan_disks_unconfirmed, (difference), "{difference}. To accept that, add --yes");
+CLUSTERD_NOTICE(plan_disks_pending, (disks),
+                "The VMs would arrive with the disks of their next start, and these differ from "
+                "the ones that the guests have now: {disks}");
+CLUSTERD_NOTICE(plan_mirrored_disks_changed, (disks),
+                "The disks of some VMs have changed since the storage last replicated them. They "
+                "would start with the declared ones, which the guests may not have had: {disks}");
+CLUSTERD_NOTICE(plan_disks_of_vm, (vm, targets), "{vm} ({targets})");
 CLUSTERD_NOTICE(plan_nothing_to_cancel, (plan), "Recovery plan {plan} has no open operation");
 CLUSTERD_NOTICE(plan_activation_irreversible, (plan),
                 "This site has taken over recovery plan {plan}, and is recovering its disks. Only "
@@ -115,6 +123,15 @@ CLUSTERD_NOTICE(
     "When that site can no longer start it, run `clusterctl vm release {vm}`");
 CLUSTERD_NOTICE(plan_vm_recovered, (vm, age),
                 "The disks of {vm} were recovered; its data is {age} old");
+CLUSTERD_NOTICE(plan_vm_disk_omitted, (vm, source),
+                "{vm} starts without its declared disk {source}, which the guest did not have at "
+                "the recovery point. That disk is unchanged");
+CLUSTERD_NOTICE(plan_vm_disk_added, (vm, device, source),
+                "{vm} starts with {source} as {device}, which the guest had at the recovery point "
+                "but which is not declared. See: clusterctl vm export {vm}");
+CLUSTERD_NOTICE(plan_vm_declaration_kept, (vm, reason),
+                "{vm} has the disks of its recovery point, but keeps its declaration, because the "
+                "domain of that point cannot be declared here: {reason}");
 CLUSTERD_NOTICE(plan_withdrawn, (changes), "The home site has deleted a recovery plan: {changes}");
 CLUSTERD_NOTICE(
     plan_withdrawal_failed, (reason),

@@ -175,6 +175,7 @@ void sanitize(std::optional<ClusterTime>& time) {
 void sanitize(VmReplication& replication) {
   sanitize(replication.newest);
   sanitize(replication.oldest);
+  sanitize(replication.complete);
   if (!replication.check.is_valid()) replication.check = {};
   replication.error = sanitize_line(replication.error, kSiteDetailLimit);
   if (auto& obstacle = replication.obstacle) *obstacle = sanitize_line(*obstacle, kSiteDetailLimit);
@@ -184,6 +185,14 @@ void sanitize(ReplicationTaskEnded& event) {
   if (event.error) event.error = sanitize_line(*event.error, kSiteDetailLimit);
   sanitize(event.point);
   for (auto& [kind, file] : event.firmware) sanitize(file.path);
+  // The domain of a recovery point comes from the other site.
+  const auto is_valid = [&] {
+    const ReportSiteTask report{.plan = "plan", .recovered = event.recovered};
+    return !validate(Message{{}, Incarnation(1), {}, report});
+  };
+  if (!event.recovered || is_valid()) return;
+  event.recovered = RecoveredVm{event.recovered->disks, event.recovered->ids};
+  if (!is_valid()) event = {event.task, "the recovery point describes an invalid disk", {}};
 }
 
 }  // namespace

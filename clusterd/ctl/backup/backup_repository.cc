@@ -50,13 +50,6 @@ const std::string& label_of(const SelectedRepository& repository) {
 }
 
 Json point_json(const SelectedRepository& repository, const mover::Point& point) {
-  Json disks = Json::array();
-  for (const PointDisk& disk : point.disks) {
-    disks.push_back({{"id", to_string(disk.id)},
-                     {"target", disk.target},
-                     {"size", disk.size},
-                     {"state", yaml_value(disk.state)}});
-  }
   return {{"repository", label_of(repository)},
           {"id", point.id},
           {"vm", point.vm_name},
@@ -65,21 +58,11 @@ Json point_json(const SelectedRepository& repository, const mover::Point& point)
           {"time", format_time(ClusterTime{point.time_ms})},
           {"consistency", point.consistency},
           {"size", point.size},
-          {"disks", disks},
+          {"disks", point_disks_json(point.disks)},
           {"complete", missing_targets(point.disks).empty()},
           {"bytes_read", point.bytes_read},
           {"bytes_added", point.bytes_added},
           {"snapshot", point.snapshot}};
-}
-
-// Returns, for example, "vda, vdb (missing)".
-std::string format_point_disks(const PointDisks& disks) {
-  std::string text;
-  for (const PointDisk& disk : disks) {
-    text += (text.empty() ? "" : ", ") + disk.target;
-    if (disk.state != PointDiskState::stored) text += " (" + text_of(disk.state) + ")";
-  }
-  return or_dash(text);
 }
 
 // Returns the local time of `zone`, with its offset from UTC.

@@ -23,6 +23,26 @@ std::string field(const Json& object, const char* key) {
   return value.is_string() ? value.get<std::string>() : value.dump();
 }
 
+std::string format_point_disks(const PointDisks& disks) {
+  std::string text;
+  for (const PointDisk& disk : disks) {
+    text += (text.empty() ? "" : ", ") + disk.target;
+    if (disk.state != PointDiskState::stored) text += " (" + text_of(disk.state) + ")";
+  }
+  return or_dash(text);
+}
+
+Json point_disks_json(const PointDisks& disks) {
+  Json list = Json::array();
+  for (const PointDisk& disk : disks) {
+    list.push_back({{"id", to_string(disk.id)},
+                    {"target", disk.target},
+                    {"size", disk.size},
+                    {"state", yaml_value(disk.state)}});
+  }
+  return list;
+}
+
 std::string count_of(std::uint64_t count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }

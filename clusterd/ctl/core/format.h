@@ -9,6 +9,7 @@
 #include "clusterd/codec/json_report.h"
 #include "clusterd/ctl/core/session.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
@@ -34,6 +35,10 @@ template <class Enum>
 
 // Returns "1 VM" or "2 VMs".
 [[nodiscard]] std::string count_of(std::uint64_t count, std::string_view noun);
+
+// Describe the disks of a restore point or a recovery point. The text is like "vda, vdb (missing)".
+[[nodiscard]] std::string format_point_disks(const PointDisks& disks);
+[[nodiscard]] Json point_disks_json(const PointDisks& disks);
 
 enum class Colour : std::uint8_t { green, yellow, red };
 

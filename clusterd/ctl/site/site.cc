@@ -106,8 +106,15 @@ int run_site_operation(const Options& options, SiteCommand request) {
   }
   if (!options.json) print_text(describe_consequences(request, plan));
   if (request.dry_run) return finish(options, checked, details);
+  // The checks add the difference between the guests' disks and those with which they would start.
+  if (checked.notices.size() > 1 && !options.json) {
+    print_text(render(checked.notices.back()) + "\n");
+    request.accept_disks = ask_to_confirm(options, "Start the VMs with those disks?");
+  }
   if (!options.json) ask_for_confirmation(options, plan, request);
-  return finish(options, follow_site_operation(options, request), details);
+  ControlReply reply = follow_site_operation(options, request);
+  if (checked.notices.size() > 1 && options.json) reply.notices.push_back(checked.notices.back());
+  return finish(options, reply, details);
 }
 
 // `arguments` fill in `site_request`.
@@ -119,6 +126,7 @@ Command operation_command(const char* name, SiteOpKind kind, const char* help,
   return {name, help, std::move(arguments), [kind](const Options& options) {
             site_request.kind = kind;
             site_request.overwrite = options.yes && may_overwrite_disks(kind);
+            site_request.accept_disks = options.yes;
             return run_site_operation(options, site_request);
           }};
 }

@@ -148,6 +148,20 @@ std::string format_plan_summaries(const StatusReport& status, bool colour) {
   return text;
 }
 
+std::string format_newest_disks(const RecoveryPlanReport& plan) {
+  Table table({"VM", "NEWEST POINT", "DISKS", "DETAIL"});
+  for (const ReplicaReport& vm : plan.vms) {
+    if (!vm.newest || vm.disks.empty()) continue;
+    std::string detail;
+    if (!vm.omitted.empty()) detail = "starts without the declared " + joined(vm.omitted);
+    if (vm.complete && vm.complete != vm.newest) {
+      add_to_list(detail, "the last complete point is " + format_time(*vm.complete));
+    }
+    table.add({vm.vm, format_time(*vm.newest), format_point_disks(vm.disks), detail});
+  }
+  return table.empty() ? "" : table.str() + "\n";
+}
+
 std::string format_data_loss(const RecoveryPlanReport& plan, std::optional<ClusterTime> point) {
   Table table({"VM", "RECOVERY POINT", "AGE", "DETAIL"});
   for (const ReplicaReport& vm : plan.vms) {
@@ -169,8 +183,13 @@ std::string format_data_loss(const RecoveryPlanReport& plan, std::optional<Clust
                  "its points until " + format_time(*vm.newest) + " are not used"});
     }
   }
-  return fmt::format("{}\nEach VM loses all that it wrote at {} after its recovery point.\n",
-                     table.str(), plan.peer);
+  std::string disks = format_newest_disks(plan);
+  if (point && !disks.empty()) {
+    disks += fmt::format("An earlier point can have other disks. See: clusterctl site points {}\n",
+                         plan.name);
+  }
+  return fmt::format("{}\n{}Each VM loses all that it wrote at {} after its recovery point.\n",
+                     table.str(), disks, plan.peer);
 }
 
 std::variant<RecoveryPlanReport, ControlReply> fetch_plan(const Options& options,

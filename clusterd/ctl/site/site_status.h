@@ -20,4 +20,7 @@ namespace clusterd::ctl {
 [[nodiscard]] std::string format_data_loss(const RecoveryPlanReport& plan,
                                            std::optional<ClusterTime> point);
 
+// Returns a table with the disks of each VM's newest point, or nothing if no point names its disks.
+[[nodiscard]] std::string format_newest_disks(const RecoveryPlanReport& plan);
+
 }  // namespace clusterd::ctl

@@ -124,7 +124,8 @@ void restart_replica(const ClusterState& state, const PlanState& plan, PlanMembe
   member = {{DiskRole::replica, false},
             created ? ReplicaOrigin::created : ReplicaOrigin::reprotected,
             plan.generation,
-            state.time};
+            state.time,
+            member.live_disks};
 }
 
 void update_gates(ClusterState& state, const PlanState& plan) {

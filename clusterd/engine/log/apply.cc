@@ -109,7 +109,7 @@ void restart_start_waits(ClusterState& state) {
 
 bool may_change_configuration(const Body& body) {
   return std::holds_alternative<ChangeConfiguration>(body) ||
-         std::holds_alternative<ApplyOffer>(body) ||
+         std::holds_alternative<ApplyOffer>(body) || std::holds_alternative<ReportSiteTask>(body) ||
          std::holds_alternative<SiteCommandEntry>(body) ||
          std::holds_alternative<ReportSiteContact>(body);
 }

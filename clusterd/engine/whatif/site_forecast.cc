@@ -2,13 +2,17 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
+#include <utility>
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/data/sites/site_commands.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
@@ -70,6 +74,7 @@ std::optional<Notice> failover_rejection(const ClusterState& state, const std::s
   failover.dry_run = true;
   const auto chosen = with_default_point(state, failover, observed);
   if (const auto* rejection = std::get_if<Notice>(&chosen)) return *rejection;
+  if (const auto difference = disk_difference(state, failover, observed)) return difference;
   return site_command_blocker(state, std::get<SiteCommand>(chosen));
 }
 
@@ -148,12 +153,38 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
   return findings;
 }
 
+// A recovery leaves out a declared disk that its point lacks, so no node needs that disk.
+ClusterState without_omitted_disks(ClusterState state, const ReplicaObservations& observed) {
+  for (const auto& [id, latest] : observed) {
+    if (!state.vms.contains(id)) continue;
+    const VmState& vm = std::as_const(state).vms.at(id);
+    std::set<Digest> needs;
+    for (const std::string& key : disks_omitted_by(state, vm, latest)) {
+      const Devices& devices = effective_domain(state, vm)->devices;
+      if (!devices.contains(key)) continue;
+      for (const Need& need : devices.at(key).needs) needs.insert(key_of(need));
+    }
+    if (needs.empty()) continue;
+    VmReadiness& readiness = state.vms.at(id).readiness;
+    for (auto [node, problems] : std::exchange(readiness.unready, {})) {
+      std::erase_if(problems, [&](const NeedProblem& one) { return needs.contains(one.need); });
+      if (problems.empty()) {
+        readiness.ready.insert(node);
+      } else {
+        readiness.unready[node] = std::move(problems);
+      }
+    }
+  }
+  return state;
+}
+
 // The plans of one site compete for capacity, so they share one forecast.
 std::map<std::string, FailoverFindings> failover_findings(const ClusterState& state,
                                                           const std::string& site,
                                                           const ReplicaObservations& observed,
                                                           ClusterTime now) {
-  const Forecast outcome = forecast_site_loss(state, site, {}, now);
+  const Forecast outcome =
+      forecast_site_loss(without_omitted_disks(state, observed), site, {}, now);
   std::map<std::string, FailoverFindings> findings;
   for (const auto& [name, plan] : state.sites.plans) {
     if (is_standby_for(plan, site))
@@ -248,6 +279,10 @@ void PlanAuditor::poll_replicas(StepContext& context, const ReplicaObservations&
     const FailoverFindings found = replica_findings(state, plan, observed, context.cluster_now());
     for (const Notice& problem : found.problems) write(conditions, is_missing_result(problem));
     for (const auto& [id, error] : found.failing) write(conditions, id);
+    for (const auto& [id, member] : plan.vms) {
+      if (observed.contains(id)) write(conditions, observed.at(id).sources);
+    }
+    write(conditions, disk_difference(state, {name, SiteOpKind::failover}, observed).has_value());
     write(conditions, std::holds_alternative<Notice>(
                           with_default_point(state, {name, SiteOpKind::failover}, observed)));
     if (std::ranges::none_of(found.problems, is_missing_result)) continue;

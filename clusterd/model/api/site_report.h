@@ -47,9 +47,14 @@ struct ReplicaReport {
   BackupProgress transfer{};            // of a large delta
   // Every change of the disks or the replica before this time has been found, however it was made.
   std::optional<ClusterTime> compared{};
-  std::optional<Notice> check_alarm{};  // a difference was found, or `compare_every` is not kept
+  // The newest point is incomplete, a difference was found, or `compare_every` is not kept.
+  std::optional<Notice> check_alarm{};
+  PointDisks disks{};  // of `newest`; empty for a storage adapter
+  // The next two are known at the standby only.
+  std::optional<ClusterTime> complete{};  // the newest point without a missing disk
+  std::vector<std::string> omitted{};     // the targets of declared disks that `newest` lacks
   CLUSTERD_FIELDS(s.plan, s.vm, s.state, s.reason, s.newest, s.oldest, s.age, s.bytes, s.transfer,
-                  s.compared, s.check_alarm);
+                  s.compared, s.check_alarm, s.disks, s.complete, s.omitted);
 };
 
 struct SiteOperationReport {

@@ -13,6 +13,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/backup.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/data/site.h"
 #include "clusterd/model/vm/change_record.h"
@@ -38,8 +39,9 @@ struct SentVm {
   bool active = false;
   Generation run;
   ChangeRecord changed_blocks{};  // of a stopped VM
+  bool pending = false;           // an active VM lacks a declared change
 
-  CLUSTERD_FIELDS(s.vm, s.active, s.run, s.changed_blocks);
+  CLUSTERD_FIELDS(s.vm, s.active, s.run, s.changed_blocks, s.pending);
   friend bool operator==(const SentVm&, const SentVm&) = default;
 };
 
@@ -72,8 +74,9 @@ struct KeptVm {
   ClusterTime since;
   bool receives = true;    // false: deltas are refused, and the VM waits for its activation
   bool has_point = false;  // as in PlanVm; it is in a journal unless the origin is `handed_over`
+  std::set<std::string> live_disks{};  // the sources of its disks when this site last lost the plan
 
-  CLUSTERD_FIELDS(s.vm, s.origin, s.term, s.since, s.receives, s.has_point);
+  CLUSTERD_FIELDS(s.vm, s.origin, s.term, s.since, s.receives, s.has_point, s.live_disks);
   friend bool operator==(const KeptVm&, const KeptVm&) = default;
 };
 
@@ -84,8 +87,11 @@ struct KeptPlan {
   std::optional<RepositoryAccess> seed;
   std::map<VmId, KeptVm> vms;  // the only disks that this node may write
   std::uint32_t sharing = 1;   // the number of plans that share `site.journal_size`
+  // What the VMs outside of the plan write, so that no replica may. For a received plan, it has
+  // only the locations that the site allows.
+  std::set<std::string> foreign_disks{};
 
-  CLUSTERD_FIELDS(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing);
+  CLUSTERD_FIELDS(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing, s.foreign_disks);
 };
 
 // Replaces the standing work of this node. The reply is ReplicationConfigured.
@@ -154,14 +160,28 @@ struct RunReplicationTask {
   CLUSTERD_FIELDS(s.task, s.kind, s.plan, s.vm, s.point, s.planned);
 };
 
+// The VM as the guest had it at a recovery point, in the terms of this site (V10).
+struct RecoveredVm {
+  RunningDevices disks;  // exactly the writable disks of the point
+  DiskIdsBySource ids;   // of those disks
+  // At the recovery site: the point's XML, filtered as that of an offer. It replaces the standby
+  // declaration. nullopt: the declaration stays, and the disks become recorded changes of it.
+  std::optional<DomainFacts> domain{};
+  CompressedText xml{};
+
+  CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml);
+};
+
 struct ReplicationTaskEnded {
   std::uint64_t task = 0;
   std::optional<std::string> error;  // nullopt: the task has succeeded
   std::optional<ClusterTime> point;  // activate: the time of the data
   FirmwareFiles firmware{};          // activate: the installed files, as in FirmwareCaptured
   DeviceChanges devices{};           // activate: changes for the next start, as in BackupResult
+  // activate: nullopt for a storage adapter, whose points have the declared disks
+  std::optional<RecoveredVm> recovered{};
 
-  CLUSTERD_FIELDS(s.task, s.error, s.point, s.firmware, s.devices);
+  CLUSTERD_FIELDS(s.task, s.error, s.point, s.firmware, s.devices, s.recovered);
 };
 
 inline constexpr std::size_t kMaxReportedInstants = 32;
@@ -191,10 +211,14 @@ struct VmReplication {
   // The engine of the reporting node sets these two, in cluster time.
   std::optional<ClusterTime> checked{};        // when `checks` last changed
   std::optional<ClusterTime> failing_since{};  // `error` has not been empty since then
+  PointDisks disks{};                          // of the newest point; empty for a storage adapter
+  // The next two are known to the receiving node only.
+  std::set<std::string> sources{};        // of the replicas of `disks`
+  std::optional<ClusterTime> complete{};  // the time of the newest point without a missing disk
 
   CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
                   s.clock_difference, s.check, s.instants, s.checks, s.obstacle, s.checked,
-                  s.failing_since);
+                  s.failing_since, s.disks, s.sources, s.complete);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 

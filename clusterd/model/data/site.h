@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "clusterd/base/digest.h"
@@ -28,6 +29,7 @@ inline constexpr Duration kSiteContactTimeout{12000};   // until the other site 
 inline constexpr Duration kSiteSilence{30000};          // that a confirmation requires (P5)
 inline constexpr std::size_t kSiteDetailLimit = 512;    // bytes
 inline constexpr std::size_t kMaxSiteViewVms = 8192;    // in all plans with one site
+inline constexpr std::size_t kMaxPendingDisks = 8;      // that a PlanView names for one VM
 
 // What the disks of a VM contain at one site.
 enum class DiskRole : std::uint8_t {
@@ -83,11 +85,13 @@ struct PlanView {
   std::optional<OpId> request;  // home site: this failback asks for a switchover
   std::optional<OpId> refused;  // owner: the switchover for this request has failed
   bool guards_points = false;   // standby: it would not accept a handover (V8)
+  // Owner: the running VMs whose next start has other disks, each with the targets that differ.
+  std::map<VmId, std::set<std::string>> pending_disks{};
 
   [[nodiscard]] bool is_owner() const { return (generation.value % 2 == 0) == home; }
 
   CLUSTERD_FIELDS(s.home, s.generation, s.confirmations, s.cleared, s.vacated, s.busy, s.failed,
-                  s.withdrawn, s.vms, s.request, s.refused, s.guards_points);
+                  s.withdrawn, s.vms, s.request, s.refused, s.guards_points, s.pending_disks);
   friend bool operator==(const PlanView&, const PlanView&) = default;
 };
 

@@ -91,8 +91,12 @@ struct PlanMember : PlanVm {
   ReplicaOrigin origin = ReplicaOrigin::created;  // with `term` and `since`, as in KeptVm
   PlanGeneration term{};
   ClusterTime since{};
+  std::set<std::string> live_disks{};  // as in KeptVm
+  // For a storage adapter, whose points do not name their disks: the guest may have had other
+  // disks than the declared ones until this date.
+  ClusterTime disks_changed{};
 
-  CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since);
+  CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since, s.live_disks, s.disks_changed);
   friend bool operator==(const PlanMember&, const PlanMember&) = default;
 };
 
@@ -207,9 +211,10 @@ struct ReportSiteTask {
   std::optional<ClusterTime> point;
   FirmwareFiles firmware{};
   DeviceChanges devices{};
+  std::optional<RecoveredVm> recovered{};
 
-  CLUSTERD_FIELDS(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware,
-                  s.devices);
+  CLUSTERD_FIELDS(s.plan, s.operation, s.kind, s.vm, s.run, s.error, s.point, s.firmware, s.devices,
+                  s.recovered);
 };
 
 // Log entry: the coordinator has found that a plan can take its next step. Every member derives
@@ -233,9 +238,10 @@ struct SiteCommand {
   bool wait = true;
   bool force = false;   // switchover, failback: a replica may be older than the plan's RPO
   bool newest = false;  // failover: each VM's newest point, even if the plan has shared instants
+  bool accept_disks = false;  // a VM may start with other disks than its guest had (V10)
 
   CLUSTERD_FIELDS(s.plan, s.kind, s.confirm_down, s.point, s.overwrite, s.use_old_disks, s.dry_run,
-                  s.wait, s.force, s.newest);
+                  s.wait, s.force, s.newest, s.accept_disks);
 };
 
 struct SiteCommandEntry {

@@ -13,6 +13,7 @@ namespace clusterd {
 
 std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body);
 std::optional<Notice> on(ApplyContext& entry, const ApplyOffer& body);
+std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body);
 std::optional<Notice> on(ApplyContext& entry, const VmCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const NodeCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const ClusterCommandEntry& body);

@@ -8,6 +8,8 @@
 #include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/offers/offers.h"
+#include "clusterd/engine/data/sites/disk_differences.h"
+#include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/kernel/effective_domain.h"
@@ -236,10 +238,41 @@ std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& bod
   for (const std::string& name : change.force_vms) {
     discard_changes(state, name, validated.next.vms.at(name).domain);
   }
+  follow_offered_disks(state, offer.name, offer.declarations.vms);
   install_configuration(state, std::move(validated.next));
   record(state, EventKind::configuration, entry.sender, std::nullopt,
          notice::offer_accepted(offer.name, body.site, changes));
   demand_durable(state);
+  return std::nullopt;
+}
+
+// Replaces the domain of a standby VM by that of its recovery point. Returns why it cannot. The
+// changed declaration makes the home site's offer due again.
+std::optional<Notice> declare_recovered(ApplyContext& entry, const ReportSiteTask& body) {
+  ClusterState& state = entry.state;
+  const RecoveredVm& recovered = *body.recovered;
+  const std::string name = state.vms.at(body.vm).name;
+  const VmDeclaration* declared = vm_declaration(state, state.vms.at(body.vm));
+  if (declared == nullptr || state.sites.plans.at(body.plan).home) return std::nullopt;
+  if (declared->domain.xml == recovered.domain->xml) return std::nullopt;
+  const auto same = state.config.domain_xml.find(recovered.domain->xml);
+  if (recovered.domain->uuid != body.vm ||
+      (same != state.config.domain_xml.end() && same->second != recovered.xml)) {
+    return notice::offer_malformed("its UUID or its digest belongs to another domain");
+  }
+  VmDeclaration declaration = *declared;
+  declaration.domain = *recovered.domain;
+  ChangeConfiguration change{state.config.version};
+  change.upsert.vms[name] = std::move(declaration);
+  change.upsert.domain_xml[recovered.domain->xml] = recovered.xml;
+  ValidatedChange validated = validate_change(state, change, Purpose::offer);
+  if (const Finding* error = first_error(validated.findings)) {
+    return notice::config_finding(error->path, error->notice);
+  }
+  const Notice changes = summarize_changes(state.config, validated.next);
+  install_configuration(state, std::move(validated.next));
+  record(state, EventKind::configuration, entry.sender, body.vm,
+         notice::config_changed(state.config.version.value, changes));
   return std::nullopt;
 }
 
@@ -262,6 +295,21 @@ std::optional<Notice> on(ApplyContext& entry, const ApplyOffer& body) {
   }
   state.sites.records.offers[offer.name] = {body.site, std::move(status),
                                             members_with_own_data(state, offer.name)};
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
+  if (auto rejection = site_task_rejection(entry, body)) return rejection;
+  if (body.kind == ReplicationTaskKind::activate && !body.error && body.recovered &&
+      body.recovered->domain) {
+    if (const auto reason = declare_recovered(entry, body)) {
+      record(entry.state, EventKind::alarm, entry.sender, body.vm,
+             notice::plan_vm_declaration_kept(vm_name(entry.state, body.vm), *reason));
+    }
+    // The new configuration has made the plan follow the other site's view again.
+    if (site_task_rejection(entry, body)) return std::nullopt;
+  }
+  end_site_task(entry, body);
   return std::nullopt;
 }
 

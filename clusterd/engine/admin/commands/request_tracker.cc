@@ -14,6 +14,7 @@
 #include "clusterd/engine/data/backup/job_commands.h"
 #include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/data/sites/site_commands.h"
 #include "clusterd/engine/kernel/hold.h"
@@ -349,6 +350,10 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
       return reject_request(context, event.client, std::move(*late));
     }
   }
+  const auto difference = disk_difference(state, request, replication);
+  if (difference && !request.accept_disks && !request.dry_run) {
+    return reject_request(context, event.client, notice::plan_disks_unconfirmed(*difference));
+  }
   if (!request.dry_run || !context.may_act()) {
     Command* command = enqueue(context, event, order_of(state, request, context.cluster_now()),
                                follow_task(request.wait));
@@ -358,8 +363,11 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
   } else if (auto blocker = site_command_blocker(state, request)) {
     reject_request(context, event.client, std::move(*blocker));
   } else {
-    send_reply(context, event.client, ReplyCode::done,
-               notice::plan_operation_possible(operation_name(request.kind), request.plan));
+    ControlReply reply{
+        ReplyCode::done,
+        {notice::plan_operation_possible(operation_name(request.kind), request.plan)}};
+    if (difference) reply.notices.push_back(*difference);
+    context.emit(Reply{event.client, std::move(reply)});
   }
 }
 

@@ -8,6 +8,7 @@
 #include "clusterd/engine/data/offers/plan_problems.h"
 #include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/plan_tests/site_tests.h"
+#include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/shared_instant.h"
@@ -69,13 +70,27 @@ std::optional<Notice> access_problem(const ClusterState& state, const PlanState&
 void report_replica_check(const ReplicaCheck& check, Duration period, ClusterTime date,
                           ReplicaReport& replica) {
   replica.compared = check.verified;
-  if (period == Duration(0)) return;
+  if (period == Duration(0) || replica.check_alarm) return;
   if (check.doubts > 0) {
     replica.check_alarm = notice::alarm_replica_difference(
         replica.plan, replica.vm, Bytes{check.differing * kCheckedBlock}, check.found);
   } else if (replica.state == ReplicaCondition::ok && check.is_overdue(period, date)) {
     replica.check_alarm = notice::alarm_replica_not_compared(
         replica.plan, replica.vm, check.verified.value_or(check.begun), period);
+  }
+}
+
+void report_point_disks(const ClusterState& state, const VmId& id, const VmReplication& latest,
+                        ReplicaReport& replica) {
+  replica.disks = latest.disks;
+  replica.complete = latest.complete;
+  if (const auto missing = missing_targets(latest.disks); !missing.empty()) {
+    replica.check_alarm =
+        notice::alarm_replica_incomplete(replica.plan, replica.vm, missing, latest.complete);
+  }
+  if (!state.vms.contains(id)) return;
+  for (const std::string& key : disks_omitted_by(state, state.vms.at(id), latest)) {
+    replica.omitted.push_back(key.substr(kDiskKey.size()));
   }
 }
 
@@ -104,6 +119,7 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
       replica.bytes = latest.bytes;
       replica.transfer = latest.transfer;
       check = latest.check;
+      report_point_disks(state, id, latest, replica);
       if (!std::string_view(latest.error).empty()) {
         replica.reason = notice::replica_cycle_failed(latest.error);
       }
@@ -248,7 +264,10 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
         notice::alarm_plan_not_ready(name, replica_errors(state, name).at(0), std::nullopt);
   }
   if (report.state == ReplicaCondition::ok) {
-    if (report.instant_alarm) report.state = ReplicaCondition::late;
+    const bool is_incomplete = std::ranges::any_of(report.vms, [](const ReplicaReport& vm) {
+      return vm.check_alarm == notice::alarm_replica_incomplete;
+    });
+    if (report.instant_alarm || is_incomplete) report.state = ReplicaCondition::late;
     if (!report.peer_reachable) report.state = ReplicaCondition::disconnected;
     if (!report.problems.empty()) report.state = ReplicaCondition::not_ready;
   }

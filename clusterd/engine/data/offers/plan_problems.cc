@@ -51,7 +51,8 @@ std::vector<Notice> replica_errors(const ClusterState& state, const std::string&
 
 bool allows_switchover(const Notice& problem) {
   return problem.contains(notice::plan_vm_without_point) ||
-         problem == notice::plan_replica_unchecked || problem == notice::plan_has_no_instant;
+         problem == notice::plan_replica_unchecked || problem == notice::plan_has_no_instant ||
+         problem == notice::plan_mirrored_disks_changed;
 }
 
 std::vector<Notice> plan_problems(const ClusterState& state, const std::string& plan) {

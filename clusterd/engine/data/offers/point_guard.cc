@@ -4,6 +4,7 @@
 #include <map>
 
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/point_guard.h"
 
 namespace clusterd {
@@ -22,11 +23,13 @@ std::optional<Notice> destructive_change(const ClusterState& state, const Standb
     if (!state.sites.plans.at(offer.name).vms.at(domain.uuid).has_point) continue;
     const auto next = offered.find(domain.uuid);
     if (next == offered.end()) return notice::guarded_vm(name);
-    const Devices& devices = offer.declarations.vms.at(next->second).domain.devices;
+    const DomainFacts& offered_domain = offer.declarations.vms.at(next->second).domain;
+    const Devices& devices = offered_domain.devices;
     for (const auto& [key, device] : domain.devices) {
       if (device.writes.empty() || (devices.contains(key) && !devices.at(key).writes.empty())) {
         continue;
       }
+      if (writes_disk(offered_domain.signatures, device.writes)) continue;  // under another target
       return notice::guarded_device(name, key);
     }
     const auto command = after.after_start.find(next->second);

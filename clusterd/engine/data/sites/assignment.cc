@@ -10,8 +10,10 @@
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/site_messenger.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
+#include "clusterd/model/config/disk_identity.h"
 
 namespace clusterd {
 namespace {
@@ -54,12 +56,33 @@ ReplicatedVm replicated_vm(const ClusterState& state, const VmId& id) {
           vm.definition.changes, vm.firmware.files, vm.disks.known};
 }
 
+std::set<std::string> foreign_disks(const ClusterState& state, const RecoveryPlan& plan) {
+  const Site& site = state.config.sites.at(plan.site);
+  std::set<std::string> disks;
+  for (const auto& [name, other] : state.config.recovery_plans) {
+    disks.insert(other.files.begin(), other.files.end());
+  }
+  for (const auto& [id, vm] : state.vms) {
+    if (plan.vms.contains(vm.name) && !vm.tombstone) continue;
+    std::set<std::string> sources = vm.definition.disks;
+    if (const DomainFacts* domain = effective_domain(state, vm)) {
+      for (const auto& [key, device] : domain->devices) sources.insert(device.writes);
+    }
+    for (const std::string& source : sources) {
+      const std::string location(without_servers(source));
+      if (plan.received ? allows_path(site, location) : !location.empty()) disks.insert(location);
+    }
+  }
+  return disks;
+}
+
 KeptPlan kept_plan(const ClusterState& state, const RecoveryPlan& declaration,
                    PlanGeneration generation) {
   KeptPlan kept;
   kept.declaration = declaration;
   kept.site = state.config.sites.at(declaration.site);
   kept.generation = generation;
+  kept.foreign_disks = foreign_disks(state, declaration);
   kept.sharing = static_cast<std::uint32_t>(std::ranges::count_if(
       state.config.recovery_plans,
       [&](const auto& plan) { return plan.second.site == declaration.site; }));
@@ -108,6 +131,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
       write(inputs, vm->firmware.report);
       write(inputs, vm->definition.changes);
       write(inputs, vm->disks.known);
+      write(inputs, vm->live.pending);
     }
   }
   for (const auto& [site, nodes] : senders) {
@@ -131,8 +155,8 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
       }
       const PlanMember& member = plan.vms.at(id);
       request.kept.at(assigned.plan).vms[id] = {
-          replicated_vm(state, id), member.origin,   member.term, member.since,
-          !plan.is_owner(),         member.has_point};
+          replicated_vm(state, id), member.origin,    member.term,      member.since,
+          !plan.is_owner(),         member.has_point, member.live_disks};
       continue;
     }
     if (!request.sent.contains(assigned.plan)) {
@@ -141,7 +165,8 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
           declaration, plan.generation, share == work.bandwidth.end() ? 0 : share->second, {}};
     }
     request.sent.at(assigned.plan).vms[id] = {replicated_vm(state, id), assigned.active,
-                                              assigned.run, state.vms.at(id).disks.changed_blocks};
+                                              assigned.run, state.vms.at(id).disks.changed_blocks,
+                                              assigned.active && state.vms.at(id).live.pending};
   }
   request.members.emplace();
   for (const auto& [name, plan] : state.sites.plans) {

@@ -73,7 +73,8 @@ void hand_over(ClusterState& state, const std::string& name, PlanState& plan) {
     member = {{DiskRole::handed_over, true},
               ReplicaOrigin::handed_over,
               plan.generation,
-              plan.operation->phase_since};
+              plan.operation->phase_since,
+              live_disks_of(state, id)};
   }
   plan.operation->sent.clear();
   plan.operation->errors.clear();
@@ -366,25 +367,30 @@ std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body) {
   return std::nullopt;
 }
 
-std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
+std::optional<Notice> site_task_rejection(const ApplyContext& entry, const ReportSiteTask& body) {
+  if (synced_member(entry.state, entry.sender) == nullptr) return notice::sender_not_synced();
+  const PlanState* plan = plan_state(entry.state, body.plan);
+  if (plan == nullptr) return notice::plan_not_found(body.plan);
+  if (!is_task_current(entry, *plan, body)) return notice::plan_step_not_due(body.plan);
+  return std::nullopt;
+}
+
+void end_site_task(ApplyContext& entry, const ReportSiteTask& body) {
   ClusterState& state = entry.state;
-  if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
-  const auto found = state.sites.plans.find(body.plan);
-  if (found == state.sites.plans.end()) return notice::plan_not_found(body.plan);
-  PlanState& plan = found->second;
-  if (!is_task_current(entry, plan, body)) return notice::plan_step_not_due(body.plan);
+  PlanState& plan = state.sites.plans.at(body.plan);
   if (body.error) {
     plan.operation->errors[body.vm] = *body.error;
-    return std::nullopt;
+    return;
   }
   plan.operation->errors.erase(body.vm);
   if (body.kind == ReplicationTaskKind::final_delta) {
     plan.operation->sent[body.vm] = body.run;
-    return std::nullopt;
+    return;
   }
   make_live(state, plan, body.vm);
-  note_replaced_disks(state, body.vm);
   record_restored_devices(state, body.vm, entry.sender, body.devices);
+  if (body.recovered) record_recovered_disks(state, body.vm, *body.recovered, plan.home);
+  note_replaced_disks(state, body.vm);
   VmState& vm = state.vms.at(body.vm);
   // A point without firmware files, such as that of a handover, leaves this site's own in place.
   if (!body.firmware.empty()) replace_firmware(state, vm, entry.sender, body.firmware);
@@ -394,7 +400,6 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body) {
   }
   update_gates(state, plan);
   demand_durable(state);
-  return std::nullopt;
 }
 
 }  // namespace clusterd

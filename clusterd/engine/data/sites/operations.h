@@ -40,6 +40,11 @@ struct SitePlan {
 [[nodiscard]] Notice operation_progress(const ClusterState& state, const std::string& name);
 
 std::optional<Notice> on(ApplyContext& entry, const AdvancePlan& body);
-std::optional<Notice> on(ApplyContext& entry, const ReportSiteTask& body);
+
+// Returns why the report of a task must be rejected, or nullopt.
+[[nodiscard]] std::optional<Notice> site_task_rejection(const ApplyContext& entry,
+                                                        const ReportSiteTask& body);
+// Applies a report that has passed that check. RecoveredVm::domain is the caller's concern.
+void end_site_task(ApplyContext& entry, const ReportSiteTask& body);
 
 }  // namespace clusterd

@@ -5,6 +5,7 @@
 #include "clusterd/engine/data/offers/after_start.h"
 #include "clusterd/engine/data/offers/point_guard.h"
 #include "clusterd/engine/data/sites/certificate_renewal.h"
+#include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/data/sites/plan_records.h"
 #include "clusterd/engine/kernel/plan_queries.h"
@@ -40,6 +41,7 @@ void become_standby(ClusterState& state, const std::string& name, PlanState& pla
     if (member.disks == DiskRole::activating) member.disks = DiskRole::replica;
     if (member.disks == DiskRole::live) {
       member.disks = DiskRole::diverged;
+      member.live_disks = live_disks_of(state, id);
     } else if (member.disks != DiskRole::diverged && !(keeps_points && member.has_point) &&
                !is_only_copy(member, peer_member(peer_view(state, name), id))) {
       restart_replica(state, plan, member);
@@ -133,6 +135,7 @@ PlanView view_of(const ClusterState& state, const std::string& name, const PlanS
   }
   view.refused = plan.refused;
   view.guards_points = guards_points(state, name);
+  view.pending_disks = pending_disks(state, plan);
   return view;
 }
 
@@ -179,6 +182,7 @@ void update_plans(ClusterState& state) {
     auto& [name, plan] = *next++;
     plan.shared = plan.shared || is_paired(state, plan.site);
     follow_peer(state, name, plan);
+    follow_pending_disks(state, name, plan);
     update_gates(state, plan);
     const auto peer = state.sites.peers.find(plan.site);
     remove_undeclared_members(state, name,

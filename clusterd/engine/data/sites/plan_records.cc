@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/apply_context.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/model/limits.h"
@@ -36,6 +37,12 @@ bool is_only_copy(const PlanMember& member, const PlanVm* theirs) {
   if (theirs == nullptr) return true;
   return !theirs->has_point &&
          (theirs->disks == DiskRole::replica || theirs->disks == DiskRole::activating);
+}
+
+std::set<std::string> live_disks_of(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
+  return domain == nullptr ? std::set<std::string>() : exclusive_disks(domain->devices);
 }
 
 TaskKind task_kind(SiteOpKind kind) {
@@ -95,6 +102,8 @@ void make_live(ClusterState& state, PlanState& plan, const VmId& id) {
   PlanMember& member = plan.vms.at(id);
   member.disks = DiskRole::live;
   member.has_point = false;
+  member.live_disks.clear();
+  member.disks_changed = {};
   const auto found = state.vms.find(id);
   if (found == state.vms.end()) return;
   VmState& vm = found->second;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -31,6 +32,9 @@ void note_confirmation(const ClusterState& state, PlanState& plan, const PlanVie
 // Returns whether a replica that was not activated has the only data of its VM. `theirs` is the
 // other site's member, or nullptr. A new replica would discard its recovery points.
 [[nodiscard]] bool is_only_copy(const PlanMember& member, const PlanVm* theirs);
+
+// Returns PlanMember::live_disks for a VM whose disks are still live.
+[[nodiscard]] std::set<std::string> live_disks_of(const ClusterState& state, const VmId& id);
 
 // Returns the kind of task that an operation is. Precondition: `kind` is not `cancel`.
 [[nodiscard]] TaskKind task_kind(SiteOpKind kind);

@@ -41,6 +41,7 @@ void ReplicationBoard::on(StepContext& context, const ShareReplication& message)
     all_[vm].newest = before.newest;
     all_[vm].check = before.check;
     all_[vm].instants = before.instants;
+    all_[vm].disks = before.disks;
   }
 }
 

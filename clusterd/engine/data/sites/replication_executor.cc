@@ -51,6 +51,7 @@ void ReplicationExecutor::on(StepContext& context, const ReplicationTaskEnded& e
     task.report.point = event.point;
     task.report.firmware = event.firmware;
     task.report.devices = event.devices;
+    task.report.recovered = event.recovered;
     task.unreported = true;
     task.retry_at = context.now() + kSiteTaskRetry;
   }

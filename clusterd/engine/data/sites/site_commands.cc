@@ -183,7 +183,11 @@ void begin_reprotect(ClusterState& state, PlanState& plan, const SiteCommand& re
   const PlanView* view = peer_view(state, request.plan);
   for (auto& [id, member] : plan.vms) {
     if (member.disks != DiskRole::diverged || !is_live_at(view, id)) continue;
-    member = {{DiskRole::replica, false}, ReplicaOrigin::reprotected, plan.generation, state.time};
+    member = {{DiskRole::replica, false},
+              ReplicaOrigin::reprotected,
+              plan.generation,
+              state.time,
+              member.live_disks};
     note_replaced_disks(state, id);
   }
   open_operation(state, request.plan, request.kind, SitePhase::resyncing);

@@ -12,12 +12,14 @@
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/model/data/own_disks.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -324,12 +326,54 @@ void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
   }
 }
 
+void record_recovered_disks(ClusterState& state, const VmId& id, const RecoveredVm& recovered,
+                            bool outdates) {
+  VmState& vm = state.vms.at(id);
+  const VmDeclaration* declaration = vm_declaration(state, vm);
+  if (declaration == nullptr) return;
+  const Signatures& declared = declaration->domain.signatures;
+  const Signatures before = effective_domain(vm, *declaration).signatures;
+  DeviceChanges& changes = vm.definition.changes;
+  std::erase_if(changes, [&](const auto& change) {
+    const DeviceSignature* disk = find_device(declared, change.first);
+    return change.second ? change.second->signature.written : disk != nullptr && disk->written;
+  });
+  for (auto& [key, disk] : changes_for_disks(declared, recovered.disks)) {
+    if (disk && recorded_xml_size(state) + disk->xml.size() > kRecordedXmlLimit) disk->xml.clear();
+    if (disk && !is_same_device(find_device(before, key), &disk->signature)) {
+      record(state, EventKind::site, std::nullopt, id,
+             notice::plan_vm_disk_added(vm.name, key, disk->signature.source));
+    }
+    changes[key] = disk;
+  }
+  update_effective_domain(vm, declaration->domain);
+  const DomainFacts& next = effective_domain(vm, *declaration);
+  for (const auto& [key, disk] : before) {
+    if (!disk.written || writes_disk(next.signatures, disk.source)) continue;
+    record(state, EventKind::site, std::nullopt, id,
+           notice::plan_vm_disk_omitted(vm.name, disk.source));
+  }
+  vm.definition.disks = exclusive_disks(next.devices);
+  for (const auto& [source, disk] : recovered.ids) {
+    const KnownDisk* former = find_disk(vm.disks.known, disk);
+    if (outdates && former != nullptr) add_former(state, id, former->source, source);
+  }
+  erase_former_if(state, id, [&](const FormerDisk& former) {
+    return writes_disk(next.signatures, former.source);
+  });
+  update_known_disks(state, vm);
+  adopt_disk_ids(vm, recovered.ids);
+  update_pending_changes(state, vm);
+  find_shared_disks(state);
+}
+
 void begin_run(ClusterState& state, const VmId& id, VmState& vm) {
   const VmDeclaration& declaration = *vm_declaration(state, vm);
   const DomainFacts& domain = effective_domain(vm, declaration);
   VmDefinition& definition = vm.definition;
   for (const auto& [key, device] : definition.running) {
-    if (device.written && !writes_disk(domain.signatures, device.source)) {
+    if (device.written && !writes_disk(domain.signatures, device.source) &&
+        find_outdated(state, id, device.source) == nullptr) {
       add_former(state, id, device.source, "");
     }
   }

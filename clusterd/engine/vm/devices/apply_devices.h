@@ -12,6 +12,11 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body);
 void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
                              const DeviceChanges& devices);
 
+// Records the changes that give every later start exactly the disks of a recovery point, and their
+// ids. With `outdates`, a file that held one of these disks before is recorded as outdated.
+void record_recovered_disks(ClusterState& state, const VmId& id, const RecoveredVm& recovered,
+                            bool outdates);
+
 // Records that a run of the declared VM begins with its effective domain.
 void begin_run(ClusterState& state, const VmId& id, VmState& vm);
 
