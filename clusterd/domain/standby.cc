@@ -10,6 +10,7 @@
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/standby_domain.h"
 #include "clusterd/model/config/annotations.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/standby_policy.h"
 #include "clusterd/notices/plans.h"
 
@@ -38,7 +39,7 @@ bool is_bounded(const std::string& xml, const DeviceChanges& changes) {
       return false;
     }
   }
-  return changes.size() <= kMaxChanges && xml.size() <= limits::kDomainXml && is_shallow(xml);
+  return changes.size() <= kMaxChanges && is_bounded_domain(xml);
 }
 
 void add_standby_vm(const std::string& name, const PlanOffer& offer, RecoveryPlan& plan,
@@ -107,6 +108,34 @@ StandbyPlan standby_plan(const std::string& peer, const Site& site, const PlanOf
 }
 
 }  // namespace
+
+bool is_bounded_domain(const std::string& xml) {
+  return xml.size() <= limits::kDomainXml && is_shallow(xml);
+}
+
+// A test boots this domain, and an activation installs its UEFI variables, before the engine has
+// compared it with the other VMs.
+std::string standby_point_domain(const KeptPlan& plan, const VmId& id, const std::string& xml) {
+  const ReplicatedVm& vm = plan.vms.at(id).vm;
+  const StandbyDomain domain = standby_domain(vm.name, xml, plan.declaration, plan.site);
+  if (!domain.problems.empty() || domain.xml.size() > limits::kDomainXml ||
+      !std::ranges::includes(plan.declaration.files, domain.files)) {
+    return "";
+  }
+  const Reading reading = read(domain.xml);
+  if (!reading.problems.empty() || reading.facts.uuid != id) return "";
+  const Devices declared = read(vm.xml).facts.devices;
+  const auto is_foreign = [&](const std::string& source) {
+    return plan.foreign_disks.contains(std::string(without_servers(source)));
+  };
+  for (const auto& [key, device] : reading.facts.devices) {
+    if (is_foreign(device.writes) || std::ranges::any_of(device.reads, is_foreign)) return "";
+    if (key == kNvramKey && (!declared.contains(key) || declared.at(key).writes != device.writes)) {
+      return "";
+    }
+  }
+  return domain.xml;
+}
 
 OffersReceived receive_offers(const std::string& peer, const Site& site,
                               const OfferExchange& exchange) {

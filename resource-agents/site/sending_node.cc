@@ -45,8 +45,8 @@ struct SendingWork {
 
 SendingWork work_of(const std::string& name, const SentPlan& plan, const PeerSite& peer,
                     SentVm sent) {
-  // libvirt and the local files describe an active VM, so a new declaration disturbs nothing.
-  if (sent.active) sent.vm = {sent.vm.name, "", {}, {}};
+  // A new declaration of an active VM must not disturb a transfer; see SendingThread::describe().
+  if (sent.active) sent = {{sent.vm.name, "", {}, {}}, true, sent.run, sent.changed_blocks};
   PeerSite reached{{}, peer.credentials};
   reached.declaration.addresses = peer.declaration.addresses;
   return {name,
@@ -75,6 +75,11 @@ class SendingThread {
   }
 
   [[nodiscard]] const SendingWork& work() const { return work_; }
+
+  void describe(SentVm sent) {
+    const std::lock_guard lock(mutex_);
+    latest_ = std::move(sent);
+  }
 
   // Ends the cycles. Keeps `hold` while the disks are read, but not while the link is used.
   void retire(const std::shared_ptr<void>& hold) {
@@ -111,9 +116,13 @@ class SendingThread {
                           limit,
                           wait,
                           [this](std::uint64_t count) { bytes_ += count; }});
+    const auto latest = [this] {
+      const std::lock_guard lock(mutex_);
+      return latest_;
+    };
     GuardedSource source(
-        *this,
-        make_vm_source({*runner_, session, [this] { return interrupted(); }}, vm_, work_.sent));
+        *this, make_vm_source({*runner_, session, [this] { return interrupted(); }, latest}, vm_,
+                              work_.sent));
     SenderHooks hooks;
     hooks.exchange = [&](const DataAction& action) {
       return client.exchange({work_.plan, work_.generation.value, vm_, action});
@@ -166,6 +175,7 @@ class SendingThread {
       report_.transfer = {};
       report_.check = sender.check();
       report_.instants = sender.instants();
+      report_.disks = sender.disks();
     } else if (interrupted()) {
       return Duration(0);
     }
@@ -253,6 +263,7 @@ class SendingThread {
   std::atomic<bool> retired_{false};
   std::atomic<bool> task_is_new_{false};  // the cycle in progress began before the task
   std::optional<std::uint64_t> task_;
+  SentVm latest_;
   std::uint64_t accepted_read_ = 0;
   bool reading_ = false;
   std::shared_ptr<void> hold_;
@@ -272,11 +283,13 @@ void SendingNode::configure(const ConfigureReplication& request,
       const auto found = retired.find(vm);
       SendingThread* previous = found == retired.end() ? nullptr : found->second.get();
       if (previous != nullptr && previous->work() == work) {
+        previous->describe(sent);
         threads_.insert(retired.extract(found));
         continue;
       }
       if (previous != nullptr) previous->retire(hold);
       const auto thread = std::make_shared<SendingThread>(vm, work, runner_, post_, previous);
+      thread->describe(sent);
       const Status started = runner_->start(
           [thread, limit](libvirt::Session& session) { thread->run(session, limit); });
       if (started) {

@@ -25,6 +25,7 @@ void back_up(Bench& bench, block::JobContext& context, const std::string& data) 
   options.descriptors.push_back(socket.value().get());
   mover::Backup request{{"point", bench.vm.str(), "web", "", 1, mover::kCrashConsistent}};
   request.disks = {{"vda", "", {4}, {}}};
+  request.point.disks = {{test::id_of_disk("vda"), "vda"}};
   request.files[mover::kDomainFile] = bench.kept().vm.xml;
   const auto done = mover::run_mover(mover::repository_of(*bench.plan.seed), request, options);
   if (const auto* failure = std::get_if<mover::Failure>(&done)) FAIL(failure->message);
@@ -80,11 +81,11 @@ TEST_CASE("A block device becomes a replica only if it begins with zeros and is 
   std::ofstream(file) << before;
   const LoopDevice device(file);
   std::filesystem::create_symlink(device.path, bench.path("vda"));
-  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);  // it is declared as a file
+  CHECK(bench.send({{"vda", "data"}}).code == DataCode::failed);  // it is declared as a file
   bench.stop();
   bench.plan.site.allow_paths = {device.path};
-  bench.kept().vm.xml = "<domain><devices><disk type='block'><source dev='" + device.path +
-                        "'/><target dev='vda'/></disk></devices></domain>";
+  bench.kept().vm.xml = "<domain type='qemu'><devices><disk type='block'><source dev='" +
+                        device.path + "'/><target dev='vda'/></disk></devices></domain>";
   std::string disk = bench.noise(kDeltaBlock) + std::string(20 * kDeltaBlock, '\0');
   if (!is_blank) {
     CHECK(bench.send({{"vda", disk}}).code == DataCode::failed);
@@ -105,8 +106,8 @@ TEST_CASE("A block device returns to a point from before it was shrunk and overw
   std::ofstream(file) << std::string(2U << 20, '\0');
   const LoopDevice device(file);
   bench.plan.site.allow_paths = {device.path};
-  bench.kept().vm.xml = "<domain><devices><disk type='block'><source dev='" + device.path +
-                        "'/><target dev='vda'/></disk></devices></domain>";
+  bench.kept().vm.xml = "<domain type='qemu'><devices><disk type='block'><source dev='" +
+                        device.path + "'/><target dev='vda'/></disk></devices></domain>";
   const std::string disk = bench.noise(2U << 20);
   const ClusterTime first = bench.replicate({{"vda", disk}});
   bench.replicate({{"vda", bench.noise(kDeltaBlock)}});

@@ -14,11 +14,12 @@
 #include "resource-agents/site/journal/files/delta_log.h"
 #include "resource-agents/site/journal/receiving_node.h"
 #include "tests/support/catch.h"
+#include "tests/support/disk_names.h"
 #include "tests/support/temporary_folder.h"
 
 namespace clusterd::test {
 
-using DiskContents = std::map<std::string, std::string>;  // by target
+using DiskContents = std::map<std::string, std::string>;  // by name; see disk_names.h
 
 class ReplicaBench {
  public:
@@ -41,8 +42,10 @@ class ReplicaBench {
   }
   ~ReplicaBench() { stop(); }
 
-  [[nodiscard]] std::string path(const std::string& target) const {
-    return folder.path + "/replicas/" + prefix + target;
+  // The name of a disk's file shows its format, as the filter for domains requires.
+  [[nodiscard]] std::string path(const std::string& name) const {
+    const bool is_qcow2 = name.starts_with("vd") && format_ == "qcow2";
+    return folder.path + "/replicas/" + prefix + name + (is_qcow2 ? ".qcow2" : "");
   }
   [[nodiscard]] std::string journal() const {
     return site::journal_path(plan.site.journal_dir, vm);
@@ -52,16 +55,40 @@ class ReplicaBench {
   }
   [[nodiscard]] KeptVm& kept() { return plan.vms[vm]; }
 
-  void declare(const std::vector<std::string>& targets, const std::string& format) {
-    format_ = format;
-    std::string& xml = kept().vm.xml;
-    xml = "<domain><name>web</name><os><nvram>" + path("vars") + "</nvram></os><devices>";
-    for (const std::string& target : targets) {
-      xml += "<disk type='file'><driver type='" + format + "'/><source file='" + path(target) +
-             "'/><target dev='" + target + "'/></disk>";
+  // Returns a domain with the disks `names`.
+  [[nodiscard]] std::string domain_with(const std::vector<std::string>& names) const {
+    std::string xml = "<domain type='qemu'><name>web</name><uuid>" + vm.str() +
+                      "</uuid><memory>65536</memory><os><type machine='pc'>hvm</type><nvram>" +
+                      path("vars") + "</nvram></os><devices>";
+    for (const std::string& name : names) {
+      xml += "<disk type='file'><driver type='" + format_ + "'/><source file='" + path(name) +
+             "'/><target dev='" + target_of(name) + "'/></disk>";
     }
-    xml += "</devices></domain>";
+    return xml + "</devices></domain>";
+  }
+  [[nodiscard]] std::string target_of(const std::string& name) const {
+    return targets.contains(name) ? targets.at(name) : name;
+  }
+
+  void declare(const std::vector<std::string>& names, const std::string& format) {
+    format_ = format;
     kept().vm.name = "web";
+    kept().vm.xml = domain_with(names);
+    kept().vm.disks.disks.clear();
+    for (const std::string& name : names) {
+      kept().vm.disks.disks.push_back({id_of_disk(name), path(name), target_of(name), true});
+    }
+  }
+
+  // Completes a part whose manifest gives the disks by name.
+  [[nodiscard]] site::PutPart described(site::PutPart put) {
+    put.manifest = with_disk_ids(put.manifest);
+    for (PointDisk& disk : put.manifest.layout) disk.target = target_of(disk.target);
+    for (const std::string& name : missing) {
+      put.manifest.layout.push_back({id_of_disk(name), name, 0, PointDiskState::missing});
+    }
+    put.domain = running.value_or(kept().vm.xml);
+    return put;
   }
 
   // Starts the node if necessary, and passes `plan` to it.
@@ -84,8 +111,9 @@ class ReplicaBench {
   }
 
   // Repeats the request while the reply is `busy`.
-  site::DataReply ask(const decltype(site::DataRequest::action)& action) {
+  site::DataReply ask(decltype(site::DataRequest::action) action) {
     if (!node) configure();
+    if (auto* put = std::get_if<site::PutPart>(&action)) *put = described(*put);
     const auto body = site::encode_data_request({"shop", plan.generation.value, vm, action});
     REQUIRE_FALSE(site::screen_data_request(body));
     site::DataReply reply;
@@ -99,7 +127,8 @@ class ReplicaBench {
 
   // Asks for a new page with the hashes of the first `blocks` blocks.
   site::DataReply ask_hashes(const std::string& target, std::uint64_t blocks) {
-    return ask(site::QueryHashes{target, {0, blocks, kTimeout}, std::to_string(++queries_)});
+    return ask(
+        site::QueryHashes{key_of_disk(target), {0, blocks, kTimeout}, std::to_string(++queries_)});
   }
 
   // Sends the blocks whose hashes differ, in parts of `per_part` blocks. Returns the last reply.
@@ -201,9 +230,12 @@ class ReplicaBench {
   KeptPlan plan;
   std::optional<std::map<VmId, std::string>> members;
   std::string prefix;                             // of the disks' file names
-  ClusterTime time = now() + Duration(-120'000);  // these three are for the next point
+  ClusterTime time = now() + Duration(-120'000);  // these six are for the next point
   bool is_final = false;
   site::PackedFirmware firmware;
+  std::optional<std::string> running;          // the guest's domain, unless it is the declared one
+  std::map<std::string, std::string> targets;  // of the disks whose names differ from them
+  std::set<std::string> missing;
   std::size_t blocks_sent = 0;  // for the last point
   Prng random{1};
   block::SeedDisks seed;

@@ -34,9 +34,11 @@ std::optional<Notice> add_recovery_points(const std::string& vm, const std::stri
                       {"time", time},
                       {"received", received},
                       {"bytes", bytes},
-                      {"shared", point.is_shared}});
-    table.add(
-        {vm, time + (point.is_shared ? " (shared instant)" : ""), received, format_size(bytes)});
+                      {"shared", point.is_shared},
+                      {"disks", point_disks_json(point.layout)},
+                      {"complete", missing_targets(point.layout).empty()}});
+    table.add({vm, time + (point.is_shared ? " (shared instant)" : ""), received,
+               format_size(bytes), format_point_disks(point.layout)});
   }
   return stored.value().cut ? std::optional(notice::ctl_journal_damaged(vm)) : std::nullopt;
 }
@@ -60,7 +62,7 @@ int list_recovery_points(const Options& options, const std::string& name) {
   const std::string& directory = config.sites.at(plan.site).journal_dir;
   ControlReply reply;
   Json points = Json::array();
-  Table table({"VM", "TIME", "RECEIVED", "IN JOURNAL"});
+  Table table({"VM", "TIME", "RECEIVED", "IN JOURNAL", "DISKS"});
   for (const std::string& vm : plan.vms) {
     if (directory.empty() || !config.vms.contains(vm)) continue;
     const std::string path = site::journal_path(directory, config.vms.at(vm).domain.uuid);

@@ -38,10 +38,11 @@ struct SentVm {
   // start it. What was read counts only after AcceptRead.
   bool active = false;
   Generation run;
-  ChangeRecord changed_blocks{};  // of a stopped VM
-  bool pending = false;           // an active VM lacks a declared change
+  ChangeRecord changed_blocks{};    // of a stopped VM
+  bool pending = false;             // an active VM lacks a declared change
+  std::set<std::string> ejected{};  // of an active VM, as in LiveChanges
 
-  CLUSTERD_FIELDS(s.vm, s.active, s.run, s.changed_blocks, s.pending);
+  CLUSTERD_FIELDS(s.vm, s.active, s.run, s.changed_blocks, s.pending, s.ejected);
   friend bool operator==(const SentVm&, const SentVm&) = default;
 };
 

@@ -1,6 +1,7 @@
 #include "resource-agents/site/delta/data_protocol.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "clusterd/base/serialize.h"
@@ -12,9 +13,22 @@ namespace {
 
 constexpr Duration kMaxCaptureAge = std::chrono::hours(24 * 365);
 
+bool is_valid_layout(const DeltaManifest& manifest) {
+  DiskSizes stored;
+  std::set<DiskId> ids{DiskId()};
+  for (const PointDisk& disk : manifest.layout) {
+    if (!ids.insert(disk.id).second || !is_point_name(disk.target)) return false;
+    if (disk.state == PointDiskState::stored) stored[to_string(disk.id)] = disk.size;
+  }
+  return manifest.layout.size() <= 2 * kMaxDeltaDisks && stored == manifest.disks &&
+         targets_of(manifest.layout, PointDiskState::stored).size() == stored.size();
+}
+
 Status check_put(const PutPart& put) {
   if (Status valid = check_manifest(put.manifest); !valid) return valid;
   if (const auto size = check_extents(put.part, put.manifest.disks); !size) return size.error();
+  if (!is_valid_layout(put.manifest)) return Error{"the description of the disks is invalid"};
+  if (put.domain.size() > limits::kDomainXml) return Error{"the domain XML is too large"};
   if (put.age < Duration(0) || put.age > kMaxCaptureAge) return Error{"the age is invalid"};
   if (put.instant && put.instant->ms <= 0) return Error{"the instant is invalid"};
   if (put.resume.size() > kMaxResumeNote) return Error{"the sender's note is too long"};
@@ -50,7 +64,7 @@ Result<DataRequest> decode_data_request(std::string_view bytes) {
   }
   if (const auto* query = std::get_if<QueryHashes>(&request->action)) {
     const HashRange& range = query->range;
-    if (!is_point_name(query->target) || query->id.size() > kMaxResumeNote ||
+    if (!is_point_name(query->disk) || query->id.size() > kMaxResumeNote ||
         range.first >= range.end || range.end > block_count(kMaxDeltaDiskSize) ||
         range.time < Duration(0) || range.time > limits::kDuration) {
       return Error{"the request names an invalid disk or range"};

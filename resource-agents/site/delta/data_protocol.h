@@ -31,11 +31,11 @@ struct QueryReplica {
 // Asks for a page of hashes of a disk at ReplicaStatus::base. They are computed from what the disk
 // and the deltas that it lacks really contain. The reply is `busy` meanwhile.
 struct QueryHashes {
-  std::string target;
+  std::string disk;  // as in DiskSizes
   HashRange range{};
   std::string id{};  // only a repetition has the same one, so no other request gets an old page
 
-  CLUSTERD_FIELDS(s.target, s.range, s.id);
+  CLUSTERD_FIELDS(s.disk, s.range, s.id);
   friend bool operator==(const QueryHashes&, const QueryHashes&) = default;
 };
 
@@ -50,8 +50,12 @@ struct PutPart {
   PackedFirmware firmware;  // a file that is absent has not changed since the base
   std::string resume;       // the sender's own note, which ReplicaStatus returns
   std::optional<ClusterTime> instant{};  // with `last`: the point has the disks of this NextInstant
+  // The XML that the guest runs with; empty: that of the base. It counts in the first part, which
+  // may add a disk, and in the last one.
+  std::string domain{};
 
-  CLUSTERD_FIELDS(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume, s.instant);
+  CLUSTERD_FIELDS(s.manifest, s.index, s.part, s.last, s.age, s.firmware, s.resume, s.instant,
+                  s.domain);
 };
 
 struct DataRequest {

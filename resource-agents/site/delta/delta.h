@@ -14,6 +14,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/base/time.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/vm/firmware.h"
 
@@ -28,7 +29,7 @@ inline constexpr std::size_t kMaxDeltaDisks = 64;
 inline constexpr std::uint64_t kMaxDeltaDiskSize = 64ULL << 40;
 inline constexpr std::size_t kMaxPackedFirmware = 256 * 1024;  // bytes of one file
 
-// The size of each disk as the guest sees it, by its target, such as "vda".
+// The size of each disk as the guest sees it, by the text of its DiskId.
 using DiskSizes = std::map<std::string, std::uint64_t>;
 // The content of firmware files, each from pack_firmware().
 using PackedFirmware = std::map<FirmwareKind, std::string>;
@@ -41,8 +42,9 @@ struct DeltaManifest {
   DiskSizes disks;
   bool is_final = false;  // the VM has stopped for a switchover
   ReplicaCheck check{};   // with this delta; the receiver stores it with the point
+  PointDisks layout{};    // `disks` with their targets, and the declared ones that the guest lacks
 
-  CLUSTERD_FIELDS(s.point, s.base, s.time, s.disks, s.is_final, s.check);
+  CLUSTERD_FIELDS(s.point, s.base, s.time, s.disks, s.is_final, s.check, s.layout);
   friend bool operator==(const DeltaManifest&, const DeltaManifest&) = default;
 };
 

@@ -8,6 +8,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/free_space.h"
+#include "resource-agents/site/journal/replica_places.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
 namespace clusterd::site {
@@ -77,8 +78,13 @@ Status check_activation(const ReplicaJob& job, const ReplicaWriter& writer,
     const std::uint64_t number = point.value();
     if (is_first) {
       if (Status usable = journal.change(&DeltaLog::probe); !usable) return usable;
-      const DiskSizes sizes =
-          journal.read([&](const DeltaLog& log) { return log.content().at(number).disks; });
+      const auto [chosen, files] = journal.read([&](const DeltaLog& log) {
+        return std::pair(log.content().at(number), log.files_at(number));
+      });
+      if (!files) return files.error();
+      const auto recovered = recovered_point(job.vm, chosen.layout, files.value(), writer.disks());
+      if (!recovered) return recovered.error();
+      const DiskSizes& sizes = chosen.disks;
       for (const auto& [key, disk] : writer.disks()) {
         if (!sizes.contains(key)) continue;
         const Status usable = check_replica_disk(job, disk, sizes.at(key), means.is_pinned);

@@ -29,13 +29,21 @@ DeltaRange::DeltaRange(const DeltaLog& log, std::uint64_t point) {
   }
 }
 
-bool DeltaRange::resizes(const std::string& target) const {
+bool DeltaRange::resizes(const std::string& id) const {
   const auto size_in = [&](const DiskSizes& disks) {
-    return disks.contains(target) ? disks.at(target) : 0;
+    return disks.contains(id) ? disks.at(id) : 0;
   };
   return std::ranges::any_of(request_.deltas, [&](const DeltaFile& delta) {
     return size_in(delta.disks) != size_in(request_.base);
   });
+}
+
+std::uint64_t DeltaRange::last_size(const std::string& id) const {
+  std::uint64_t size = 0;
+  for (const DeltaFile& delta : request_.deltas) {
+    if (delta.disks.contains(id)) size = delta.disks.at(id);
+  }
+  return size;
 }
 
 Result<std::optional<std::uint64_t>> DeltaRange::find_damage(
@@ -91,10 +99,10 @@ ReplicatorResult DeltaRange::run(const block::JobContext& context, const DiskSoc
   ApplyRequest request = request_;
   for (int& file : request.undo) file = pass(file);
   std::vector<Descriptor> connections;
-  for (const auto& [target, socket] : disks) {
+  for (const auto& [id, socket] : disks) {
     auto connection = block::connect_socket(socket);
     if (!connection) return {connection.error()};
-    ApplyTarget& passed = request.targets[target];
+    ApplyTarget& passed = request.targets[id];
     passed.socket = pass(connections.emplace_back(std::move(connection).value()).get());
     if (hashes >= 0) passed.hashes = pass(hashes);
     passed.range = range;

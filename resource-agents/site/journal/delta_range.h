@@ -18,7 +18,7 @@
 
 namespace clusterd::site {
 
-// The Unix socket of an NBD server for each disk, by target. Other disks are skipped.
+// The Unix socket of an NBD server for each disk, by id. Other disks are skipped.
 using DiskSockets = std::map<std::string, std::string>;
 
 class DeltaRange {
@@ -33,7 +33,9 @@ class DeltaRange {
 
   [[nodiscard]] bool changes_disks() const { return !request_.deltas.empty(); }
   // Returns whether the disk has another size after one of the deltas than before them.
-  [[nodiscard]] bool resizes(const std::string& target) const;
+  [[nodiscard]] bool resizes(const std::string& id) const;
+  // Returns the size of the disk after the last of the deltas that has it, or 0 if none has it.
+  [[nodiscard]] std::uint64_t last_size(const std::string& id) const;
 
   // Returns the number of the first damaged delta, or nullopt if all are sound.
   [[nodiscard]] Result<std::optional<std::uint64_t>> find_damage(

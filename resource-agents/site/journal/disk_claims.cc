@@ -8,6 +8,7 @@
 #include <optional>
 #include <vector>
 
+#include "clusterd/domain/recovered_domain.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/block/image/overlay.h"
 
@@ -16,21 +17,21 @@ namespace {
 
 constexpr std::size_t kMaxSpareDisks = 64;
 
-// Returns the target whose content is at `location`, if there is one.
+// Returns the disk whose content is at `location`, if there is one.
 std::optional<std::string> occupant_of(const JournalContent& content, const std::string& location) {
-  for (const auto& [target, claim] : content.record.claims) {
-    if (claim.location == location && has_content(content, target)) return target;
+  for (const auto& [id, claim] : content.record.claims) {
+    if (claim.location == location && has_content(content, id)) return id;
   }
   return std::nullopt;
 }
 
-Error occupied_location(const std::string& location, const std::string& target) {
-  return Error{fmt::format("{} still is the replica of the disk {}", location, target)};
+Error occupied_location(const std::string& location, const std::string& id) {
+  return Error{fmt::format("{} still is the replica of the disk {}", location, id)};
 }
 
 void add_spare(ReplicaRecord& record, const DiskClaim& claim) {
   std::erase_if(record.spare, [&](const auto& other) { return other.location == claim.location; });
-  record.spare.push_back(claim);
+  record.spare.emplace_back(claim).is_precious = false;
   if (record.spare.size() > kMaxSpareDisks) record.spare.erase(record.spare.begin());
 }
 
@@ -49,8 +50,9 @@ Result<bool> link_disk(const block::DiskImage& from, const std::string& to) {
 }
 
 void set_path(ReplicaDisk& disk, const std::string& path) {
-  disk.identity.location = disk.image.path = path;
+  disk.identity.source = disk.identity.location = disk.image.path = path;
   disk.image.options["file"]["filename"] = path;
+  disk.identity.definition = domain::renamed_image(disk.identity.definition, path);
 }
 
 }  // namespace
@@ -61,36 +63,71 @@ Error missing_replica_disk(const std::string& location, const std::string& journ
       location, journal)};
 }
 
-Status DiskClaims::provide(const std::string& target, const ReplicaDisk& disk,
+Status DiskClaims::provide(const std::string& id, const ReplicaDisk& disk,
                            std::uint64_t size) const {
   const auto occupant = occupant_of(journal_.content(), disk.identity.location);
-  if (occupant && *occupant != target) return occupied_location(disk.identity.location, *occupant);
-  return prepare(disk, size, [&] { return assign(target, disk.identity); });
+  if (occupant && *occupant != id) {
+    if (Status moved = move_aside(*occupant); !moved) return moved;
+  }
+  const ReplicaRecord record = journal_.record();
+  DiskClaim claim = disk.identity;
+  if (const auto former = record.claims.find(id);
+      former != record.claims.end() && former->second.is_precious) {
+    claim.is_precious = former->second.location == claim.location;
+    // assign() would remove it.
+    const auto forget = [&](ReplicaRecord& next) { next.claims.erase(id); };
+    if (Status done = claim.is_precious ? ok_status() : journal_.change_record(forget); !done) {
+      return done;
+    }
+  }
+  return prepare(id, disk, size, [&] { return assign(id, claim); });
 }
 
-Status DiskClaims::follow(const ReplicaDisks& declared) const {
+Status DiskClaims::release_unused(const std::set<std::string>& awaited) const {
+  const ReplicaRecord record = journal_.record();
+  for (const auto& [id, claim] : record.claims) {
+    if (claim.is_precious || awaited.contains(id) || journal_.has_content(id)) continue;
+    Status done = journal_.change_record([&unused = id](ReplicaRecord& next) {
+      add_spare(next, next.claims.at(unused));
+      next.claims.erase(unused);
+    });
+    if (done) done = remove_spare_files();
+    if (!done) return done;
+  }
+  return ok_status();
+}
+
+Status DiskClaims::follow(const ReplicaDisks& placed) const {
   if (Status removed = remove_spare_files(); !removed) return removed;
-  for (const auto& [target, disk] : declared) {
+  for (const auto& [id, disk] : placed) {
     const JournalContent content = journal_.content();
-    const auto claim = content.record.claims.find(target);
-    if (claim == content.record.claims.end() || claim->second.location == disk.identity.location ||
-        !has_content(content, target) || content.record.outdated.contains(target)) {
+    const auto claim = content.record.claims.find(id);
+    if (claim == content.record.claims.end()) continue;
+    if (claim->second.location == disk.identity.location) {
+      // The same image may need other servers or secrets now.
+      if (claim->second != disk.identity || claim->second.definition == disk.identity.definition) {
+        continue;
+      }
+      const Status saved = journal_.change_record([&one = id, &now = disk](ReplicaRecord& next) {
+        next.claims.at(one).definition = now.identity.definition;
+      });
+      if (!saved) return saved;
       continue;
     }
     // Two disks may have exchanged their locations.
     const auto occupant = occupant_of(content, disk.identity.location);
     Status done = occupant ? move_aside(*occupant) : ok_status();
-    if (done) done = move(target, disk);
+    if (done) done = move(id, disk);
     if (!done) {
       return done.error().in(
-          fmt::format("cannot move the replica of {} to {}", target, disk.identity.location));
+          fmt::format("cannot move {} to {}", claim->second.location, disk.identity.location));
     }
   }
   return ok_status();
 }
 
 // Makes `disk` an image of `size` bytes with any content. Calls `claim` before it writes to a file.
-Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
+Status DiskClaims::prepare(const std::string& id, const ReplicaDisk& disk, std::uint64_t size,
                            const std::function<Status()>& claim) const {
   if (Status made = provide_parent(context_.session, plan_, disk.identity.location); !made)
     return made;
@@ -99,8 +136,12 @@ Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
   }
   const ReplicaRecord current = journal_.record();
   const DiskClaim* claimed = find_claim(current, disk.identity);
-  if (claimed == nullptr) return create_replica_disk(context_, disk, size, claim);
-  if (*claimed != disk.identity) {
+  const bool is_of_other_disk = claimed != nullptr && claimed->is_precious &&
+                                !(current.claims.contains(id) && &current.claims.at(id) == claimed);
+  if ((claimed == nullptr || is_of_other_disk) && !disk.is_own) {
+    return create_replica_disk(context_, disk, size, claim);
+  }
+  if (claimed != nullptr && *claimed != disk.identity) {
     const Status created = block::create_image(context_, disk.destination(true), size);
     return created ? claim() : created;
   }
@@ -108,14 +149,14 @@ Status DiskClaims::prepare(const ReplicaDisk& disk, std::uint64_t size,
   return prepared ? claim() : prepared.error();
 }
 
-// Makes `claim` the only one on its location. The target's former disk becomes a spare one.
-Status DiskClaims::assign(const std::string& target, const DiskClaim& claim) const {
+// Makes `claim` the only one on its location. The former place of the disk becomes a spare one.
+Status DiskClaims::assign(const std::string& id, const DiskClaim& claim) const {
   const Status saved = journal_.change_record([&](ReplicaRecord& next) {
-    if (next.claims.contains(target)) add_spare(next, next.claims.at(target));
+    if (next.claims.contains(id)) add_spare(next, next.claims.at(id));
     std::erase_if(next.spare, [&](const auto& other) { return other.location == claim.location; });
     std::erase_if(next.claims,
                   [&](const auto& other) { return other.second.location == claim.location; });
-    next.claims[target] = claim;
+    next.claims[id] = claim;
   });
   // A spare file may be another name of a claimed one, so it must not be reused.
   return saved ? remove_spare_files() : saved;
@@ -132,14 +173,12 @@ Result<ReplicaDisk> DiskClaims::open(const DiskClaim& claim) const {
     const Status allowed = check_allowed(context_.session, plan_.site, claim.location, false);
     if (!allowed) return allowed.error();
   }
-  ReplicaDisk disk{image.value(), claim};
-  if (!disk.image.path.empty()) set_path(disk, claim.location);  // it may have been moved aside
-  return disk;
+  return ReplicaDisk{image.value(), claim};
 }
 
-Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const {
+Status DiskClaims::move(const std::string& id, const ReplicaDisk& to) const {
   const JournalContent content = journal_.content();
-  const auto opened = open(content.record.claims.at(target));
+  const auto opened = open(content.record.claims.at(id));
   if (!opened) return opened.error();
   const ReplicaDisk& from = opened.value();
   if (!block::destination_exists(context_, from.destination(true))) {
@@ -156,28 +195,28 @@ Status DiskClaims::move(const std::string& target, const ReplicaDisk& to) const 
       return made;
     const auto linked = link_disk(from.image, to.image.path);
     if (!linked) return linked.error();
-    if (linked.value()) return assign(target, to.identity);
+    if (linked.value()) return assign(id, to.identity);
   }
-  const Status copied = copy(target, from, to);
-  return copied ? assign(target, to.identity) : copied;
+  const Status copied = copy(id, from, to);
+  return copied ? assign(id, to.identity) : copied;
 }
 
-Status DiskClaims::move_aside(const std::string& target) const {
-  const auto opened = open(journal_.record().claims.at(target));
+Status DiskClaims::move_aside(const std::string& id) const {
+  const auto opened = open(journal_.record().claims.at(id));
   if (!opened) return opened.error();
   ReplicaDisk disk = opened.value();
-  const Error occupied = occupied_location(disk.identity.location, target);
+  const Error occupied = occupied_location(disk.identity.location, id);
   if (!plan_.declaration.received || !disk.destination(true).is_file()) return occupied;
   // The end of the name stays, because it determines which format the other site may declare.
   std::filesystem::path aside = disk.image.path;
-  aside.replace_filename("moved-" + aside.filename().string());
+  aside.replace_filename("moved-" + id + "-" + aside.filename().string());
   const auto linked = link_disk(disk.image, aside);
   if (!linked || !linked.value()) return linked ? occupied : linked.error();
   set_path(disk, aside);
-  return assign(target, disk.identity);
+  return assign(id, disk.identity);
 }
 
-Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
+Status DiskClaims::copy(const std::string& id, const ReplicaDisk& from,
                         const ReplicaDisk& to) const {
   const JournalContent content = journal_.content();
   const auto source = block::inspect_image(context_, from.image);
@@ -186,16 +225,16 @@ Status DiskClaims::copy(const std::string& target, const ReplicaDisk& from,
   // it differs from that of the base.
   const DiskSizes& written = content.at(std::min(content.record.touched, content.last())).disks;
   const std::uint64_t size =
-      std::min(source.value().size, written.contains(target) ? written.at(target) : kDeltaBlock);
+      std::min(source.value().size, written.contains(id) ? written.at(id) : kDeltaBlock);
   std::uint64_t largest = size;
   for (std::uint64_t number = content.first(); number <= content.last(); ++number) {
     const DiskSizes& sizes = content.at(number).disks;
-    if (sizes.contains(target)) largest = std::max(largest, sizes.at(target));
+    if (sizes.contains(id)) largest = std::max(largest, sizes.at(id));
   }
   const auto reserve = [&] {
     return journal_.change_record([&](ReplicaRecord& next) { add_spare(next, to.identity); });
   };
-  if (Status prepared = prepare(to, size, reserve); !prepared) return prepared;
+  if (Status prepared = prepare(id, to, size, reserve); !prepared) return prepared;
   if (const auto fits = block::check_destination(to.destination(true), largest); !fits) {
     return fits.error();
   }

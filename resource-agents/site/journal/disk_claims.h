@@ -1,9 +1,10 @@
 // DiskClaims decides which files and devices belong to the replica of a VM, and keeps their content
-// when the VM declares a disk in another place. Every call can block on the storage.
+// when a disk belongs in another place. Every call can block on the storage.
 #pragma once
 
 #include <cstdint>
 #include <functional>
+#include <set>
 #include <string>
 
 #include "resource-agents/site/journal/replica_disks.h"
@@ -20,24 +21,30 @@ class DiskClaims {
   explicit DiskClaims(const ReplicaJob& job)
       : context_(job.context), plan_(job.plan), journal_(job.journal), path_(job.journal_path()) {}
 
-  // Creates or reuses `disk` for a target whose content is not needed, and claims it. Fails if the
-  // location has foreign data, or the content of another target.
-  [[nodiscard]] Status provide(const std::string& target, const ReplicaDisk& disk,
+  // Creates or reuses `disk` for the disk `id`, whose content is not needed, and claims it. Fails
+  // if the location has foreign data, or the content of another disk that cannot be moved aside.
+  [[nodiscard]] Status provide(const std::string& id, const ReplicaDisk& disk,
                                std::uint64_t size) const;
 
-  // Moves the content of each claimed disk to the location that `declared` gives for its target.
+  // Moves the content of each claimed disk to the location that `placed` gives for it.
   // The former disk stays claimed until the new one is complete, so no failure or interruption
   // costs a recovery point (D2). No delta may be applied meanwhile.
-  [[nodiscard]] Status follow(const ReplicaDisks& declared) const;
+  [[nodiscard]] Status follow(const ReplicaDisks& placed) const;
+
+  // Gives up the disks that no point has any more, except those in `awaited` and precious ones.
+  // At the recovery site, their files are removed.
+  [[nodiscard]] Status release_unused(const std::set<std::string>& awaited) const;
+
+  // Fails if the claim cannot be described, for example because libvirt lacks its secret.
+  [[nodiscard]] Result<ReplicaDisk> open(const DiskClaim& claim) const;
 
  private:
-  [[nodiscard]] Status prepare(const ReplicaDisk& disk, std::uint64_t size,
+  [[nodiscard]] Status prepare(const std::string& id, const ReplicaDisk& disk, std::uint64_t size,
                                const std::function<Status()>& claim) const;
-  [[nodiscard]] Status assign(const std::string& target, const DiskClaim& claim) const;
-  [[nodiscard]] Result<ReplicaDisk> open(const DiskClaim& claim) const;
-  [[nodiscard]] Status move(const std::string& target, const ReplicaDisk& to) const;
-  [[nodiscard]] Status move_aside(const std::string& target) const;
-  [[nodiscard]] Status copy(const std::string& target, const ReplicaDisk& from,
+  [[nodiscard]] Status assign(const std::string& id, const DiskClaim& claim) const;
+  [[nodiscard]] Status move(const std::string& id, const ReplicaDisk& to) const;
+  [[nodiscard]] Status move_aside(const std::string& id) const;
+  [[nodiscard]] Status copy(const std::string& id, const ReplicaDisk& from,
                             const ReplicaDisk& to) const;
   [[nodiscard]] Status remove_spare_files() const;
 

@@ -16,9 +16,12 @@ namespace clusterd::site {
 
 struct PinnedPoint {
   ClusterTime time;
-  PackedFirmware firmware;                         // unpacked, it can be far larger
+  std::string xml;          // with which a failover would start the VM; empty: the declared one
+  PackedFirmware firmware;  // unpacked, it can be far larger
   std::map<std::string, block::DiskImage> images;  // the replica disks, by target; read only
-  DiskSizes sizes;  // of each of `images` at the point; the image may be smaller or larger
+  // By target, the size at the point. The image may be smaller or larger.
+  std::map<std::string, std::uint64_t> sizes;
+  std::map<std::string, std::string> ids;  // by target, the name of the disk in `deltas`
   // DeltaRange::apply() turns overlays of `images`, with these sizes, into the point.
   DeltaRange deltas;
   std::shared_ptr<void> pin;

@@ -2,30 +2,15 @@
 
 #include <set>
 
-#include "clusterd/domain/running_devices.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
+#include "resource-agents/site/journal/replica_places.h"
+#include "resource-agents/site/journal/replica_preparation.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
 namespace clusterd::site {
 namespace {
-
-constexpr std::uint64_t kPlaceholderDiskSize = 1U << 20;
-
-// The VM could not start without a declared disk that the point lacks. The image may have the
-// data of an earlier point, which the guest must not see.
-Status provide_placeholder(const ReplicaJob& job, ReplicaWriter& writer,
-                           const std::string& target) {
-  if (Status made = writer.provide(target, kPlaceholderDiskSize); !made) return made;
-  const block::DiskImage& image = writer.disks().at(target).image;
-  const nlohmann::json zeros = {
-      {"driver", "null-co"}, {"size", kPlaceholderDiskSize}, {"read-zeroes", true}};
-  const auto erased = block::run_qemu_img(
-      job.context, image, "convert",
-      {"-n", "-t", "writeback", "-O", image.driver(), "json:" + zeros.dump(), image.name()});
-  return erased ? ok_status() : erased.error();
-}
 
 Result<std::uint64_t> point_of(const ReplicaJob& job, const RunReplicationTask& task) {
   return job.journal.read([&](const DeltaLog& log) { return select_point(log.content(), task); });
@@ -41,36 +26,34 @@ Status write_point(const ReplicaJob& job, ReplicaWriter& writer, const RunReplic
     if (!outcome) return outcome.error();
     is_reached = outcome.value() == GoalOutcome::reached;
   }
-  for (const auto& disk : writer.disks()) {
-    if (job.journal.record().base.disks.contains(disk.first)) continue;
-    if (Status made = provide_placeholder(job, writer, disk.first); !made) return made;
-  }
   return job.journal.change_record([](ReplicaRecord& next) { next.activated = true; });
 }
 
 // Returns what the next start must do differently, because this site has lost files.
-Result<DeviceChanges> adapt_devices(const ReplicaJob& job, const ReplicaDisks& disks) {
-  const auto xml = domain::apply_changes(job.vm.vm.xml, job.vm.vm.changes);
-  if (!xml) return xml.error();
+Result<DeviceChanges> adapt_devices(const ReplicaJob& job, const PointDisks& layout,
+                                    const ReplicaDisks& disks, const std::string& xml) {
+  const auto declared = declared_vm(job.vm);
+  if (!declared) return declared.error();
   std::set<std::string> complete;
-  for (const auto& [target, disk] : disks) {
-    if (!disk.lists_backing_chain()) complete.insert(target);
+  for (const PointDisk& disk : layout) {
+    if (disk.state == PointDiskState::stored &&
+        !disks.at(to_string(disk.id)).lists_backing_chain()) {
+      complete.insert(disk.target);
+    }
   }
-  DeviceChanges changes = block::eject_missing_media(job.context, xml.value());
-  changes.merge(block::drop_backing_chains(xml.value(), complete));
+  DeviceChanges changes = block::eject_missing_media(job.context, xml);
+  changes.merge(block::drop_backing_chains(declared.value().xml, complete));
   return changes;
 }
 
-Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job) {
-  const PackedFirmware packed = job.journal.record().firmware;
+Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
+                                             const std::string& xml) {
   if (packed.empty()) return FirmwareFiles();
-  const auto xml = domain::apply_changes(job.vm.vm.xml, job.vm.vm.changes);
-  if (!xml) return xml.error();
   const block::JobOptions& options = job.context.options;
   libvirt::FirmwareStore store(options.firmware, options.state_dir, job.context.log);
   CaptureFirmware installed{.vm = job.id};
   block::FirmwareContents files;
-  for (const auto& [kind, path] : store.paths(job.id, job.vm.vm.name, xml.value())) {
+  for (const auto& [kind, path] : store.paths(job.id, job.vm.vm.name, xml)) {
     if (!packed.contains(kind)) continue;
     const auto content = unpack_firmware(packed.at(kind));
     if (!content) return content.error();
@@ -98,12 +81,17 @@ Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job, ReplicaWrit
     if (const Status written = write_point(job, writer, task); !written) return written.error();
   }
   if (const auto number = point_of(job, task); !number) return number.error();
-  const auto firmware = install_point_firmware(job);
+  const ReplicaRecord record = job.journal.record();
+  const auto point = recovered_point(job.vm, record.base.layout, record.files, writer.disks());
+  if (!point) return point.error();
+  const auto& [vm, xml] = point.value();
+  provide_log_directories(job, xml);
+  const auto firmware = install_point_firmware(job, record.files.firmware, xml);
   if (!firmware) return firmware.error().in("cannot install the firmware state");
-  const auto devices = adapt_devices(job, writer.disks());
+  const auto devices = adapt_devices(job, record.base.layout, writer.disks(), xml);
   if (!devices) return devices.error();
-  return ReplicationTaskEnded{task.task, std::nullopt, job.journal.record().base.time,
-                              firmware.value(), devices.value()};
+  return ReplicationTaskEnded{task.task,        std::nullopt,    record.base.time,
+                              firmware.value(), devices.value(), vm};
 }
 
 }  // namespace clusterd::site

@@ -9,7 +9,6 @@
 #include <utility>
 #include <vector>
 
-#include "clusterd/domain/running_devices.h"
 #include "clusterd/os/mounts.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/block/image/overlay.h"
@@ -67,7 +66,7 @@ Status check_replica_directories(libvirt::Session& session, const std::string& p
   auto untrusted = check_path(beside, ::geteuid());
   // Only this case needs libvirt. On NFS with root_squash, the directory belongs to QEMU's user.
   if (untrusted && untrusted->cause == UntrustedPath::Cause::owner) {
-    const Status connected = session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
+    const Status connected = connect_for_disks(session);
     const auto user = connected ? block::qemu_uid(session, "<domain/>") : connected.error();
     if (!user) return user.error().in("cannot check the directories of " + path);
     untrusted = check_path(beside, user.value());
@@ -122,31 +121,28 @@ Status provide_parent(libvirt::Session& session, const KeptPlan& plan,
   return block::provide_directory(std::filesystem::path(location).parent_path());
 }
 
-Result<ReplicaDisks> find_replica_disks(libvirt::Session& session, const KeptPlan& plan,
-                                        const KeptVm& vm) {
-  const auto xml = domain::apply_changes(vm.vm.xml, vm.vm.changes);
-  if (!xml) return xml.error();
-  // Only secrets and volumes need libvirt.
-  const Status connected = session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
-  ReplicaDisks disks;
-  for (const block::WritableDisk& disk : block::writable_disks(xml.value())) {
-    const auto image = block::find_disk_image(session, xml.value(), disk.target);
-    if (!image) return connected ? image.error() : connected.error();
-    const std::string location = location_of(image.value());
-    const Status allowed = plan.declaration.received
-                               ? check_allowed(session, plan.site, location, false)
-                               : ok_status();
-    if (!allowed) return allowed.error();
-    // The standby VM declares any other path as a file, and so could not start.
-    if (plan.declaration.received && !location.starts_with("/dev/") &&
-        image.value().options.at("file").at("driver") == "host_device") {
-      return Error{location + " is a block device. Map the disk to its path below /dev"};
-    }
-    disks[disk.target] = {
-        image.value(),
-        {location, claimed_format(image.value()), block::isolate_disk(xml.value(), disk.target)}};
+Status connect_for_disks(libvirt::Session& session) {
+  return session.ensure(libvirt::Clock::now() + kReplicaConnectTimeout);
+}
+
+Result<ReplicaDisk> find_replica_disk(libvirt::Session& session, const KeptPlan& plan,
+                                      const std::string& xml, const std::string& target) {
+  const Status connected = connect_for_disks(session);
+  const auto image = block::find_disk_image(session, xml, target);
+  if (!image) return connected ? image.error() : connected.error();
+  const std::string location = location_of(image.value());
+  const Status allowed =
+      plan.declaration.received ? check_allowed(session, plan.site, location, false) : ok_status();
+  if (!allowed) return allowed.error();
+  // The standby VM declares any other path as a file, and so could not start.
+  if (plan.declaration.received && !location.starts_with("/dev/") &&
+      image.value().options.at("file").at("driver") == "host_device") {
+    return Error{location + " is a block device. Map the disk to its path below /dev"};
   }
-  return disks;
+  const std::string definition = block::isolate_disk(xml, target);
+  return ReplicaDisk{image.value(),
+                     {location, claimed_format(image.value()), definition,
+                      block::identified_disks({}, definition)[target].source}};
 }
 
 bool has_whole_chain(const block::JobContext& context, const ReplicaDisk& disk) {

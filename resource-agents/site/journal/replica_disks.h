@@ -17,6 +17,7 @@ namespace clusterd::site {
 struct ReplicaDisk {
   block::DiskImage image;
   DiskClaim identity;
+  bool is_own = false;  // the home site declares it with this id, so it needs no claim
 
   [[nodiscard]] block::Destination destination(bool overwrite) const {
     return {image, "", overwrite};
@@ -25,20 +26,23 @@ struct ReplicaDisk {
     return image.options.contains("backing") && !image.options.at("backing").is_null();
   }
 };
-using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // by target
+using ReplicaDisks = std::map<std::string, ReplicaDisk>;  // as in DiskSizes
 
-// Returns the writable disks that the VM declares. If the other site has declared it, this fails
-// for a disk outside of `allow_paths`, for a symbolic link below them except to a device, and for a
-// directory that a user other than root or QEMU's can write to.
-[[nodiscard]] Result<ReplicaDisks> find_replica_disks(libvirt::Session& session,
-                                                      const KeptPlan& plan, const KeptVm& vm);
+// Returns the disk `target` of the domain `xml`. For a received plan, this fails for a disk outside
+// of `allow_paths`, for a symbolic link below them except to a device, and for a directory that a
+// user other than root or QEMU's can write to.
+[[nodiscard]] Result<ReplicaDisk> find_replica_disk(libvirt::Session& session, const KeptPlan& plan,
+                                                    const std::string& xml,
+                                                    const std::string& target);
+// Connects to libvirt, which only disks with secrets and volumes need.
+[[nodiscard]] Status connect_for_disks(libvirt::Session& session);
 
 // Returns false for an image that cannot be opened with its backing files and its passphrase.
 [[nodiscard]] bool has_whole_chain(const block::JobContext& context, const ReplicaDisk& disk);
 // Removes the listed backing chain from the disk's options and from its claim.
 void drop_backing_chain(ReplicaDisk& disk);
 
-// Fails unless the other site may write the file or device `path`, as find_replica_disks() does.
+// Fails unless the other site may write the file or device `path`, as find_replica_disk() does.
 // With `create`, this also creates the missing directories below the allowed path.
 [[nodiscard]] Status check_allowed(libvirt::Session& session, const Site& site,
                                    const std::string& path, bool create);

@@ -3,23 +3,20 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
+#include "clusterd/model/data/own_disks.h"
 #include "clusterd/os/mounts.h"
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/journal_notes.h"
+#include "resource-agents/site/journal/replica_places.h"
 #include "resource-agents/site/journal/replica_writer.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
 namespace clusterd::site {
 namespace {
-
-DeclaredDisks identities_of(const ReplicaDisks& disks) {
-  DeclaredDisks declared;
-  for (const auto& [target, disk] : disks) declared[target] = disk.identity;
-  return declared;
-}
 
 bool is_of_this_term(const ReplicaJob& job) {
   return job.journal.read([&](const DeltaLog& log) {
@@ -33,10 +30,13 @@ bool is_of_this_term(const ReplicaJob& job) {
 Status check_replica_given_up(const ReplicaJob& job) {
   const std::string path = job.journal_path();
   if (Status mounted = check_mounted(path); !mounted) return mounted;
-  const auto disks = find_replica_disks(job.context.session, job.plan, job.vm);
-  if (!disks) return disks.error();
-  for (const auto& [target, disk] : disks.value()) {
-    const Status unused = check_disk_unused(job.context, disk);
+  const auto declared = declared_vm(job.vm);
+  if (!declared) return declared.error();
+  for (const auto& [target, known] : declared.value().disks) {
+    const auto disk =
+        find_replica_disk(job.context.session, job.plan, declared.value().xml, target);
+    if (!disk) return disk.error();
+    const Status unused = check_disk_unused(job.context, disk.value());
     if (unused) continue;
     return unused.error().in(fmt::format(
         "the journal {} is missing. Mount it or move it there. Only if it is lost", path));
@@ -74,75 +74,85 @@ Status open_journal(const ReplicaJob& job) {
   return ok_status();
 }
 
-// The VM lists the former backing chain of a recreated disk until the activation.
-void omit_dropped_chains(const ReplicaJob& job, ReplicaDisks& disks) {
-  const ReplicaRecord record = job.journal.record();
-  if (!is_journal_of(record, job.vm)) return;
-  for (auto& [target, disk] : disks) {
-    if (disk.lists_backing_chain() && is_claimed_as(record, target, disk.identity) &&
-        block::is_standalone_disk(record.claims.at(target).definition)) {
-      drop_backing_chain(disk);
-    }
-  }
-}
-
-// Keeps the recovery points when the VM's disks are declared differently. Only those that have an
-// outdated disk expire.
-Status follow_declaration(const ReplicaJob& job, const PreparationRequest& request,
-                          ReplicaDisks disks) {
-  if (!is_of_this_term(job) || job.journal.record().activated) return ok_status();
-  if (Status moved = DiskClaims(job).follow(disks); !moved) return moved;
-  const auto outdated = find_outdated_disks(job.journal.content(), identities_of(disks));
-  if (!outdated) return ok_status();
-  if (request.is_pinned()) return Error{"a test prevents the application of the journal"};
-  for (const std::string& target : outdated->targets) disks.erase(target);
-  const auto outcome =
-      ReplicaWriter(job, std::move(disks)).reach({DiskGoal::Kind::expire, outdated->oldest});
-  if (!outcome) return outcome.error().in("cannot apply the journal");
-  if (outcome.value() != GoalOutcome::reached) return Error{"the journal had a damaged delta"};
+// Takes a disk as it is, so that only its differences are transferred. Unless it is part of a
+// recovery point, a missing or damaged disk is created again when a delta has it.
+Status adopt_disk(const ReplicaJob& job, const std::string& id, const ReplicaDisk& disk,
+                  bool is_point, ReplicaRecord& next) {
+  next.claims[id] = disk.identity;
+  std::erase(next.spare, disk.identity);
+  const auto image = block::inspect_image(job.context, disk.image);
+  if (!image && (is_point || job.context.cancelled())) return image.error();
+  if (Status done = is_point ? sync_image(disk.image) : ok_status(); !done) return done;
+  const bool is_sound = image && (is_point || has_whole_chain(job.context, disk));
+  if (!is_sound && job.context.cancelled()) return Error{"the job was cancelled"};
+  if (is_sound && image.value().size != 0) next.base.disks[id] = image.value().size;
   return ok_status();
 }
 
-// Takes the disks as they are, so that only their differences are transferred.
-Status adopt_disks(const ReplicaJob& job, const ReplicaDisks& disks, bool is_new_term,
-                   ReplicaRecord& next) {
-  const ReplicaRecord old = job.journal.record();
-  const bool were_live = is_new_term && job.vm.origin != ReplicaOrigin::created;
-  if (old.activated && !were_live) return ok_status();  // overwriting them needs consent (D8)
-  bool is_point = is_new_term && job.vm.origin == ReplicaOrigin::handed_over;
-  for (const auto& [target, disk] : disks) {
-    // The other site must not acquire a disk by naming it, nor have a raw one opened as qcow2.
-    // A recorded change, such as a snapshot, was made at this site.
-    const bool is_own =
-        !job.plan.declaration.received || job.vm.vm.changes.contains("disk/" + target);
-    const DiskClaim* claim = were_live && is_own ? &disk.identity : find_claim(old, disk.identity);
-    if (claim != nullptr) {
-      next.claims[target] = *claim;
-      std::erase(next.spare, *claim);
+// After a switchover, the disks from which the VM ran are a recovery point.
+Status adopt_live_disks(const ReplicaJob& job, ReplicaRecord& next) {
+  const auto declared = declared_vm(job.vm);
+  if (!declared) return declared.error();
+  const auto& [xml, disks] = declared.value();
+  // The declaration may have changed since the handover.
+  const auto is_live = [&](const auto& disk) {
+    return job.vm.live_disks.contains(disk.second.source);
+  };
+  const bool is_point = job.vm.origin == ReplicaOrigin::handed_over &&
+                        std::ranges::all_of(disks, is_live) &&
+                        disks.size() == job.vm.live_disks.size();
+  for (const auto& [target, known] : disks) {
+    if (!was_live(job.plan, job.vm, known)) continue;
+    auto found = find_replica_disk(job.context.session, job.plan, xml, target);
+    if (!found) return found.error();
+    ReplicaDisk disk = std::move(found).value();
+    // A blank device stays available for a disk that this site lacks.
+    const bool is_device = disk.identity.location.starts_with("/dev/");
+    if (!is_point && is_device && check_disk_unused(job.context, disk)) continue;
+    disk.identity.is_precious = true;
+    const std::string id = to_string(known.id);
+    if (Status adopted = adopt_disk(job, id, disk, is_point, next); !adopted) return adopted;
+    if (is_point && next.base.disks.contains(id)) {
+      next.base.layout.push_back({known.id, target, next.base.disks.at(id)});
     }
-    if (claim == nullptr || *claim != disk.identity) {
-      is_point = false;
-      continue;
-    }
-    // A missing or damaged disk is created again when a delta has it.
-    const auto image = block::inspect_image(job.context, disk.image);
-    if (!image && (is_point || job.context.cancelled())) return image.error();
-    if (Status done = is_point ? sync_image(disk.image) : ok_status(); !done) return done;
-    const bool is_sound = image && (is_point || has_whole_chain(job.context, disk));
-    if (!is_sound && job.context.cancelled()) return Error{"the job was cancelled"};
-    if (is_sound && image.value().size != 0) next.base.disks[target] = image.value().size;
   }
-  if (is_point) next.base.time = job.vm.since;
+  if (!is_point) return ok_status();
+  next.base.time = job.vm.since;
+  next.files = {.domain = xml, .is_local = true};
+  return ok_status();
+}
+
+// `unfit` are the disks that must be created again.
+Status adopt_claimed_disks(const ReplicaJob& job, const std::set<std::string>& unfit,
+                           ReplicaRecord& next) {
+  const ReplicaRecord old = job.journal.record();
+  // Overwriting activated disks needs consent (D8). At the home site, the operator may have found
+  // another use for one that is no longer declared.
+  if (old.activated &&
+      (job.vm.origin == ReplicaOrigin::created || !job.plan.declaration.received)) {
+    return ok_status();
+  }
+  for (auto [id, claim] : old.claims) {
+    if (next.claims.contains(id) || find_claim(next, claim) != nullptr) continue;
+    claim.is_precious = claim.is_precious || old.activated;
+    const bool is_replica = !old.activated || job.vm.live_disks.contains(claim.source);
+    const auto disk = DiskClaims(job).open(claim);
+    if (!disk) continue;  // the next delta with this disk reports the cause
+    next.claims[id] = claim;
+    if (!is_replica || unfit.contains(id) || next.base.time) continue;
+    if (Status adopted = adopt_disk(job, id, disk.value(), false, next); !adopted) return adopted;
+  }
   return ok_status();
 }
 
 // Gives up all points of the journal.
-Status begin_journal(const ReplicaJob& job, const ReplicaDisks& disks, bool is_new_term) {
+Status begin_journal(const ReplicaJob& job, const std::set<std::string>& unfit = {}) {
+  const bool is_new_term = !is_of_this_term(job);
   if (!is_new_term && job.journal.content().oldest_time() &&
       forbids_point_loss(job.plan.site, job.plan_name)) {
     return Error{
-        "a disk is declared in another format, which would discard the recovery points before "
-        "their min_point_age. If that is intended, add the plan to the site's allow_point_loss"};
+        "a disk must be created again, which would discard the recovery points before their "
+        "min_point_age. If that is intended, add the plan to the site's allow_point_loss"};
   }
   job.journal.suspend();
   if (Status discarded = job.journal.discard_upload(); !discarded) return discarded;
@@ -154,57 +164,133 @@ Status begin_journal(const ReplicaJob& job, const ReplicaDisks& disks, bool is_n
     empty.awaits_seed = log.is_new() && job.vm.origin == ReplicaOrigin::created;
     return empty;
   });
-  if (Status adopted = adopt_disks(job, disks, is_new_term, next); !adopted) return adopted;
-  return job.journal.change_record([&](ReplicaRecord& changed) { changed = next; });
+  Status done = is_new_term ? adopt_live_disks(job, next) : ok_status();
+  if (done) done = adopt_claimed_disks(job, unfit, next);
+  return done ? job.journal.change_record([&](ReplicaRecord& changed) { changed = next; }) : done;
 }
 
-// Begins the journal again in a new term, and if the disks no longer fit its deltas.
-Status renew_journal(const ReplicaJob& job, const ReplicaDisks& disks, bool is_redeclared) {
-  const bool is_new_term = !is_of_this_term(job);
-  const auto is_unfit = [&](const DeltaLog& log) {
-    return must_begin_again(log.content(), identities_of(disks));
+// The operator of the home site may give a disk that the VM no longer declares to another VM.
+Status give_up_foreign_disks(const ReplicaJob& job) {
+  const auto is_foreign = [&](const auto& claim) {
+    return is_foreign_disk(job.plan, claim.second);
   };
-  if (is_new_term || job.journal.read(is_unfit)) return begin_journal(job, disks, is_new_term);
-  if (!is_redeclared) return ok_status();
-  // A disk that no point has yet may have moved too.
   const ReplicaRecord record = job.journal.record();
+  if (job.plan.declaration.received || std::ranges::none_of(record.claims, is_foreign)) {
+    return ok_status();
+  }
+  job.journal.suspend();
+  return job.journal.change_record(
+      [&](ReplicaRecord& next) { std::erase_if(next.claims, is_foreign); });
+}
+
+bool is_file_missing(const ReplicaJob& job, const ReplicaDisk& disk) {
+  return !disk.image.path.empty() &&
+         !block::destination_exists(job.context, disk.destination(true));
+}
+
+// Moves the disks of the newest point to their places, and keeps the recovery points. Begins the
+// journal again if a disk cannot keep its content.
+Status follow_newest_point(const ReplicaJob& job) {
+  const auto [newest, files] = job.journal.read(
+      [](const DeltaLog& log) { return std::pair(log.content().newest(), log.newest_files()); });
+  const ReplicaRecord before = job.journal.record();
+  ReplicaDisks placed;
+  PlacedDisks identities;
+  for (const auto& [id, size] : newest.disks) {
+    auto place = find_place(job, id, newest.layout, files);
+    if (!place && before.claims.contains(id)) return place.error();
+    ReplicaDisk& disk = placed[id] = place ? std::move(place).value() : ReplicaDisk();
+    // The VM lists the former backing chain of a recreated disk until the activation.
+    if (disk.lists_backing_chain() && is_claimed_as(before, id, disk.identity) &&
+        block::is_standalone_disk(before.claims.at(id).definition)) {
+      drop_backing_chain(disk);
+    }
+    // Without a recovery point, nothing is lost with a disk that an operator has deleted.
+    const bool is_deleted = !newest.time && is_claimed_as(before, id, disk.identity) &&
+                            is_file_missing(job, disk) && check_mounted(disk.image.path);
+    identities[id] = is_deleted ? DiskClaim() : disk.identity;
+  }
+  if (Status moved = DiskClaims(job).follow(placed); !moved) return moved;
+  const ReplicaRecord record = job.journal.record();
+  if (job.journal.read(
+          [&](const DeltaLog& log) { return must_begin_again(log.content(), identities); })) {
+    std::set<std::string> unfit;
+    for (const auto& [id, identity] : identities) {
+      if (!is_claimed_as(record, id, identity)) unfit.insert(id);
+    }
+    return begin_journal(job, unfit);
+  }
+  // A disk that no point has yet may have lost its place.
   return job.journal.discard_upload([&](const DiskSizes& uploaded) {
-    return std::ranges::any_of(disks, [&](const auto& disk) {
-      return uploaded.contains(disk.first) &&
-             !is_claimed_as(record, disk.first, disk.second.identity);
-    });
+    return std::ranges::any_of(
+        uploaded, [&](const auto& disk) { return !record.claims.contains(disk.first); });
   });
 }
 
-// The journal stays if a disk is missing, because its storage may only be unmounted.
-Status check_disks_exist(const ReplicaJob& job, const ReplicaDisks& disks) {
-  for (const auto& [target, disk] : disks) {
-    if (!disk.image.path.empty() && job.journal.has_content(target) &&
-        !block::destination_exists(job.context, disk.destination(true))) {
-      return missing_replica_disk(disk.image.path, job.journal_path());
+// Returns the claimed disks. The journal stays if a disk of the newest point is missing, because
+// its storage may only be unmounted. The loss of any other disk costs the points that have it.
+Result<ReplicaDisks> open_claimed_disks(const ReplicaJob& job, const PreparationRequest& request) {
+  const Status connected = connect_for_disks(job.context.session);
+  std::set<std::string> lost;  // each disk of a point, until it has been found
+  const auto [record, newest] = job.journal.read([&](const DeltaLog& log) {
+    const JournalContent& content = log.content();
+    for (auto number = content.first(); number <= content.last(); ++number) {
+      for (const auto& disk : content.at(number).disks) lost.insert(disk.first);
     }
+    return std::pair(content.record, content.newest().disks);
+  });
+  ReplicaDisks disks;
+  Status present = ok_status();
+  for (const auto& [id, claim] : record.claims) {
+    auto disk = DiskClaims(job).open(claim);
+    if (!disk && lost.contains(id) && (newest.contains(id) || !connected)) {
+      return connected ? disk.error() : connected.error();
+    }
+    if (!disk) continue;
+    if (lost.contains(id) && is_file_missing(job, disk.value())) {
+      if (newest.contains(id)) present = missing_replica_disk(claim.location, job.journal_path());
+      continue;
+    }
+    disks[id] = std::move(disk).value();
+    lost.erase(id);
   }
-  return ok_status();
+  if (Status noted = job.journal.note_disks(present); !noted) return noted.error();
+  std::erase_if(lost, [&last = newest](const std::string& id) { return last.contains(id); });
+  // A failover may have chosen one of those points, and then fails for the lack of the disk.
+  if (lost.empty() || record.activated || !job.vm.receives || request.activates) return disks;
+  if (job.context.cancelled()) return Error{"the job was cancelled"};
+  if (request.is_pinned()) return Error{"a test prevents the application of the journal"};
+  const std::uint64_t oldest = job.journal.read(
+      [&](const DeltaLog& log) { return first_point_without(log.content(), lost); });
+  const auto outcome = ReplicaWriter(job, disks).reach({DiskGoal::Kind::expire, oldest});
+  if (!outcome) return outcome.error().in("cannot apply the journal");
+  if (outcome.value() != GoalOutcome::reached) return Error{"the journal had a damaged delta"};
+  job.context.log(job.vm.vm.name +
+                  ": the recovery points with a removed disk have expired early, " +
+                  "because its replica is missing");
+  return disks;
 }
 
-// The VM cannot start without them, but a failure must not stop the replication.
-void provide_log_directories(const ReplicaJob& job) {
-  for (const std::string& file : block::log_files_of(job.vm.vm.xml)) {
-    if (const Status made = provide_parent(job.context.session, job.plan, file); !made)
-      job.context.log(made.error().message);
-  }
-}
-
-// Writes the VM's newest backup to the disks. It only saves traffic, and is no recovery point.
+// Writes the VM's newest backup to the disks. It only saves traffic, and is no recovery point. The
+// first point then moves each disk to its place.
 Status seed_replica(const ReplicaJob& job, const block::SeedDisks& seed, ReplicaWriter& writer) {
   using Provided = std::optional<block::Destination>;
+  const auto declared = declared_vm(job.vm);
+  if (!declared) return declared.error();
   DiskSizes sizes;
-  const auto provide = [&](DiskId, const std::string& target,
+  const auto provide = [&](DiskId disk_id, const std::string& target,
                            std::uint64_t size) -> Result<Provided> {
-    if (!writer.disks().contains(target) || size == 0) return Provided();
-    if (const Status provided = writer.provide(target, size); !provided) return provided.error();
-    sizes[target] = size;
-    return Provided(writer.disks().at(target).destination(true));
+    const std::string id = to_string(disk_id);
+    if (disk_id == DiskId() || sizes.contains(id) || size == 0 ||
+        !declared.value().disks.contains(target)) {
+      return Provided();
+    }
+    const auto disk =
+        find_replica_disk(job.context.session, job.plan, declared.value().xml, target);
+    const Status provided = disk ? writer.provide(id, disk.value(), size) : disk.error();
+    if (!provided) return provided.error();
+    sizes[id] = size;
+    return Provided(writer.disks().at(id).destination(true));
   };
   const auto found = seed(job.context, *job.plan.seed, job.id, provide);
   if (!found) return found.error();
@@ -221,27 +307,37 @@ Status seed_replica(const ReplicaJob& job, const block::SeedDisks& seed, Replica
 
 }  // namespace
 
+void provide_log_directories(const ReplicaJob& job, const std::string& xml) {
+  for (const std::string& file : block::log_files_of(xml)) {
+    if (const Status made = provide_parent(job.context.session, job.plan, file); !made)
+      job.context.log(made.error().message);
+  }
+}
+
 Result<ReplicaDisks> prepare_replica(const ReplicaJob& job, const PreparationRequest& request) {
   const SharedJournal& journal = job.journal;
   const std::uint64_t prepared = journal.prepared();
   const bool is_redeclared = prepared != request.definition;
   Status done = prepared == 0 ? open_journal(job) : ok_status();
-  auto found = done ? find_replica_disks(job.context.session, job.plan, job.vm) : done.error();
-  if (!found) return found;
-  ReplicaDisks disks = std::move(found).value();
-  if (journal.read([&](const DeltaLog& log) { return is_journal_missing(log, job.vm); })) {
+  if (done && journal.read([&](const DeltaLog& log) { return is_journal_missing(log, job.vm); })) {
     done = check_replica_given_up(job);
   }
-  omit_dropped_chains(job, disks);
-  if (done && is_redeclared) done = follow_declaration(job, request, disks);
-  if (done) done = renew_journal(job, disks, is_redeclared);
-  omit_dropped_chains(job, disks);  // a new term can inherit claims
-  if (done) done = journal.note_disks(check_disks_exist(job, disks));
-  if (!done) return done.error();
+  if (done && (!is_of_this_term(job) || journal.read([](const DeltaLog& log) {
+        return must_begin_again(log.content(), {});
+      }))) {
+    done = begin_journal(job);
+  }
+  if (done && is_redeclared && !journal.record().activated) {
+    done = give_up_foreign_disks(job);
+    // An activation uses the disks where they are, so no failure to move one can prevent it.
+    if (done && job.vm.receives && !request.activates) done = follow_newest_point(job);
+  }
+  auto disks = done ? open_claimed_disks(job, request) : done.error();
+  if (!disks) return disks;
 
-  ReplicaWriter writer(job, std::move(disks));
+  ReplicaWriter writer(job, std::move(disks).value());
   if (const auto settled = writer.reach({DiskGoal::Kind::settle}); !settled) return settled.error();
-  if (is_redeclared || request.activates) provide_log_directories(job);
+  if (is_redeclared) provide_log_directories(job, job.vm.vm.xml);
   if (journal.record().awaits_seed && job.plan.seed && !request.activates) {
     done = seed_replica(job, request.seed, writer);
     if (!done) return done.error().in("cannot seed the replica");

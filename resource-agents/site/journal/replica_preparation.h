@@ -1,4 +1,4 @@
-// Brings the journal and the replica disks of a VM into agreement with its declaration.
+// Brings the journal and the replica disks of a VM into agreement with its newest point.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@
 namespace clusterd::site {
 
 struct PreparationRequest {
-  std::uint64_t definition = 0;  // counts the changes of the VM's declaration
+  std::uint64_t definition = 0;  // counts the changes that can give a disk another place
   bool activates = false;        // an activation follows
   std::function<bool()> is_pinned;
   const block::SeedDisks& seed;
@@ -22,5 +22,9 @@ struct PreparationRequest {
 // is missing, foreign or unusable, and may then be repeated.
 [[nodiscard]] Result<ReplicaDisks> prepare_replica(const ReplicaJob& job,
                                                    const PreparationRequest& request);
+
+// Creates the directories of the log files in `xml`, without which the VM cannot start. A failure
+// is only logged, because it must not stop the replication.
+void provide_log_directories(const ReplicaJob& job, const std::string& xml);
 
 }  // namespace clusterd::site

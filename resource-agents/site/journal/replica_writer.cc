@@ -5,9 +5,13 @@
 
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/site/journal/disk_claims.h"
+#include "resource-agents/site/journal/replica_places.h"
 
 namespace clusterd::site {
 namespace {
+
+// The other site must not be able to make the record grow without limit.
+constexpr std::size_t kMaxClaimedDisks = 4 * kMaxDeltaDisks;
 
 Result<GoalOutcome> outcome_of(const Status& done, GoalOutcome outcome = GoalOutcome::reached) {
   return done ? Result<GoalOutcome>(outcome) : done.error();
@@ -19,34 +23,55 @@ bool is_reached(const Result<GoalOutcome>& outcome) {
 
 }  // namespace
 
-ReplicaDisks ReplicaWriter::disks_of(const DiskSizes& sizes) const {
-  ReplicaDisks disks = disks_;
-  std::erase_if(disks, [&](const auto& disk) { return !sizes.contains(disk.first); });
+Result<ReplicaDisks> ReplicaWriter::disks_of(const DiskSizes& sizes) const {
+  ReplicaDisks disks;
+  for (const auto& [id, size] : sizes) {
+    if (!disks_.contains(id)) return Error{"the replica of the disk " + id + " is not available"};
+    disks[id] = disks_.at(id);
+  }
   return disks;
 }
 
-Status ReplicaWriter::provide(const std::string& target, std::uint64_t size) {
-  ReplicaDisk& disk = disks_.at(target);
+Status ReplicaWriter::provide(const std::string& id, ReplicaDisk disk, std::uint64_t size) {
   const bool has_lost_layer = disk.lists_backing_chain() && !has_whole_chain(job_.context, disk);
   const Status safe = block::check_stays_encrypted(disk.identity.definition);
   if (has_lost_layer && !safe) return safe;
-  if (Status provided = DiskClaims(job_).provide(target, disk, size); !provided) return provided;
-  if (!has_lost_layer && !job_.journal.record().outdated.contains(target)) return ok_status();
-  if (has_lost_layer) drop_backing_chain(disk);  // the new image receives all data
-  return job_.journal.change_record([&](ReplicaRecord& next) {
-    next.claims[target] = disk.identity;
-    next.outdated.erase(target);
-  });
+  const DiskClaims claims(job_);
+  if (Status provided = claims.provide(id, disk, size); !provided) return provided;
+  if (has_lost_layer) {
+    drop_backing_chain(disk);  // the new image receives all data
+    const Status saved = job_.journal.change_record(
+        [&](ReplicaRecord& next) { next.claims.at(id).definition = disk.identity.definition; });
+    if (!saved) return saved;
+  }
+  disks_[id] = std::move(disk);
+  // Another disk may have lost its claim, or have been moved aside.
+  const ReplicaRecord record = job_.journal.record();
+  std::erase_if(disks_, [&](const auto& other) { return !record.claims.contains(other.first); });
+  for (auto& [other, known] : disks_) {
+    if (is_claimed_as(record, other, known.identity)) continue;
+    const auto moved = claims.open(record.claims.at(other));
+    if (!moved) return moved.error();
+    known = moved.value();
+  }
+  return ok_status();
 }
 
-Status ReplicaWriter::admit(const DiskSizes& sizes) {
-  for (const auto& [target, disk] : disks_of(sizes)) {
-    if (!job_.journal.has_content(target)) {
-      if (Status provided = provide(target, sizes.at(target)); !provided) return provided;
-    } else if (auto fits = block::check_destination(disk.destination(true), sizes.at(target));
-               !fits) {
-      return fits.error();
+Status ReplicaWriter::admit(const Admission& delta) {
+  for (const auto& [id, size] : delta.sizes) {
+    if (job_.journal.has_content(id)) continue;
+    if (!disks_.contains(id) && job_.journal.record().claims.size() >= kMaxClaimedDisks) {
+      return Error{"the recovery points have too many different disks"};
     }
+    auto place = find_place(job_, id, delta.layout, delta.files);
+    if (!place) return place.error();
+    if (Status provided = provide(id, std::move(place).value(), size); !provided) return provided;
+  }
+  const auto disks = disks_of(delta.sizes);
+  if (!disks) return disks.error();
+  for (const auto& [id, disk] : disks.value()) {
+    const auto fits = block::check_destination(disk.destination(true), delta.sizes.at(id));
+    if (!fits) return fits.error();
   }
   return ok_status();
 }
@@ -135,11 +160,14 @@ Result<GoalOutcome> ReplicaWriter::record_undo(const DiskStep& step, std::uint64
   if (!created) return created.error();
   Result<bool> fits = true;
   if (range.changes_disks()) {
-    const Status served = with_served_disks(
-        job_.context, disks_of(sizes), DiskAccess::read, [&](const DiskSockets& sockets) {
-          fits = range.record_undo(job_.context, sockets, applied, files, limit);
-          return ok_status();
-        });
+    const auto record = [&](const DiskSockets& sockets) {
+      fits = range.record_undo(job_.context, sockets, applied, files, limit);
+      return ok_status();
+    };
+    const auto disks = disks_of(sizes);
+    const Status served =
+        disks ? with_served_disks(job_.context, disks.value(), DiskAccess::read, record)
+              : disks.error();
     if (!served) fits = served.error();
   }
   if (fits && fits.value()) {
@@ -160,19 +188,23 @@ Result<GoalOutcome> ReplicaWriter::record_undo(const DiskStep& step, std::uint64
 
 Status ReplicaWriter::write(const DiskStep& step, const DeltaRange& range) {
   if (!range.changes_disks()) return ok_status();
-  const DiskSizes sizes =
-      job_.journal.read([&](const DeltaLog& log) { return log.content().at(step.number).disks; });
-  const ReplicaDisks disks = disks_of(sizes);
-  const Status begun = job_.journal.change_record([&](ReplicaRecord& next) {
-    begin_step(next, step);
-    for (const auto& disk : sizes) {
-      if (!disks.contains(disk.first)) next.outdated.insert(disk.first);
-    }
-  });
+  const PointRecord point =
+      job_.journal.read([&](const DeltaLog& log) { return log.content().at(step.number); });
+  DiskSizes sizes = point.disks;
+  // The replica of a disk that the guest has lost may be its only copy after a failover.
+  for (const PointDisk& disk : point.layout) {
+    const std::string id = to_string(disk.id);
+    if (disks_.contains(id) && range.last_size(id) != 0) sizes.try_emplace(id, range.last_size(id));
+  }
+  const auto found = disks_of(sizes);
+  if (!found) return found.error();
+  const ReplicaDisks& disks = found.value();
+  const Status begun =
+      job_.journal.change_record([&](ReplicaRecord& next) { begin_step(next, step); });
   if (!begun) return begun;
-  for (const auto& [target, disk] : disks) {
-    if (!range.resizes(target)) continue;
-    const auto resized = block::reuse_image(job_.context, disk.image, sizes.at(target));
+  for (const auto& [id, disk] : disks) {
+    if (!range.resizes(id)) continue;
+    const auto resized = block::reuse_image(job_.context, disk.image, sizes.at(id));
     if (!resized) return resized.error();
   }
   return with_served_disks(job_.context, disks, DiskAccess::write, [&](const DiskSockets& sockets) {
@@ -184,17 +216,12 @@ Status ReplicaWriter::write(const DiskStep& step, const DeltaRange& range) {
 Status ReplicaWriter::save_base(const DiskStep& step) {
   return job_.journal.change([&](DeltaLog& log) -> Status {
     const JournalContent& content = log.content();
-    const auto firmware = log.firmware_at(step.number);
-    if (!firmware) return firmware.error();
+    const auto files = log.files_at(step.number);
+    if (!files) return files.error();
     ReplicaRecord next = content.record;
     end_step(next, step);
     next.base = content.at(step.number);
-    next.firmware = firmware.value();
-    std::erase_if(next.claims, [&](const auto& claim) {
-      return !disks_.contains(claim.first) && !has_content(content, claim.first);
-    });
-    std::erase_if(next.outdated,
-                  [&](const std::string& target) { return !has_content(content, target); });
+    next.files = files.value();
     return log.save(std::move(next));
   });
 }
@@ -213,8 +240,9 @@ Result<std::optional<HashPage>> ReplicaWriter::hash(std::uint64_t number,
     hashed = std::move(page).value();
     return ok_status();
   };
-  const Status served =
-      with_served_disks(job_.context, disks_of({{query.target, 0}}), DiskAccess::read, read);
+  const auto disk = disks_of({{query.disk, 0}});
+  if (!disk) return disk.error();
+  const Status served = with_served_disks(job_.context, disk.value(), DiskAccess::read, read);
   if (!served) return served.error();
   return hashed;
 }

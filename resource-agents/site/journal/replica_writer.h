@@ -21,22 +21,22 @@ enum class GoalOutcome : std::uint8_t {
 
 class ReplicaWriter {
  public:
-  // `job` must outlive the object. Disks other than `disks` are not written, and become outdated.
+  // `job` must outlive the object. A step that needs a disk other than `disks` fails.
   ReplicaWriter(const ReplicaJob& job, ReplicaDisks disks) : job_(job), disks_(std::move(disks)) {}
 
   [[nodiscard]] const ReplicaDisks& disks() const { return disks_; }
 
   // Creates a disk whose content is not needed. Deltas zero it before they write to it.
-  [[nodiscard]] Status provide(const std::string& target, std::uint64_t size);
+  [[nodiscard]] Status provide(const std::string& id, ReplicaDisk disk, std::uint64_t size);
   // Makes sure that a delta with these disks can be applied later.
-  [[nodiscard]] Status admit(const DiskSizes& sizes);
+  [[nodiscard]] Status admit(const Admission& delta);
   [[nodiscard]] Result<GoalOutcome> reach(const DiskGoal& goal);
   // Returns the hashes at the point `number`, or nullopt after it has removed a damaged delta.
   [[nodiscard]] Result<std::optional<HashPage>> hash(std::uint64_t number,
                                                      const QueryHashes& query);
 
  private:
-  [[nodiscard]] ReplicaDisks disks_of(const DiskSizes& sizes) const;
+  [[nodiscard]] Result<ReplicaDisks> disks_of(const DiskSizes& sizes) const;
   [[nodiscard]] Result<GoalOutcome> take(const DiskStep& step, const DiskGoal& goal);
   [[nodiscard]] Result<GoalOutcome> verify(std::uint64_t number);
   [[nodiscard]] Result<GoalOutcome> record_undo(const DiskStep& step, std::uint64_t limit);

@@ -17,11 +17,6 @@ constexpr std::uint64_t kMaxBatchBytes = 32U << 20;
 // shortage does not cost a long transfer.
 constexpr Duration kDiscardPausePerMebibyte{100};
 
-bool has_undeclared_disk(const PointRecord& point, const ReplicaDisks& declared) {
-  return std::ranges::any_of(point.disks,
-                             [&](const auto& disk) { return !declared.contains(disk.first); });
-}
-
 }  // namespace
 
 bool is_too_young(const JournalContent& content, std::uint64_t number, Duration min_age,
@@ -30,8 +25,8 @@ bool is_too_young(const JournalContent& content, std::uint64_t number, Duration 
   return number == content.last() || content.at(number + 1).received + min_age > now;
 }
 
-std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
-                             const ReplicaDisks& declared, ClusterTime now, bool shrinks) {
+std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan, ClusterTime now,
+                             bool shrinks) {
   const std::uint64_t first = content.first();
   const std::uint64_t last = content.last();
   if (first >= last) return first;
@@ -47,31 +42,20 @@ std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan
   const Duration min_age = plan.site.min_point_age;
   // Without pressure, the points that have reached the minimum age are also removed together.
   if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
+  if (wanted > first) wanted = std::min(wanted, content.newest_complete().value_or(last));
   std::uint64_t oldest = first;
   while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
-  if (oldest <= content.record.applied) return oldest;
-  // A disk that is not declared would miss the deltas, which would spoil the points that have it.
-  for (std::uint64_t number = oldest; number <= last; ++number) {
-    if (is_too_young(content, number, min_age, now) &&
-        has_undeclared_disk(content.at(number), declared)) {
-      return std::max(first, content.record.applied);
-    }
-  }
   return oldest;
 }
 
-std::uint64_t end_of_batch(const JournalContent& content, const ReplicaDisks& declared,
-                           bool is_urgent) {
+std::uint64_t end_of_batch(const JournalContent& content, bool is_urgent) {
   const std::uint64_t applied = content.record.applied;
-  if (!content.record.base.time || has_undeclared_disk(content.record.base, declared)) {
-    return applied;
-  }
+  if (!content.record.base.time) return applied;
   std::uint64_t end = applied;
   std::uint64_t bytes = 0;
   bool is_due = is_urgent;
   for (std::uint64_t number = applied + 1; number <= content.last(); ++number) {
     const PointRecord& delta = content.at(number);
-    if (has_undeclared_disk(delta, declared)) break;
     // The delta of an idle VM is replaced by the next one, so it must not end a batch.
     if (delta.unchanged && !delta.is_shared) continue;
     end = number;

@@ -6,7 +6,8 @@
 #include <optional>
 #include <string>
 
-#include "resource-agents/site/journal/replica_disks.h"
+#include "clusterd/model/data/replication.h"
+#include "resource-agents/site/journal/rules/journal_content.h"
 
 namespace clusterd::site {
 
@@ -17,15 +18,13 @@ namespace clusterd::site {
 
 // Returns the number of the oldest point that the journal should keep, which is at least
 // JournalContent::first(). With `shrinks`, the older half of the history gives way. A point that is
-// too young never does. `declared` are the disks that can be written.
+// too young never does, nor does the newest complete one (V11).
 [[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
-                                           const ReplicaDisks& declared, ClusterTime now,
-                                           bool shrinks);
+                                           ClusterTime now, bool shrinks);
 
 // Returns the last delta of the batch that should now be applied with undo deltas, or
 // `record.applied` if none is due. With `is_urgent`, a batch of any age is due.
-[[nodiscard]] std::uint64_t end_of_batch(const JournalContent& content,
-                                         const ReplicaDisks& declared, bool is_urgent = false);
+[[nodiscard]] std::uint64_t end_of_batch(const JournalContent& content, bool is_urgent = false);
 
 // Decides when a delta for which the file system has no room is discarded. A new one can be
 // smaller, because it has each block once, and lacks what the guest has discarded meanwhile. Only

@@ -60,8 +60,8 @@ ReplicaRecord SharedJournal::record() const {
   return read([](const DeltaLog& log) { return log.content().record; });
 }
 
-bool SharedJournal::has_content(const std::string& target) const {
-  return read([&](const DeltaLog& log) { return site::has_content(log.content(), target); });
+bool SharedJournal::has_content(const std::string& id) const {
+  return read([&](const DeltaLog& log) { return site::has_content(log.content(), id); });
 }
 
 DeltaRange SharedJournal::range_up_to(std::uint64_t number) const {

@@ -19,11 +19,18 @@ namespace clusterd::site {
 // Returns a name for content that is not a point of the sender.
 [[nodiscard]] std::string new_base_name(const DeltaLog& log);
 
+// The disks of a delta that is about to begin, with what determines their places.
+struct Admission {
+  DiskSizes sizes;
+  PointDisks layout;
+  PointFiles files;
+};
+
 // A journal with everything that becomes invalid with it. Not thread-safe.
 struct OpenJournal {
   // What VmReplica::serve() needs from the thread for the disks.
   struct Needs {
-    std::optional<DiskSizes> disks;
+    std::optional<Admission> disks;
     DiskSizes admitted;  // the last `disks` that were provided
     std::optional<QueryHashes> hashes;
     std::optional<HashPage> hashed;  // the reply to `hashes`, at the newest point
@@ -62,7 +69,7 @@ class SharedJournal {
   }
   [[nodiscard]] JournalContent content() const;
   [[nodiscard]] ReplicaRecord record() const;
-  [[nodiscard]] bool has_content(const std::string& target) const;
+  [[nodiscard]] bool has_content(const std::string& id) const;
   [[nodiscard]] DeltaRange range_up_to(std::uint64_t number) const;
 
   [[nodiscard]] Status change(const std::function<Status(DeltaLog&)>& function) const;

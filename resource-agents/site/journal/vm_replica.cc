@@ -4,13 +4,18 @@
 
 #include <algorithm>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/domain/recovered_domain.h"
+#include "clusterd/domain/standby.h"
 #include "clusterd/os/wall_clock.h"
 #include "resource-agents/site/journal/activation_check.h"
+#include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/replica_activation.h"
+#include "resource-agents/site/journal/replica_places.h"
 #include "resource-agents/site/journal/replica_preparation.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
@@ -49,8 +54,21 @@ bool is_new_instant(const JournalContent& content, const KeptPlan& plan,
   return last.empty() || *instant - *last.begin() >= every / 2;
 }
 
-bool is_idle(const PutPart& part, const PointRecord& newest) {
-  return part.part.extents.empty() && part.firmware.empty() && part.manifest.disks == newest.disks;
+bool is_idle(const PutPart& part, const PointFiles& files, const DeltaLog& log) {
+  return part.part.extents.empty() && files == log.newest_files() &&
+         part.manifest.layout == log.content().newest().layout;
+}
+
+// Returns whether the places of the disks, or the result of the filter for domains, may differ.
+bool is_redefined(const KeptPlan& before, const KeptPlan& after, const VmId& id) {
+  const auto inputs = [&](const KeptPlan& plan) {
+    const ReplicatedVm& vm = plan.vms.at(id).vm;
+    const RecoveryPlan& declared = plan.declaration;
+    return std::tie(vm.xml, vm.changes, vm.disks, plan.vms.at(id).receives, plan.site.allow_paths,
+                    plan.site.allow_bridges, plan.foreign_disks, declared.seed_from, declared.disks,
+                    declared.bridges, declared.files);
+  };
+  return inputs(before) != inputs(after);
 }
 
 }  // namespace
@@ -82,11 +100,7 @@ void VmReplica::update(std::shared_ptr<const ReceivedPlan> plan) {
   {
     const std::lock_guard lock(control_);
     const auto before = std::exchange(orders_.plan, plan);
-    const ReplicatedVm& vm = plan->kept.vms.at(vm_).vm;
-    if (!before || before->kept.vms.at(vm_).vm.xml != vm.xml ||
-        before->kept.vms.at(vm_).vm.changes != vm.changes ||
-        before->kept.site.allow_paths != plan->kept.site.allow_paths ||
-        before->kept.declaration.seed_from != plan->kept.declaration.seed_from) {
+    if (!before || is_redefined(before->kept, plan->kept, vm_)) {
       ++orders_.definition;
     } else if (before->kept.generation == plan->kept.generation) {
       return;
@@ -168,7 +182,7 @@ void VmReplica::work(libvirt::Session& session) {
       ReplicaWriter writer(job, std::move(disks).value());
       is_prepared = true;
       if (now->tasks.empty()) {
-        done = maintain(*now->plan, writer);
+        done = maintain(job, *now->plan, writer);
         const Status checked = rehearse(job, *now->plan, writer, !done);
         if (done) done = checked;
         return;
@@ -220,9 +234,9 @@ Result<ReplicaDisks> VmReplica::prepare(const ReplicaJob& job, const Orders& now
   return disks;
 }
 
-Status VmReplica::maintain(const ReceivedPlan& plan, ReplicaWriter& writer) {
+Status VmReplica::maintain(const ReplicaJob& job, const ReceivedPlan& plan, ReplicaWriter& writer) {
   std::unique_lock lock(mutex_);
-  const auto sizes = journal_.needs.disks;
+  const auto admission = journal_.needs.disks;
   const auto due = due_work(plan);
   applying_ = due.has_value();
   lock.unlock();
@@ -233,15 +247,29 @@ Status VmReplica::maintain(const ReceivedPlan& plan, ReplicaWriter& writer) {
   lock.lock();
   if (Status removed = journal_.stored(journal_.log->remove_expired()); !removed) return removed;
   if (due && due_work(plan)) wake();
+  std::set<std::string> awaited;
+  for (const auto& disk : journal_.needs.admitted) awaited.insert(disk.first);
+  if (journal_.upload) {
+    for (const auto& disk : journal_.upload->manifest.disks) awaited.insert(disk.first);
+  }
+  const bool releases = job.vm.receives && !journal_.log->content().record.activated;
   lock.unlock();
-  return provide_needs(writer, sizes);
+  const Status released = releases ? DiskClaims(job).release_unused(awaited) : ok_status();
+  return released ? provide_needs(writer, admission) : released;
 }
 
-Status VmReplica::provide_needs(ReplicaWriter& writer, const std::optional<DiskSizes>& sizes) {
-  if (Status admitted = sizes ? writer.admit(*sizes) : ok_status(); !admitted) return admitted;
+Status VmReplica::provide_needs(ReplicaWriter& writer, const std::optional<Admission>& delta) {
+  const Status admitted = delta ? writer.admit(*delta) : ok_status();
   std::unique_lock lock(mutex_);
-  if (sizes) journal_.needs.admitted = *sizes;
-  if (journal_.needs.disks == sizes) journal_.needs.disks.reset();
+  if (delta) {
+    disks_ = writer.disks();
+    // An admission that has failed halfway may have taken the place of an earlier one.
+    journal_.needs.admitted = admitted ? delta->sizes : DiskSizes();
+    if (!admitted) return admitted;
+    if (journal_.needs.disks && journal_.needs.disks->sizes == delta->sizes) {
+      journal_.needs.disks.reset();
+    }
+  }
   applying_ = false;
   if (!journal_.needs.hashes || journal_.needs.hashed) return ok_status();
   const std::uint64_t last = journal_.log->content().last();
@@ -280,7 +308,7 @@ Status VmReplica::check(const ReplicaJob& job, const ReceivedPlan& plan, Replica
   means.apply_batch = [&](std::uint64_t number) -> Result<bool> {
     lock.lock();
     const JournalContent& content = journal_.log->content();
-    const auto batch = batch_up_to(plan, std::min(number, end_of_batch(content, disks_, true)));
+    const auto batch = batch_up_to(plan, std::min(number, end_of_batch(content, true)));
     lock.unlock();
     if (!batch || means.is_pinned) return false;
     const auto outcome = pursue(*batch, writer);
@@ -360,7 +388,7 @@ DataReply VmReplica::handle(const DataRequest& request) {
   }
   if (!is_usable) return await_jobs();
   if (const auto* query = std::get_if<QueryHashes>(&request.action)) return read_hashes(*query);
-  if (const auto* part = std::get_if<PutPart>(&request.action)) return put(*now.plan, *part);
+  if (const auto* part = std::get_if<PutPart>(&request.action)) return put(now, *part);
   auto refusal = refused_ ? make_room(*now.plan, Demand(*refused_)) : std::nullopt;
   return std::move(refusal).value_or(DataReply());
 }
@@ -377,11 +405,8 @@ DataReply VmReplica::reject(DataCode code, std::string message) {
 }
 
 DataReply VmReplica::read_hashes(const QueryHashes& query) {
-  if (!journal_.log->content().newest().disks.contains(query.target)) {
+  if (!journal_.log->content().newest().disks.contains(query.disk)) {
     return {.page = {query.range.first, query.range.end}};
-  }
-  if (!disks_.contains(query.target)) {
-    return {DataCode::refused, "the standby VM has no disk " + query.target};
   }
   // An upload asks only for blocks that it has not sent, so its own parts outdate no hash.
   const std::string& base =
@@ -391,15 +416,39 @@ DataReply VmReplica::read_hashes(const QueryHashes& query) {
   return journal_.needs.hashed ? DataReply{.page = *journal_.needs.hashed} : await_jobs();
 }
 
-DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
+Result<PointFiles> VmReplica::files_of(const Orders& now, const PutPart& part) const {
+  const PointFiles& before = journal_.log->newest_files();
+  PointFiles files = before;
+  if (part.index != 0 && !part.last) return files;
+  for (const auto& [kind, file] : part.firmware) files.firmware[kind] = file;
+  if (!part.domain.empty() || before.is_local) files.domain = part.domain;
+  files.is_local = false;
+  const bool is_new = before.is_local || files.domain != before.domain;
+  if (is_new || files.domain.empty() ||
+      part.manifest.layout != journal_.log->content().newest().layout) {
+    const Status valid = domain::check_point_domain(
+        files.domain, targets_of(part.manifest.layout, PointDiskState::stored));
+    if (!valid) return valid.error().in("the domain of the point is invalid");
+  }
+  if (part.last && now.plan->kept.declaration.received &&
+      (is_new || filtered_for_ != now.definition)) {
+    files.standby = domain::standby_point_domain(now.plan->kept, vm_, files.domain);
+  }
+  return files;
+}
+
+DataReply VmReplica::put(const Orders& now, const PutPart& part) {
+  const ReceivedPlan& plan = *now.plan;
   const DeltaManifest& manifest = part.manifest;
   // Two captures can end the same delta of several parts, and only one of them is the point.
   if (part.last && part.index == 0 && manifest.point != manifest.base &&
       manifest.point == journal_.log->content().newest().name) {
     return {};  // the confirmation was lost
   }
+  auto files = files_of(now, part);
+  if (!files) return reject(DataCode::corrupt, files.error().message);
   if (part.index == 0) {
-    if (auto refusal = begin_upload(manifest)) return std::move(*refusal);
+    if (auto refusal = begin_upload(manifest, files.value())) return std::move(*refusal);
   } else if (!journal_.upload || journal_.upload->manifest.point != manifest.point ||
              journal_.upload->manifest.base != manifest.base ||
              journal_.upload->manifest.disks != manifest.disks ||
@@ -407,10 +456,11 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
     return {DataCode::wrong_part, "the part does not continue the unfinished delta"};
   }
   // The point of an instant is not replaced by the next one, so it needs room.
-  if (part.instant || !is_idle(part, journal_.log->content().newest())) {
+  if (part.instant || !is_idle(part, files.value(), *journal_.log)) {
     Demand demand{part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent)};
     // The passes after the first one send again what the guest has written meanwhile.
     for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
+    demand.is_complete = missing_targets(manifest.layout).empty();
     if (auto refusal = make_room(plan, demand)) return std::move(*refusal);
   }
   Status done = journal_.log->append(part.part);
@@ -421,7 +471,8 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
   // disks while it arrives.
   const std::uint64_t share = journal_limit(plan.kept) / (2 * plan.replicas.size());
   if (done && part.last) {
-    done = commit(part);
+    done = commit(part, std::move(files).value());
+    if (done) filtered_for_ = now.definition;
   } else if (done && !journal_.log->content().newest().time &&
              journal_.log->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
     done = commit_unfinished();
@@ -439,7 +490,8 @@ DataReply VmReplica::put(const ReceivedPlan& plan, const PutPart& part) {
   return {};
 }
 
-std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) {
+std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest,
+                                                 const PointFiles& files) {
   const PointRecord& newest = journal_.log->content().newest();
   // This comes first, because an upload hides the base to which its committed parts have led.
   if (journal_.upload && journal_.upload->manifest.base == manifest.base) {
@@ -449,13 +501,8 @@ std::optional<DataReply> VmReplica::begin_upload(const DeltaManifest& manifest) 
   if (journal_.upload || manifest.base != newest.name) {
     return DataReply{DataCode::wrong_base, "the delta does not fit on the replica"};
   }
-  for (const auto& disk : manifest.disks) {
-    if (disks_.contains(disk.first)) continue;
-    return reject(DataCode::refused, "the standby VM has no disk " + disk.first +
-                                         ". Declare the disk at the VM's home site");
-  }
   if (manifest.disks != newest.disks && manifest.disks != journal_.needs.admitted) {
-    journal_.needs.disks = manifest.disks;
+    journal_.needs.disks = Admission{manifest.disks, manifest.layout, files};
     return await_jobs();
   }
   return std::nullopt;
@@ -531,11 +578,10 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
   // The other plans and the other users of the file system need room too.
   const std::uint64_t reserve =
       std::min(std::uint64_t{plan.kept.site.journal_size} << 20, total / 10);
-  // While the newest point has a disk that was removed, only another delta lets it expire.
-  const bool has_removed_disk = std::ranges::any_of(
-      content.newest().disks, [&](const auto& disk) { return !disks_.contains(disk.first); });
-  const bool is_within_share =
-      has_removed_disk || (!is_too_long && journal_.log->delta_space() <= share);
+  // Only a complete point lets the points since the last complete one expire.
+  const bool is_incomplete = !missing_targets(content.newest().layout).empty();
+  const bool is_within_share = (is_incomplete && demand.is_complete) ||
+                               (!is_too_long && journal_.log->delta_space() <= share);
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
   // Points expire before their deltas are applied, but only the end of that frees their space.
   if (!is_within_share && applying_) return DataReply{DataCode::busy};
@@ -548,12 +594,14 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
         "may be smaller",
         plan.kept.site.journal_dir));
   }
-  refused_ = demand;
+  if (!is_incomplete) refused_ = demand;  // otherwise the next delta may be the complete one
   std::string cause = fmt::format("the file system of {} has only {} free",
                                   plan.kept.site.journal_dir, format_size(available));
   if (!is_within_share) {
     cause = !failure_.empty() ? failure_
             : is_pinned()     ? "a test prevents the removal of older points"
+            : is_incomplete   ? "it keeps the last point that has all disks. Restart the VM, or "
+                                "remove the missing disk from its declaration"
                               : "its points are younger than the site's min_point_age. Find out "
                                 "why the VM has changed so much before you increase journal_size";
   }
@@ -562,12 +610,13 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
                             format_size(journal_limit(plan.kept)), cause));
 }
 
-Status VmReplica::commit(const PutPart& part) {
+Status VmReplica::commit(const PutPart& part, PointFiles files) {
   // A clock at the other site that runs ahead must not make the replica seem fresh.
   const ClusterTime now = wall_now();
   const PointRecord& newest = journal_.log->content().newest();
   // A change with the time of the previous point would make that one impossible to choose (V8).
-  const Duration step(journal_.log->upload_space() == 0 && is_idle(part, newest) ? 0 : 1);
+  const Duration step(journal_.log->upload_space() == 0 && is_idle(part, files, *journal_.log) ? 0
+                                                                                               : 1);
   const ClusterTime before = std::min(now, newest.time.value_or(ClusterTime{}) + step);
   const bool is_shared =
       is_new_instant(journal_.log->content(), orders().plan->kept, part.instant, now);
@@ -580,12 +629,22 @@ Status VmReplica::commit(const PutPart& part) {
   point.check = part.manifest.check.not_after(time);
   point.received = now;
   point.is_shared = is_shared;
-  return journal_.log->commit(std::move(point), part.firmware);
+  point.layout = part.manifest.layout;
+  const bool may_move =
+      point.layout != newest.layout || files.domain != journal_.log->newest_files().domain;
+  const Status committed = journal_.log->commit(std::move(point), std::move(files));
+  if (!committed || !may_move) return committed;
+  std::unique_lock lock(control_);
+  ++orders_.definition;
+  lock.unlock();
+  wake();
+  return committed;
 }
 
 Status VmReplica::commit_unfinished() {
   const Status committed = journal_.log->commit(
-      {new_base_name(*journal_.log), std::nullopt, journal_.upload->manifest.disks}, {});
+      {new_base_name(*journal_.log), std::nullopt, journal_.upload->manifest.disks},
+      journal_.log->newest_files());
   return committed ? journal_.log->keep_upload(*journal_.upload) : committed;
 }
 
@@ -609,9 +668,9 @@ std::optional<DiskGoal> VmReplica::due_work(const ReceivedPlan& plan) const {
   if (content.record.touched > content.record.applied)
     return batch_up_to(plan, content.record.touched);
   const bool shrinks = must_shrink_ || journal_.log->delta_space() > own_share(plan);
-  const std::uint64_t oldest = oldest_to_keep(content, plan.kept, disks_, wall_now(), shrinks);
+  const std::uint64_t oldest = oldest_to_keep(content, plan.kept, wall_now(), shrinks);
   if (oldest > content.first()) return DiskGoal{DiskGoal::Kind::expire, oldest};
-  return batch_up_to(plan, end_of_batch(content, disks_));
+  return batch_up_to(plan, end_of_batch(content));
 }
 
 std::optional<DiskGoal> VmReplica::batch_up_to(const ReceivedPlan& plan, std::uint64_t last) const {
@@ -629,7 +688,7 @@ void VmReplica::update_usage(const ReceivedPlan& plan) {
   const JournalContent& content = journal_.log->content();
   space_ = journal_.log->delta_space() + journal_.log->upload_space();
   can_shrink_ = journal_.prepared != 0 && !content.record.activated &&
-                oldest_to_keep(content, plan.kept, disks_, wall_now(), true) > content.first();
+                oldest_to_keep(content, plan.kept, wall_now(), true) > content.first();
 }
 
 void VmReplica::publish() {
@@ -650,6 +709,13 @@ void VmReplica::publish() {
       report.oldest = content.oldest_time();
       report.check = content.newest().check;
       report.instants = reported_instants(content, plan->kept);
+      report.disks = content.newest().layout;
+      if (const auto number = content.newest_complete()) report.complete = content.at(*number).time;
+      for (const auto& [id, claim] : content.record.claims) {
+        if (report.newest && content.newest().disks.contains(id)) {
+          report.sources.insert(claim.source);
+        }
+      }
     }
     report.transfer.done = journal_.log->upload_space();
   }
@@ -670,14 +736,20 @@ Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
   const JournalContent& content = journal_.log->content();
   const auto number = content.select(time);
   if (!number || content.record.activated) return Error{"the VM has no such recovery point"};
-  const auto firmware = journal_.log->firmware_at(*number);
-  if (!firmware) return firmware.error();
-  point.firmware = firmware.value();
+  const auto files = journal_.log->files_at(*number);
+  if (!files) return files.error();
+  const PointDisks& layout = content.at(*number).layout;
+  const auto recovered =
+      recovered_point(orders().plan->kept.vms.at(vm_), layout, files.value(), disks_);
+  if (!recovered) return recovered.error();
+  point.xml = recovered.value().xml;
+  point.firmware = files.value().firmware;
   point.time = *content.at(*number).time;
-  for (const auto& [target, size] : content.at(*number).disks) {
-    if (!disks_.contains(target)) continue;
-    point.images[target] = disks_.at(target).image;
-    point.sizes[target] = size;
+  for (const PointDisk& disk : layout) {
+    if (disk.state != PointDiskState::stored) continue;
+    const std::string& id = point.ids[disk.target] = to_string(disk.id);
+    point.images[disk.target] = disks_.at(id).image;
+    point.sizes[disk.target] = disk.size;
   }
   point.deltas = DeltaRange(*journal_.log, *number);
   return point;

@@ -71,13 +71,14 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   // What the main loop sets, under `control_`.
   struct Orders {
     std::shared_ptr<const ReceivedPlan> plan;
-    std::uint64_t definition = 0;  // counts the changes of the VM's declaration
+    std::uint64_t definition = 0;  // as in PreparationRequest
     std::vector<RunReplicationTask> tasks;
   };
   // A part for which the journal needs room.
   struct Demand {
     std::uint64_t bytes = 0;
     std::uint64_t largest_delta = 0;  // bytes to which its delta may grow beyond the plan's share
+    bool is_complete = false;         // its point will lack no disk
   };
 
   [[nodiscard]] Orders orders();
@@ -90,8 +91,9 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   void work(libvirt::Session& session);
   [[nodiscard]] Result<ReplicaDisks> prepare(const ReplicaJob& job, const Orders& now);
   // Provides what serve() waits for, and applies the deltas that are due.
-  [[nodiscard]] Status maintain(const ReceivedPlan& plan, ReplicaWriter& writer);
-  [[nodiscard]] Status provide_needs(ReplicaWriter& writer, const std::optional<DiskSizes>& sizes);
+  [[nodiscard]] Status maintain(const ReplicaJob& job, const ReceivedPlan& plan,
+                                ReplicaWriter& writer);
+  [[nodiscard]] Status provide_needs(ReplicaWriter& writer, const std::optional<Admission>& delta);
   [[nodiscard]] Result<GoalOutcome> pursue(const DiskGoal& goal, ReplicaWriter& writer);
   // Runs check_activation() for `task`, or for a failover without options if that is null.
   [[nodiscard]] Status check(const ReplicaJob& job, const ReceivedPlan& plan, ReplicaWriter& writer,
@@ -104,8 +106,11 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   // The caller of the remaining functions holds `mutex_`.
   [[nodiscard]] DataReply handle(const DataRequest& request);
   [[nodiscard]] DataReply read_hashes(const QueryHashes& query);
-  [[nodiscard]] DataReply put(const ReceivedPlan& plan, const PutPart& part);
-  [[nodiscard]] std::optional<DataReply> begin_upload(const DeltaManifest& manifest);
+  [[nodiscard]] DataReply put(const Orders& now, const PutPart& part);
+  [[nodiscard]] std::optional<DataReply> begin_upload(const DeltaManifest& manifest,
+                                                      const PointFiles& files);
+  // Returns the files that the point of `part` has. Fails if its domain is invalid.
+  [[nodiscard]] Result<PointFiles> files_of(const Orders& now, const PutPart& part) const;
   [[nodiscard]] std::optional<DataReply> make_room(const ReceivedPlan& plan, const Demand& demand);
   // Discards the unfinished delta, so that the sender begins a new one.
   [[nodiscard]] DataReply discard_delta(std::string cause);
@@ -116,7 +121,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   // Returns the bytes that the undo deltas up to `last` may have.
   [[nodiscard]] std::uint64_t undo_limit(const ReceivedPlan& plan, std::uint64_t last) const;
   void update_usage(const ReceivedPlan& plan);
-  [[nodiscard]] Status commit(const PutPart& part);
+  [[nodiscard]] Status commit(const PutPart& part, PointFiles files);
   [[nodiscard]] Status commit_unfinished();
   [[nodiscard]] DataReply await_jobs();
   [[nodiscard]] DataReply reject(DataCode code, std::string message);
@@ -149,7 +154,8 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   std::condition_variable changed_;
   OpenJournal journal_;
   ReplicaDisks disks_;
-  std::optional<Demand> refused_;  // the sender learns that there is no room before it repeats it
+  std::uint64_t filtered_for_ = 0;  // the definition of the newest PointFiles::standby
+  std::optional<Demand> refused_;   // the sender learns that there is no room before it repeats it
   DiscardBackoff discard_backoff_;
   // The last batch whose undo deltas were too large, with their limit in bytes.
   struct {

@@ -46,23 +46,20 @@ class PlanTest {
     const auto user = block::user_of_copies(context_);
     if (!user) return user.error();
     qemu_user_ = user.value();
-    std::uint64_t memory = 0;
     std::vector<std::string> addresses;
-    for (const VmToTest& vm : request_.vms) {
-      memory += libvirt::read_undeclared_domain(vm.xml).size.memory;
-      addresses.push_back(vm.health.address);
-    }
-    Status ready = block::check_memory_for_copies(memory);
-    if (ready) ready = network_.create(std::nullopt);
+    for (const VmToTest& vm : request_.vms) addresses.push_back(vm.health.address);
+    Status ready = network_.create(std::nullopt);
     if (ready) ready = network_.reserve(addresses);
     if (!ready) return ready;
+    std::uint64_t memory = 0;
     for (std::size_t i = 0; i < points_.size(); ++i) {
       auto& copy = test_.copies()[i];
       const Status pinned = points_[i].pin(request_, copy.vm, journal);
       if (pinned) copy.result.point = points_[i].time();
       if (!pinned) test_.fail(copy, pinned.error().message);
+      memory += libvirt::read_undeclared_domain(points_[i].xml(copy.vm)).size.memory;
     }
-    return ok_status();
+    return block::check_memory_for_copies(memory);
   }
 
   void keep(SiteTestResult& result) {

@@ -56,7 +56,7 @@ Status TestedPoint::pin_in_storage(const RunSiteTest& request, const VmToTest& v
 }
 
 Result<block::CopySource> TestedPoint::serve(const VmToTest& vm, uid_t user) {
-  block::CopySource source{vm.xml};
+  block::CopySource source{xml(vm)};
   for (const auto& [target, image] : point_.images) {
     auto server = block::DiskServer::start(context_, image, {"--read-only", "--shared=1"});
     if (!server) return server.error();
@@ -91,7 +91,7 @@ Status TestedPoint::apply_deltas(const std::map<std::string, block::TestDisk>& d
     auto server = block::DiskServer::start(context_, image_of_overlay(target, disk), {});
     if (!server) return server.error();
     writers.push_back(std::move(server).value());
-    sockets[target] = writers.back().socket();
+    sockets[point_.ids.at(target)] = writers.back().socket();
   }
   Status done = point_.deltas.apply(context_, sockets);
   for (block::DiskServer& writer : writers) {

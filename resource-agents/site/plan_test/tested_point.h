@@ -33,6 +33,10 @@ class TestedPoint {
   [[nodiscard]] Status release();
 
   [[nodiscard]] ClusterTime time() const { return point_.time; }
+  // Returns the domain of the pinned point. That of a storage adapter is the declared one.
+  [[nodiscard]] const std::string& xml(const VmToTest& vm) const {
+    return point_.xml.empty() ? vm.xml : point_.xml;
+  }
 
  private:
   [[nodiscard]] Status pin_in_storage(const RunSiteTest& request, const VmToTest& vm);

@@ -101,6 +101,7 @@ Result<ClusterTime> DeltaSender::send() {
     }
     if (ended.value()) {
       instants_.note_cycle(std::chrono::ceil<Duration>(SteadyClock::now() - begun) - waited_);
+      disks_ = round.put.manifest.layout;
       return round.put.manifest.time;
     }
     unfinished.insert(round.put.manifest.point);
@@ -154,6 +155,7 @@ Result<bool> DeltaSender::run_round(Round& round) {
   DeltaManifest& manifest = round.put.manifest;
   manifest.base = replica_->base;
   manifest.disks = state.sizes;
+  manifest.layout = state.layout;
   manifest.is_final = final_;
   round.stamp = state.stamp;
   manifest.check = continued_check(*replica_, state.sizes, manifest.time);
@@ -165,6 +167,7 @@ Result<bool> DeltaSender::run_round(Round& round) {
   place_round(round, state);
   const auto order = plan_read(round, state);
   if (!order) return order.error();
+  if (order.value().with_firmware) round.put.domain = state.domain;
   set_time();
   auto spool = source_.read(order.value());
   if (!spool) return spool.error();

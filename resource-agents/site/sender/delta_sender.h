@@ -62,8 +62,9 @@ class DeltaSender {
   [[nodiscard]] std::optional<InstantSchedule::Time> instant_cycle_time() const {
     return instants_.cycle_time(std::chrono::steady_clock::now());
   }
-  // These four may be called after send() has succeeded.
+  // These five may be called after send() has succeeded.
   [[nodiscard]] const std::set<ClusterTime>& instants() const { return replica_->instants; }
+  [[nodiscard]] const PointDisks& disks() const { return disks_; }
   [[nodiscard]] const ReplicaCheck& check() const { return replica_->check; }
   // Returns the time until a slice of the check is due, which may be negative; nullopt: never.
   [[nodiscard]] std::optional<Duration> check_due_in() const;
@@ -139,6 +140,7 @@ class DeltaSender {
   Duration waited_{0};                    // for an instant, during this call of send()
   std::optional<ReplicaStatus> replica_;  // from the last reply; nullopt after a failure
   std::optional<Confirmed> confirmed_;
+  PointDisks disks_;  // of the last point
   PeerClock peer_clock_;
   Duration clock_difference_{0};
   // Names the reading of a stopped VM whose files had the stamp `second`.

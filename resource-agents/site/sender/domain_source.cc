@@ -11,6 +11,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
+#include "clusterd/domain/recovered_domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
@@ -44,22 +45,30 @@ std::string file_stamp(const std::string& path, bool mark_new) {
                      mark_new && std::chrono::abs(age) < kFileTimeResolution);
 }
 
-Result<std::set<std::string>> replicated_targets(const std::string& xml) {
-  std::set<std::string> targets;
+using SentDisks = std::map<std::string, KnownDisk>;  // by target
+
+Result<SentDisks> replicated_disks(const KnownDisks& known, const std::string& xml) {
+  SentDisks disks = block::identified_disks(known, xml);
   for (const block::WritableDisk& disk : block::writable_disks(xml)) {
-    if (disk.passthrough || disk.shared) {
+    const std::string& source = disks.at(disk.target).source;
+    if (disk.passthrough || disk.shared || source.empty()) {
       return Error{"the disk " + disk.target +
-                   " cannot be replicated, because QEMU does not see all writes to it"};
+                   " cannot be replicated, because QEMU does not write it alone to an image"};
     }
-    targets.insert(disk.target);
+    // A guess could send the data of one disk to the replica of another.
+    if (find_disk(known, source) == nullptr) {
+      return Error{"the cluster has not recorded the disk " + source + " yet"};
+    }
   }
-  if (targets.size() > kMaxDeltaDisks) return Error{"the VM has too many disks for replication"};
-  return targets;
+  if (disks.size() > kMaxDeltaDisks) return Error{"the VM has too many disks for replication"};
+  return disks;
 }
 
-void add_disk(SourceState& state, const std::string& target, const block::BlockNode& node) {
-  state.sizes[target] = node.size;
-  std::set<std::string>& points = state.bitmaps[target];
+void add_disk(SourceState& state, const KnownDisk& disk, const block::BlockNode& node) {
+  const std::string& target = disk.target;
+  state.sizes[to_string(disk.id)] = node.size;
+  state.layout.push_back({disk.id, target, node.size});
+  std::set<std::string>& points = state.bitmaps[to_string(disk.id)];
   std::set<std::string> unchanged;
   for (const DirtyBitmap& bitmap : node.bitmaps) {
     for (const auto& usable : usable_bitmaps({bitmap}, kReplicationBitmapPrefix, target)) {
@@ -136,6 +145,14 @@ class DomainSource : public VmSource {
     return firmware_.paths(id_, sent_.vm.name, xml_);
   }
 
+  // Returns the place in `request` of the inspected disk `target`.
+  [[nodiscard]] std::size_t position_of(const PackRequest& request,
+                                        const std::string& target) const {
+    const auto disk =
+        std::ranges::find(request.disks, to_string(disks_.at(target).id), &PackedDisk::target);
+    return static_cast<std::size_t>(disk - request.disks.begin());
+  }
+
   // Runs the packer on `disks`, and calls `supervise` while it works.
   Result<Spool> pack(const JobContext& job, PackRequest request, std::vector<CapturedDisk> disks,
                      const std::function<Status()>& supervise) {
@@ -144,14 +161,14 @@ class DomainSource : public VmSource {
     if (!file) return system_error("cannot create " + path, errno);
     std::vector<int> descriptors{file.get(), job.lock_fd};
     request.file = 3;
-    for (std::size_t i = 0; i < disks.size(); ++i) {
-      PackedDisk& disk = request.disks.at(i);
-      const block::SourceDisk source = block::pass_disk(disks[i], descriptors);
+    for (const CapturedDisk& captured : disks) {
+      PackedDisk& disk = request.disks.at(position_of(request, captured.target));
+      const block::SourceDisk source = block::pass_disk(captured, descriptors);
       disk.export_name = source.export_name;
       disk.sockets = source.sockets;
       if (disk.bitmap.empty()) continue;
       const auto bitmap = source.bitmaps.find(disk.bitmap);
-      if (bitmap == source.bitmaps.end()) return Error{disk.target + " has lost its bitmap"};
+      if (bitmap == source.bitmaps.end()) return Error{captured.target + " has lost its bitmap"};
       disk.bitmap = bitmap->second;
     }
     const ReplicatorResult result =
@@ -166,7 +183,8 @@ class DomainSource : public VmSource {
   const VmId id_;
   const SentVm sent_;
   libvirt::FirmwareStore firmware_;
-  std::string xml_;  // of the last inspection
+  std::string xml_;  // these two are of the last inspection
+  SentDisks disks_;
 };
 
 Result<Spool> with_firmware(Result<Spool> packed, PackedFirmware firmware,
@@ -188,14 +206,25 @@ class ActiveSource final : public DomainSource {
     const auto live = block::inspect_disks(context_.session, domain.value().get());
     if (!live) return live.error();
     xml_ = live.value().xml;
-    const auto targets = replicated_targets(xml_);
-    if (!targets) return targets.error();
+    const SentVm sent = context_.latest();
+    known_ = sent.vm.disks;
+    auto disks = replicated_disks(known_, xml_);
+    if (!disks) return disks.error();
+    disks_ = std::move(disks).value();
     SourceState state;
-    for (const std::string& target : targets.value()) {
+    for (const auto& [target, disk] : disks_) {
       const auto node = live.value().nodes.find(target);
       if (node == live.value().nodes.end()) return Error{"QEMU has no block node for " + target};
-      add_disk(state, target, node->second);
+      add_disk(state, disk, node->second);
     }
+    for (const KnownDisk& disk : missing_disks(known_, disks_)) {
+      state.layout.push_back({disk.id, disk.target, 0, PointDiskState::missing});
+    }
+    auto running = read_running_domain(domain.value().get(), sent);
+    if (!running) return running.error();
+    state.domain = std::move(running).value();
+    state.stamp =
+        fmt::format("{};", digest_of(to_bytes(std::pair(state.layout, state.domain))).value);
     // After a migration, QEMU loads an image's tables and bitmaps only when the guest is resumed.
     const bool tracked = std::any_of(state.bitmaps.begin(), state.bitmaps.end(),
                                      [](const auto& disk) { return !disk.second.empty(); });
@@ -207,6 +236,27 @@ class ActiveSource final : public DomainSource {
   }
 
  private:
+  Status check_same_disks(const std::string& xml) const {
+    const auto disks = replicated_disks(known_, xml);
+    const auto is_same = [](const auto& one, const auto& other) {
+      return one.first == other.first && one.second.id == other.second.id;
+    };
+    if (disks && std::ranges::equal(disks.value(), disks_, is_same)) return ok_status();
+    return Error{"the VM's disks have changed"};
+  }
+
+  Result<std::string> read_running_domain(virDomainPtr domain, const SentVm& sent) const {
+    const auto next = domain::apply_changes(sent.vm.xml, sent.vm.changes);
+    if (!next) return next;
+    const libvirt::Text live(virDomainGetXMLDesc(domain, VIR_DOMAIN_XML_MIGRATABLE));
+    if (!live) return libvirt::last_error("cannot read the domain's XML");
+    const auto running =
+        domain::running_domain(next.value(), live.get(), sent.pending, sent.ejected);
+    if (!running) return running;
+    if (const Status same = check_same_disks(running.value()); !same) return same.error();
+    return domain::for_any_host(running.value(), next.value());
+  }
+
   Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
     const Status admitted = job.await_capture(id_, kReplicationBitmapPrefix, kCaptureWait);
     if (!admitted) return admitted.error();
@@ -217,12 +267,11 @@ class ActiveSource final : public DomainSource {
                                   .reserve = job.options.scratch_reserve,
                                   .connections = kSourceConnections,
                                   .kept_points = order.kept_bitmaps};
-    for (const PackedDisk& disk : order.pack.disks) request.targets.insert(disk.target);
+    for (const auto& [target, disk] : disks_) request.targets.insert(target);
     if (request.targets.empty()) return read_without_disks(job, order);
     block::Capture capture(job.session, request);
     if (const Status found = capture.inspect(); !found) return found.error();
-    const auto targets = replicated_targets(capture.xml());
-    if (!targets || targets.value() != request.targets) return Error{"the VM's disks have changed"};
+    if (const Status same = check_same_disks(capture.xml()); !same) return same.error();
     using block::Capture;
     for (const auto step : {&Capture::reserve, &Capture::track}) {
       if (job.cancelled()) return Error{"the capture was cancelled"};
@@ -249,6 +298,8 @@ class ActiveSource final : public DomainSource {
     return with_firmware(pack(job, order.pack, {}, ok_status), std::move(firmware).value(),
                          {.covered = true, .ready = ready});
   }
+
+  KnownDisks known_;  // at the last inspection
 };
 
 class StoppedSource final : public DomainSource {
@@ -262,6 +313,7 @@ class StoppedSource final : public DomainSource {
     SourceState state;
     state.stamp = fmt::format("stopped {};", sent_.run.value);
     state.stamp_covers_disks = true;
+    state.domain = xml_;
     for (const block::DiskImage& image : images_) {
       const block::ActingAs acting(image.user);
       state.stamp += file_stamp(image.path, false);
@@ -275,7 +327,7 @@ class StoppedSource final : public DomainSource {
         const auto node = block::inspect_tracked_image(job, image, kReplicationBitmapPrefix,
                                                        sent_.changed_blocks);
         if (!node) return void(inspected = node.error());
-        add_disk(state, image.target, node.value());
+        add_disk(state, disks_.at(image.target), node.value());
         const std::vector<std::string>& files = node.value().backing_files;
         backing_files.insert(backing_files.end(), files.begin(), files.end());
       }
@@ -292,10 +344,11 @@ class StoppedSource final : public DomainSource {
  private:
   Status find_images() {
     const auto xml = domain::apply_changes(sent_.vm.xml, sent_.vm.changes);
-    const auto targets = xml ? replicated_targets(xml.value()) : xml.error();
-    if (!targets) return targets.error();
+    auto disks = xml ? replicated_disks(sent_.vm.disks, xml.value()) : xml.error();
+    if (!disks) return disks.error();
+    disks_ = std::move(disks).value();
     images_.clear();
-    for (const std::string& target : targets.value()) {
+    for (const auto& [target, disk] : disks_) {
       auto image = block::find_disk_image(context_.session, xml.value(), target);
       if (!image) return image.error();
       images_.push_back(std::move(image).value());
@@ -310,13 +363,13 @@ class StoppedSource final : public DomainSource {
     auto firmware = read_firmware(order);
     if (!firmware) return firmware.error();
     block::ServedImages served;
-    for (std::size_t i = 0; i < images_.size(); ++i) {
-      const PackedDisk& disk = order.pack.disks.at(i);
+    for (const block::DiskImage& image : images_) {
+      const PackedDisk& disk = order.pack.disks.at(position_of(order.pack, image.target));
       std::map<std::string, std::string> bases;
       if (!disk.bitmap.empty()) {
-        bases[disk.bitmap] = disk_bitmap_name(kReplicationBitmapPrefix, disk.bitmap, disk.target);
+        bases[disk.bitmap] = disk_bitmap_name(kReplicationBitmapPrefix, disk.bitmap, image.target);
       }
-      const Status added = served.add(job, images_[i], bases, sent_.changed_blocks);
+      const Status added = served.add(job, image, bases, sent_.changed_blocks);
       if (!added) return added.error();
     }
     auto disks = served.connect(kSourceConnections);

@@ -12,6 +12,8 @@ struct SourceContext {
   block::JobRunner& runner;
   libvirt::Session& session;
   block::JobRunner::Cancelled cancelled;
+  // Returns the latest description of an active VM, whose declaration can change while it is read.
+  std::function<SentVm()> latest{};
 };
 
 // The objects to which `context` refers must outlive the source.

@@ -20,11 +20,14 @@ namespace clusterd::site {
 // A bitmap is given by the point in its name; see disk_bitmap_name().
 struct SourceState {
   DiskSizes sizes;
-  std::map<std::string, std::set<std::string>> bitmaps;  // the usable ones of each disk
+  std::map<std::string, std::set<std::string>> bitmaps;  // the usable ones of each disk in `sizes`
   std::set<std::string> unchanged_since;                 // the bitmaps that are empty on every disk
-  // Changes with the files that no bitmap covers: firmware files, and the images of a stopped VM.
+  // Changes with all that no bitmap covers: the domain, the firmware files, and the images of a
+  // stopped VM.
   std::string stamp;
   bool stamp_covers_disks = false;  // the VM is stopped, and all its images are regular files
+  PointDisks layout{};              // as in DeltaManifest
+  std::string domain{};             // as in PutPart
 };
 
 struct ReadOrder {

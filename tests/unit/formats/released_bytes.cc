@@ -206,14 +206,14 @@ TEST_CASE("formats: the manifest of a released restore point is read") {
 TEST_CASE("formats: a released journal is read") {
   const TemporaryFolder written;
   const site::DeltaPart part{{{.disk = 0, .offset = 0, .length = 65536, .zeros = true}}, "", "sum"};
-  const site::PackedFirmware firmware{{FirmwareKind::tpm2, "packed"}};
+  const site::PointFiles files{{{FirmwareKind::tpm2, "packed"}}, "<domain/>"};
   site::ReplicaRecord record;
   record.term = 3;
   record.claims["vda"] = {"/san/web1", "raw"};
   auto log = accepted(site::DeltaLog::open(written.path + "/vm"));
   accepted(log.save(record));
   accepted(log.append(part));
-  accepted(log.commit({"p1", ClusterTime{9000}, {{"vda", 65536}}}, firmware));
+  accepted(log.commit({"p1", ClusterTime{9000}, {{"vda", 65536}}}, files));
   const Sample current{accepted(read_file(written.path + "/vm/replica")).value(),
                        accepted(read_file(written.path + "/vm/deltas/1")).value()};
 
@@ -229,7 +229,7 @@ TEST_CASE("formats: a released journal is read") {
     const site::PointRecord& point = old.content().newest();
     CHECK(point.name == "p1");
     CHECK(point.time == ClusterTime{9000});
-    CHECK(accepted(old.firmware_at(1)) == firmware);
+    CHECK(accepted(old.files_at(1)) == files);
     CHECK(current[1].starts_with(sample.at(1).substr(0, point.length)));  // the parts
   });
 }

@@ -132,6 +132,7 @@ Assignment assignment_of(const ClusterState& state, const NodeBoot& host) {
       write(inputs, vm->definition.changes);
       write(inputs, vm->disks.known);
       write(inputs, vm->live.pending);
+      write(inputs, vm->live.ejected);
     }
   }
   for (const auto& [site, nodes] : senders) {
@@ -164,9 +165,12 @@ ConfigureReplication replication_request(const ClusterState& state, const Assign
       request.sent[assigned.plan] = {
           declaration, plan.generation, share == work.bandwidth.end() ? 0 : share->second, {}};
     }
-    request.sent.at(assigned.plan).vms[id] = {replicated_vm(state, id), assigned.active,
-                                              assigned.run, state.vms.at(id).disks.changed_blocks,
-                                              assigned.active && state.vms.at(id).live.pending};
+    const VmState& vm = state.vms.at(id);
+    SentVm& sent = request.sent.at(assigned.plan).vms[id] = {
+        replicated_vm(state, id), assigned.active, assigned.run, vm.disks.changed_blocks};
+    if (!assigned.active) continue;
+    sent.pending = vm.live.pending;
+    sent.ejected = vm.live.ejected;
   }
   request.members.emplace();
   for (const auto& [name, plan] : state.sites.plans) {

@@ -15,6 +15,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/frames.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/model/limits.h"
 #include "clusterd/os/trusted_path.h"
 #include "resource-agents/site/journal/rules/disk_steps.h"
 
@@ -22,11 +23,11 @@ namespace clusterd::site {
 namespace {
 
 constexpr std::uint64_t kFileOverhead = 4096;  // bytes that each delta counts beyond its parts
-constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware;
+constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware + 2 * limits::kDomainXml;
 constexpr std::uint64_t kExtentOverhead = 128;  // bytes of a node in a map of changes
 constexpr uid_t kSquashedRoot = 65534;
 
-using Trailer = std::pair<PointRecord, PackedFirmware>;
+using Trailer = std::pair<PointRecord, PointFiles>;
 
 struct UploadNote {
   Upload upload;
@@ -68,7 +69,7 @@ std::string encode_trailer(const Trailer& trailer, std::uint64_t number) {
 }
 
 std::uint64_t space_of(const PointRecord& delta) {
-  return delta.length + (delta.has_firmware ? kMaxTrailer : kFileOverhead);
+  return delta.length + delta.files_size + kFileOverhead;
 }
 
 // Returns nullopt if the file is missing or damaged.
@@ -193,9 +194,9 @@ Result<DeltaLog> DeltaLog::open(const std::string& path) {
   log.count_space();
   done = stored.value().cut ? log.cut(log.content_.last() + 1) : log.remove_stale_files();
   if (done) done = log.resume_upload();
-  const auto firmware = done ? log.firmware_at(log.content_.last()) : done.error();
-  if (!firmware) return firmware.error();
-  log.firmware_ = firmware.value();
+  const auto files = done ? log.files_at(log.content_.last()) : done.error();
+  if (!files) return files.error();
+  log.files_ = files.value();
   return Result<DeltaLog>(std::move(log));
 }
 
@@ -240,7 +241,7 @@ Status DeltaLog::save(ReplicaRecord record) {
     }
   }
   shorten_history(record.applied - std::min(record.applied, record.oldest));
-  if (content_.deltas.empty()) firmware_ = std::move(record.firmware);
+  if (content_.deltas.empty()) files_ = std::move(record.files);
   return done;
 }
 
@@ -278,13 +279,14 @@ Result<Rewind> DeltaLog::seal_undo(const std::vector<Descriptor>& files) {
   std::uint64_t number = content_.record.touched;
   for (const Descriptor& file : files) {
     PointRecord before = content_.at(number);
-    before.has_firmware = content_.at(number + 1).has_firmware;
-    const auto firmware = before.has_firmware ? firmware_at(number) : PackedFirmware();
-    if (!firmware) return firmware.error();
+    const bool has_files = content_.at(number + 1).files_size != 0;
+    const auto point_files = has_files ? files_at(number) : PointFiles();
+    if (!point_files) return point_files.error();
+    before.files_size = has_files ? encoded_size(point_files.value()) : 0;
     ++number;
     const off_t end = ::lseek(file.get(), 0, SEEK_END);
     before.length = static_cast<std::uint64_t>(end);
-    const std::string trailer = encode_trailer({before, firmware.value()}, ~number);
+    const std::string trailer = encode_trailer({before, point_files.value()}, ~number);
     if (end < 0 || !write_fully(file.get(), before.length, trailer) ||
         ::fdatasync(file.get()) != 0) {
       return system_error("cannot write " + undo_path(path_, number), errno);
@@ -304,17 +306,17 @@ Status DeltaLog::discard_undo(std::uint64_t last) {
 }
 
 Status DeltaLog::begin_rewind(std::uint64_t number, Rewind rewind) {
-  const auto firmware = firmware_at(number);
-  if (!firmware) return firmware.error();
+  const auto files = files_at(number);
+  if (!files) return files.error();
   ReplicaRecord record = content_.record;
   end_step(record, {DiskStep::Kind::begin_rewind, number}, std::move(rewind));
   record.base = content_.at(number);
-  record.firmware = firmware.value();
+  record.files = files.value();
   if (Status written = write_record(record); !written) return written;
   content_.history.resize(content_.history.size() - (content_.record.applied - number));
   content_.deltas.clear();
   content_.record = std::move(record);
-  firmware_ = firmware.value();
+  files_ = files.value();
   count_space();
   return remove_stale_files();
 }
@@ -338,14 +340,14 @@ Status DeltaLog::cut(std::uint64_t number) {
     record.oldest = record.applied = record.touched = content_.last();
     record.base = {};
     record.reversal.reset();
-    record.firmware.clear();
+    record.files = {};
   }
   Status done = discard_upload();
   if (done) done = save(std::move(record));
   if (done) done = remove_stale_files();
-  const auto firmware = done ? firmware_at(content_.last()) : done.error();
-  if (!firmware) return firmware.error();
-  firmware_ = firmware.value();
+  const auto files = done ? files_at(content_.last()) : done.error();
+  if (!files) return files.error();
+  files_ = files.value();
   return ok_status();
 }
 
@@ -368,11 +370,11 @@ Status DeltaLog::remove_stale_files() {
   return sync_folder(delta_directory());
 }
 
-Result<PackedFirmware> DeltaLog::firmware_at(std::uint64_t number) const {
+Result<PointFiles> DeltaLog::files_at(std::uint64_t number) const {
   const std::uint64_t applied = content_.record.applied;
-  // The nearest file on the way to the disks that has firmware files decides.
+  // The nearest file on the way to the disks that has PointFiles decides.
   for (; number != applied; number > applied ? --number : ++number) {
-    if (!content_.at(number).has_firmware) continue;
+    if (content_.at(number).files_size == 0) continue;
     const std::string path =
         number > applied ? delta_path(path_, number) : undo_path(path_, number + 1);
     const auto trailer =
@@ -381,7 +383,7 @@ Result<PackedFirmware> DeltaLog::firmware_at(std::uint64_t number) const {
     if (!trailer.value()) return Error{path + " is damaged"};
     return trailer.value()->second;
   }
-  return content_.record.firmware;
+  return content_.record.files;
 }
 
 // The note is valid only for the delta after the newest one.
@@ -443,20 +445,21 @@ Status DeltaLog::append(const DeltaPart& part) {
   return done;
 }
 
-Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
-  firmware.insert(firmware_.begin(), firmware_.end());
+Status DeltaLog::commit(PointRecord point, PointFiles files) {
   const PointRecord& previous = content_.newest();
   if (!point.time) point.check = previous.check;
   point.length = upload_length_;
   point.unpacked = upload_unpacked_;
-  point.has_firmware = firmware != firmware_;
-  point.unchanged = point.length == 0 && !point.has_firmware && point.disks == previous.disks;
-  point.is_final = point.is_final || (point.unchanged && previous.is_final);
+  point.files_size = files == files_ ? 0 : encoded_size(files);
+  const bool has_same_data =
+      point.length == 0 && files.firmware == files_.firmware && point.disks == previous.disks;
+  point.unchanged = has_same_data && point.files_size == 0 && point.layout == previous.layout;
+  point.is_final = point.is_final || (has_same_data && previous.is_final);
   const bool replaces =
       point.unchanged && previous.unchanged && !previous.is_shared && !content_.deltas.empty();
   const std::uint64_t number = content_.last() + (replaces ? 0 : 1);
   const std::string trailer =
-      encode_trailer({point, point.has_firmware ? firmware : PackedFirmware()}, number);
+      encode_trailer({point, point.files_size != 0 ? files : PointFiles()}, number);
   Status done = open_upload();
   if (done) done = upload_.write_at(upload_length_, trailer);
   if (done) done = upload_.sync(::fdatasync);
@@ -465,7 +468,7 @@ Status DeltaLog::commit(PointRecord point, PackedFirmware firmware) {
   if (!done) return done;
   upload_ = File();
   upload_length_ = upload_unpacked_ = 0;
-  firmware_ = std::move(firmware);
+  files_ = std::move(files);
   if (!replaces) delta_space_ += space_of(point);
   (replaces ? content_.deltas.back() : content_.deltas.emplace_back()) = point;
   if (!content_.record.damaged || !point.time) return ok_status();

@@ -1,7 +1,7 @@
 // The journal of one VM, in the directory JOURNAL_DIR/UUID. Every call can block on its storage.
 //
 //   replica             the ReplicaRecord
-//   deltas/NUMBER       a redo delta: its parts, and then its PointRecord and its firmware files
+//   deltas/NUMBER       a redo delta: its parts, and then its PointRecord and its PointFiles
 //   deltas/NUMBER.undo  likewise, but it leads from the point NUMBER to the one before it
 //   deltas/upload       the delta that is being received
 //   upload              how much of that delta is durable
@@ -93,15 +93,16 @@ class DeltaLog {
   [[nodiscard]] Status end_rewind();
   // Removes the damaged delta `number` and all later ones.
   [[nodiscard]] Status cut(std::uint64_t number);
-  // Returns the firmware files at the point `number`.
-  [[nodiscard]] Result<PackedFirmware> firmware_at(std::uint64_t number) const;
+  // Returns the files of the point `number`.
+  [[nodiscard]] Result<PointFiles> files_at(std::uint64_t number) const;
+  [[nodiscard]] const PointFiles& newest_files() const { return files_; }
 
   [[nodiscard]] Status append(const DeltaPart& part);
   // Makes the appended parts durable, so that a later writer continues `upload`.
   [[nodiscard]] Status keep_upload(const Upload& upload);
   // Makes the appended parts a delta, and sets the members of `point` that describe them. A delta
   // that changes nothing replaces a previous one of that kind, so an idle VM costs no space.
-  [[nodiscard]] Status commit(PointRecord point, PackedFirmware firmware);
+  [[nodiscard]] Status commit(PointRecord point, PointFiles files);
   [[nodiscard]] Status discard_upload();
 
  private:
@@ -116,7 +117,7 @@ class DeltaLog {
   std::string path_;
   JournalContent content_;
   bool is_new_ = false;
-  PackedFirmware firmware_;  // at the newest point
+  PointFiles files_;  // at the newest point
   std::uint64_t delta_space_ = 0;
   File upload_;
   std::uint64_t upload_length_ = 0;

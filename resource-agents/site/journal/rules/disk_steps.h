@@ -50,7 +50,7 @@ struct DiskStep {
 // Makes the changes that must be durable before the step writes to a disk.
 void begin_step(ReplicaRecord& record, const DiskStep& step);
 // Makes the changes that may be saved once the writes of the step are durable. `undo` lists the
-// undo deltas of `record_undo` and `begin_rewind`. The caller keeps `base` and `firmware` current.
+// undo deltas of `record_undo` and `begin_rewind`. The caller keeps `base` and `files` current.
 void end_step(ReplicaRecord& record, const DiskStep& step, Rewind undo = {});
 
 }  // namespace clusterd::site

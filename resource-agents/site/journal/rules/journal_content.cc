@@ -21,6 +21,16 @@ std::optional<ClusterTime> JournalContent::oldest_time() const {
   return std::nullopt;
 }
 
+std::optional<std::uint64_t> JournalContent::newest_complete() const {
+  for (std::uint64_t end = last() + 1; end > first(); --end) {
+    const PointRecord& point = at(end - 1);
+    const auto missing =
+        std::ranges::find(point.layout, PointDiskState::missing, &PointDisk::state);
+    if (point.time && missing == point.layout.end()) return end - 1;
+  }
+  return std::nullopt;
+}
+
 std::set<ClusterTime> JournalContent::instants(std::size_t limit) const {
   std::set<ClusterTime> times;
   for (std::uint64_t end = last() + 1; end > first() && times.size() < limit; --end) {
@@ -30,8 +40,8 @@ std::set<ClusterTime> JournalContent::instants(std::size_t limit) const {
   return times;
 }
 
-bool has_content(const JournalContent& content, const std::string& target) {
-  const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(target); };
+bool has_content(const JournalContent& content, const std::string& id) {
+  const auto has_disk = [&](const PointRecord& point) { return point.disks.contains(id); };
   return has_disk(content.record.base) || std::ranges::any_of(content.deltas, has_disk) ||
          std::ranges::any_of(content.history, has_disk);
 }
@@ -46,8 +56,8 @@ const DiskClaim* find_claim(const ReplicaRecord& record, const DiskClaim& disk) 
   return nullptr;
 }
 
-bool is_claimed_as(const ReplicaRecord& record, const std::string& target, const DiskClaim& disk) {
-  return record.claims.contains(target) && record.claims.at(target) == disk;
+bool is_claimed_as(const ReplicaRecord& record, const std::string& id, const DiskClaim& disk) {
+  return record.claims.contains(id) && record.claims.at(id) == disk;
 }
 
 }  // namespace clusterd::site

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/model/config/disk_identity.h"
 
 namespace clusterd::site {
 
@@ -18,31 +19,26 @@ bool has_journal_point(const KeptVm& vm) {
   return vm.has_point && vm.origin != ReplicaOrigin::handed_over;
 }
 
-bool must_begin_again(const JournalContent& content, const DeclaredDisks& declared) {
-  const ReplicaRecord& record = content.record;
-  const auto has_moved = [&](const auto& disk) {
-    return (!is_claimed_as(record, disk.first, disk.second) ||
-            record.outdated.contains(disk.first)) &&
-           has_content(content, disk.first);
-  };
-  return !record.activated &&
-         (record.base.name.empty() || std::ranges::any_of(declared, has_moved));
+bool is_foreign_disk(const KeptPlan& plan, const DiskClaim& disk) {
+  return plan.foreign_disks.contains(std::string(without_servers(disk.source)));
 }
 
-std::optional<OutdatedDisks> find_outdated_disks(const JournalContent& content,
-                                                 const DeclaredDisks& declared) {
-  OutdatedDisks found{{}, content.last()};
-  for (const std::string& target : content.record.outdated) {
-    if (declared.contains(target) && has_content(content, target)) found.targets.insert(target);
-  }
-  const auto is_valid = [&](std::uint64_t number) {
-    return std::ranges::none_of(content.at(number).disks, [&](const auto& disk) {
-      return found.targets.contains(disk.first);
-    });
+bool must_begin_again(const JournalContent& content, const PlacedDisks& placed) {
+  const ReplicaRecord& record = content.record;
+  const auto has_moved = [&](const auto& disk) {
+    return !is_claimed_as(record, disk.first, disk.second);
   };
-  if (found.targets.empty() || !is_valid(content.last())) return std::nullopt;
-  while (found.oldest > content.first() && is_valid(found.oldest - 1)) --found.oldest;
-  return found;
+  return !record.activated && (record.base.name.empty() || std::ranges::any_of(placed, has_moved));
+}
+
+std::uint64_t first_point_without(const JournalContent& content,
+                                  const std::set<std::string>& lost) {
+  const auto is_lost = [&](const auto& disk) { return lost.contains(disk.first); };
+  std::uint64_t number = content.last();
+  while (number > content.first() && std::ranges::none_of(content.at(number - 1).disks, is_lost)) {
+    --number;
+  }
+  return number;
 }
 
 Result<std::uint64_t> select_point(const JournalContent& content, const RunReplicationTask& task) {

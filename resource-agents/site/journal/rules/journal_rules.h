@@ -3,7 +3,6 @@
 
 #include <cstdint>
 #include <map>
-#include <optional>
 #include <set>
 #include <string>
 
@@ -13,7 +12,7 @@
 
 namespace clusterd::site {
 
-using DeclaredDisks = std::map<std::string, DiskClaim>;  // by target
+using PlacedDisks = std::map<std::string, DiskClaim>;  // where the disks of a point belong
 
 // Returns whether the journal was begun when the disks of `vm` last became a replica. The term
 // alone does not show that, because the generations begin again when a deleted plan is declared
@@ -24,18 +23,17 @@ using DeclaredDisks = std::map<std::string, DiskClaim>;  // by target
 // Returns whether the cluster state has a recovery point of the VM that is in a journal.
 [[nodiscard]] bool has_journal_point(const KeptVm& vm);
 
+// Returns whether a VM outside of the plan writes this disk.
+[[nodiscard]] bool is_foreign_disk(const KeptPlan& plan, const DiskClaim& disk);
+
 // Returns whether a journal of the current term must begin again, because its deltas no longer fit
 // the disks.
-[[nodiscard]] bool must_begin_again(const JournalContent& content, const DeclaredDisks& declared);
+[[nodiscard]] bool must_begin_again(const JournalContent& content, const PlacedDisks& placed);
 
-// A disk that is declared again after it has missed deltas invalidates the points that have it.
-struct OutdatedDisks {
-  std::set<std::string> targets;  // they must not be written until those points have expired
-  std::uint64_t oldest = 0;       // the first point from which on none has such a disk
-};
-// Returns nullopt if there is no such disk, or if even the newest point has one.
-[[nodiscard]] std::optional<OutdatedDisks> find_outdated_disks(const JournalContent& content,
-                                                               const DeclaredDisks& declared);
+// Returns the number of the first point from which on none has one of the disks `lost`.
+// Precondition: the newest point has none of them.
+[[nodiscard]] std::uint64_t first_point_without(const JournalContent& content,
+                                                const std::set<std::string>& lost);
 
 // Returns the number of the point that the activation `task` gives to the VM. Fails if there is no
 // such point, or if a switchover would lose writes. Activated disks keep their point.

@@ -16,6 +16,7 @@
 #include "fencing/storage/slots.h"
 #include "resource-agents/site/delta/data_protocol.h"
 #include "tests/fuzz/support/fuzz.h"
+#include "tests/support/disk_names.h"
 #include "tests/unit/codec/samples.h"
 
 using namespace clusterd;
@@ -172,7 +173,8 @@ void add_deltas(const Corpus& corpus) {
   builder.add_zeros(0, 2 * site::kDeltaBlock, site::kDeltaBlock);
   builder.add_block(1, site::kDeltaBlock, "the end");
   const site::DiskSizes disks{{"vda", 4 * site::kDeltaBlock}, {"vdb", site::kDeltaBlock + 7}};
-  site::PutPart put{{"b", "a", ClusterTime{1767225600000}, disks}, 0, builder.take(), true};
+  site::PutPart put{test::with_disk_ids({"b", "a", ClusterTime{1767225600000}, disks}), 0,
+                    builder.take(), true};
   put.firmware[FirmwareKind::uefi] = site::pack_firmware("variables").value();
   const VmId vm{test::numbered_uuid(5, 1)};
   corpus.add("delta", "part", site::encode_data_request({"shop", 0, vm, put}));

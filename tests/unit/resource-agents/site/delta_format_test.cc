@@ -2,6 +2,7 @@
 
 #include "resource-agents/site/delta/data_protocol.h"
 #include "tests/support/catch.h"
+#include "tests/support/disk_names.h"
 
 namespace clusterd::site::delta_format_test {
 namespace {
@@ -13,7 +14,7 @@ PutPart sound_part() {
   builder.add_block(0, 2 * kDeltaBlock, std::string(kDeltaBlock, '\0'));
   builder.add_block(1, kDeltaBlock, "the end");
   const DiskSizes disks{{"vda", 1U << 30}, {"vdb", kDeltaBlock + 7}};
-  return {{"b", "a", ClusterTime{1}, disks}, 0, builder.take(), true};
+  return {test::with_disk_ids({"b", "a", ClusterTime{1}, disks}), 0, builder.take(), true};
 }
 
 bool is_rejected(const PutPart& put) {
@@ -65,7 +66,13 @@ TEST_CASE("A malicious part is rejected although its checksum is right") {
       [](PutPart& put) { put.part.packed = pack_firmware(std::string(32U << 20, 'x')).value(); },
       [](PutPart& put) { put.manifest.point = "../b"; },
       [](PutPart& put) { put.manifest.disks["z/a"] = 1; },
-      [](PutPart& put) { put.manifest.disks["vda"] = UINT64_MAX; },
+      [](PutPart& put) {
+        put.manifest.disks.begin()->second = put.manifest.layout[0].size = UINT64_MAX;
+      },
+      [](PutPart& put) { put.manifest.layout.pop_back(); },
+      [](PutPart& put) { put.manifest.layout[1].target = "vda"; },
+      [](PutPart& put) { put.manifest.layout[1].target = "../vdb"; },
+      [](PutPart& put) { put.domain.resize(1U << 20, ' '); },
       [](PutPart& put) { put.age = Duration(-1); },
       [](PutPart& put) { put.firmware[FirmwareKind::uefi] = "not zstd"; },
   };

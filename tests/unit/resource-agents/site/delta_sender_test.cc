@@ -14,6 +14,7 @@
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/site/sender/domain_source.h"
 #include "tests/support/catch.h"
+#include "tests/support/disk_names.h"
 #include "tests/support/temporary_folder.h"
 #include "tests/unit/resource-agents/probes/fake_guest.h"
 
@@ -54,7 +55,7 @@ struct Peer {
     DataReply reply;
     if (const auto* query = std::get_if<QueryHashes>(&action)) {
       ++hash_queries;
-      const std::string_view disk = disks.at(query->target);
+      const std::string_view disk = disks.at(test::name_of_disk(query->disk));
       const HashRange& range = query->range;
       reply.page = {range.first, std::min(range.end, range.first + page_blocks)};
       for (auto block = range.first; block < std::min(reply.page.end, block_count(disk.size()));
@@ -83,7 +84,7 @@ struct Peer {
     status = {status.base,   status.disks, put.manifest.point,
               put.index + 1, put.resume,   status.check};
     if (!put.last) return DataCode::ok;
-    for (const auto& [target, size] : put.manifest.disks) disks[target].resize(size);
+    for (const auto& [key, size] : put.manifest.disks) disks[test::name_of_disk(key)].resize(size);
     for (const PutPart& stored : std::exchange(unfinished, {})) apply(stored);
     status = {put.manifest.point, put.manifest.disks, "", 0, "", put.manifest.check};
     last = put;
@@ -94,7 +95,8 @@ struct Peer {
     const std::string data = unpack_part(put.part, put.manifest.disks).value();
     std::size_t used = 0;
     for (const DeltaExtent& extent : put.part.extents) {
-      std::string& disk = disks.at(std::next(put.manifest.disks.begin(), extent.disk)->first);
+      std::string& disk =
+          disks.at(test::name_of_disk(std::next(put.manifest.disks.begin(), extent.disk)->first));
       disk.replace(
           extent.offset, extent.length,
           extent.zeros ? std::string(extent.length, '\0') : data.substr(used, extent.length));
@@ -155,6 +157,7 @@ struct Bench final : VmSource {
       sent.vm.xml += fmt::format(
           "<disk type='file'><driver type='qcow2'/><source file='{}'/><target dev='{}'/></disk>",
           path(disk.first), disk.first);
+      sent.vm.disks.disks.push_back({test::id_of_disk(disk.first), path(disk.first), disk.first});
     }
     sent.vm.xml += "</devices></domain>";
     images = make_vm_source({*runner, session, [] { return false; }}, VmId{}, sent);

@@ -51,7 +51,8 @@ struct Recorded : test::ReplicaBench {
       fs::copy_file(path(target), copy, fs::copy_options::overwrite_existing);
       fs::resize_file(copy, size);
       const nlohmann::json file = {{"driver", "file"}, {"filename", copy}};
-      copies[target].image = {target, "raw", copy, {{"driver", "raw"}, {"file", file}}};
+      copies[pinned.value().ids.at(target)].image = {
+          target, "raw", copy, {{"driver", "raw"}, {"file", file}}};
     }
     libvirt::CallCounter calls;
     libvirt::Session session(options.uri, calls);
@@ -310,9 +311,8 @@ TEST_CASE("A hostile sender cannot discard a point before its minimum age") {
   }
   SECTION("by declaring another format") {
     bench.declare({"vda", "vdb"}, "qcow2");
-    bench.configure();
-    CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);
-    bench.declare({"vda", "vdb"}, "raw");
+    bench.add(DiskContents(bench.versions[0]));
+    REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
   }
   bench.stop();
   CHECK(bench.recovers(0));
@@ -330,22 +330,30 @@ TEST_CASE("Replication continues when the points have reached their minimum age"
   CHECK(bench.recovers(2));
 }
 
-TEST_CASE("A full journal accepts the delta that lets the points of a removed disk expire") {
+TEST_CASE("An incomplete point displaces no complete one, and a full journal accepts the repair") {
   Recorded bench;
   bench.plan.site.journal_size = 1;
-  bench.plan.site.min_point_age = std::chrono::hours(1);
+  bench.plan.declaration.history = Duration(0);
   bench.declare({"vda", "vdb"}, "raw");
-  for (int round = 0; round < 2; ++round) {
-    bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
-  }
-  bench.declare({"vda"}, "raw");
-  bench.configure();
+  bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
+  bench.await_applied(1);
+  bench.missing = {"vdb"};
   bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
   CHECK(bench.send({{"vda", bench.noise(20 * kBlock)}}).code == DataCode::journal_full);
-  bench.plan.site.min_point_age = Duration(1);
-  bench.configure();
-  bench.add({{"vda", bench.noise(20 * kBlock)}});
-  CHECK(bench.recovers(3));
+  CHECK(missing_targets(bench.observed()->disks) == bench.missing);
+  CHECK(bench.observed()->complete == bench.times[0]);
+  SECTION("the complete point can be recovered") {
+    CHECK(bench.recovers(0));
+  }
+  SECTION("a failover to the newest point leaves the replica of the missing disk") {
+    CHECK(bench.activate().recovered.value().disks.size() == 1);
+    CHECK((bench.read_disk("vdb") == bench.versions[0].at("vdb")));
+  }
+  SECTION("a restart gives the guest its disk again") {
+    bench.missing.clear();
+    bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
+    CHECK(bench.recovers(2));
+  }
 }
 
 TEST_CASE("Deltas without room are discarded ever more rarely, until a point arrives") {

@@ -72,7 +72,8 @@ TEST_CASE("Deltas are accepted only from the plan's site, in its generation, on 
   const History history(bench);
   PutPart put{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take(), true};
   const auto code = [&](const std::string& peer, std::uint64_t generation) {
-    const std::string body = encode_data_request({"shop", generation, bench.vm, put});
+    const std::string body =
+        encode_data_request({"shop", generation, bench.vm, bench.described(put)});
     return decode_data_reply(bench.node->serve(peer, body)).value().code;
   };
   CHECK(code("west", 0) == DataCode::not_receiving);
@@ -167,7 +168,8 @@ TEST_CASE("The history remains when the other site is lost, and during a failove
 }
 
 TEST_CASE("Disks may be added, removed, grown and shrunk") {
-  Bench bench(GENERATE("raw", "qcow2"));
+  const std::string format = GENERATE("raw", "qcow2");
+  Bench bench(format);
   const std::string data = bench.noise(3 * kBlock);
   const std::vector<test::DiskContents> versions = {
       {{"vda", data}},
@@ -175,8 +177,8 @@ TEST_CASE("Disks may be added, removed, grown and shrunk") {
       {{"vda", data.substr(0, 2 * kBlock) + std::string(2 * kBlock, '\0')}},
       {{"vda", data}, {"vdb", std::string(2 * kBlock, '\0')}}};
   std::vector<ClusterTime> times{bench.replicate(versions[0])};
-  CHECK(bench.send(versions[1]).code == DataCode::refused);
-  bench.declare({"vda", "vdb"}, bench.content().record.claims.at("vda").format);
+  CHECK(bench.send(versions[1]).code == DataCode::corrupt);  // its domain lacks the disk
+  bench.declare({"vda", "vdb"}, format);
   bench.configure();
   for (std::size_t next = 1; next < versions.size(); ++next) {
     times.push_back(bench.replicate(versions[next]));
@@ -184,19 +186,6 @@ TEST_CASE("Disks may be added, removed, grown and shrunk") {
   const std::size_t version = GENERATE(1U, 2U, 3U);
   REQUIRE_FALSE(bench.activate(times[version]).error);
   for (const auto& [target, content] : versions[version]) CHECK(has(bench, target, content));
-}
-
-TEST_CASE("A declared disk that the recovery point lacks is empty") {
-  const std::string format = GENERATE("raw", "qcow2");
-  Bench bench(format);
-  bench.declare({"vda", "vdb"}, format);
-  const test::DiskContents both{{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(kBlock)}};
-  bench.replicate(both);
-  Bench::await([&] { return bench.content().record.applied == 1; });
-  const ClusterTime detached = bench.replicate({{"vda", both.at("vda")}});
-  if (GENERATE(false, true)) bench.replicate(both);
-  REQUIRE_FALSE(bench.activate(detached).error);
-  CHECK(bench.read_disk("vdb").find_first_not_of('\0') == std::string::npos);
 }
 
 TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays small") {
@@ -429,12 +418,10 @@ TEST_CASE("A raw replica is never opened as qcow2") {
   bench.replicate({{"vda", image}});
   Bench::await([&] { return bench.content().record.applied == 1; });
   bench.declare({"vda"}, "qcow2");
-  bench.configure();
-  CHECK(bench.activate().error);
-  CHECK(bench.ask_hashes("vda", 1).page.hashes.empty());
-  bench.replicate({{"vda", std::string(kBlock, '\0')}});
+  bench.replicate({{"vda", image}});
+  REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
   REQUIRE_FALSE(bench.activate().error);
-  CHECK(Bench::read(bench.path("vda")).find(secret) == std::string::npos);
+  CHECK(has(bench, "vda", image));
 }
 
 TEST_CASE("A disk that moves keeps its recovery points, and can move back") {
@@ -443,31 +430,31 @@ TEST_CASE("A disk that moves keeps its recovery points, and can move back") {
   const std::string former = bench.path("vda");
   bench.prefix = "web/disks/";
   bench.declare({"vda"}, GENERATE("raw", "qcow2"));
+  bench.replicate({{"vda", history.disks[2]}});
   if (GENERATE(false, true)) bench.stop();
-  bench.configure();
   REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
   CHECK_FALSE(fs::exists(former));
   bench.prefix = "";
   bench.declare({"vda"}, "raw");
-  bench.configure();
   bench.replicate({{"vda", history.disks[2]}});
   CHECK(bench.blocks_sent == 0);
+  REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
   REQUIRE_FALSE(bench.activate(history.times[1]).error);
   CHECK(history.matches(bench, 1));
 }
 
-TEST_CASE("A foreign file at a disk's new location costs neither that file nor a recovery point") {
+TEST_CASE("A foreign file at a disk's new location costs neither that file nor a failover") {
   Bench bench;
   const History history(bench);
+  const std::string former = bench.path("vda");
   bench.prefix = "new-";
   std::ofstream(bench.path("vda")) << "precious";
   bench.declare({"vda"}, "raw");
-  bench.configure();
-  CHECK(bench.activate().error);
+  bench.replicate({{"vda", history.disks[2]}});
+  CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);
+  CHECK(bench.activate().recovered.value().ids.contains(former));
   CHECK(Bench::read(bench.path("vda")) == "precious");
-  fs::remove(bench.path("vda"));
-  REQUIRE_FALSE(bench.activate(history.times[0]).error);
-  CHECK(history.matches(bench, 0));
+  CHECK((Bench::read(former) == history.disks[2]));
 }
 
 TEST_CASE("Two disks that exchange their locations keep their content") {
@@ -478,28 +465,11 @@ TEST_CASE("Two disks that exchange their locations keep their content") {
   Bench::await([&] { return bench.content().record.applied == 1; });
   std::string& xml = bench.kept().vm.xml;
   std::swap(xml[xml.find("dev='vda") + 7], xml[xml.find("dev='vdb") + 7]);
-  bench.configure();
+  bench.replicate(disks);
+  REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
   REQUIRE_FALSE(bench.activate().error);
   CHECK(has(bench, "vdb", disks.at("vda")));
   CHECK(has(bench, "vda", disks.at("vdb")));
-}
-
-TEST_CASE("The newest point stays when a disk that has missed a delta is declared again") {
-  Bench bench;
-  bench.declare({"vda", "vdb"}, "raw");
-  const std::string data = bench.noise(kBlock);
-  bench.replicate({{"vda", data}, {"vdb", bench.noise(kBlock)}});
-  bench.replicate({{"vda", data}, {"vdb", bench.noise(kBlock)}});
-  bench.declare({"vda"}, "raw");
-  bench.plan.declaration.history = Duration(30'000);
-  bench.configure();
-  bench.time = Bench::now() + Duration(-5000);
-  const ClusterTime newest = bench.replicate({{"vda", data}});
-  Bench::await([&] { return bench.content().record.applied == 2; });
-  bench.declare({"vda", "vdb"}, "raw");
-  bench.configure();
-  CHECK(bench.activate().point == newest);
-  CHECK(has(bench, "vda", data));
 }
 
 TEST_CASE("Disks that were live become a replica by their differences") {
@@ -515,6 +485,7 @@ TEST_CASE("Disks that were live become a replica by their differences") {
   }
   bench.kept().term = bench.plan.generation = PlanGeneration(2);
   bench.kept().since = history.times[2] + Duration(1);
+  bench.kept().live_disks = {bench.path("vda")};
   SECTION("after a switchover, they are a recovery point") {
     bench.kept().origin = ReplicaOrigin::handed_over;
     bench.configure();
@@ -528,6 +499,7 @@ TEST_CASE("Disks that were live become a replica by their differences") {
     bench.kept().vm.changes["disk/vda"].emplace().xml =
         "<disk><driver type='qcow2'/><source file='" + top + "'/><backingStore><format type='" +
         format + "'/><source file='" + base + "'/></backingStore><target dev='vda'/></disk>";
+    bench.kept().live_disks = {top};
     bench.kept().origin = ReplicaOrigin::handed_over;
     bench.configure();
     bench.replicate({{"vda", history.disks[1]}});
@@ -535,6 +507,8 @@ TEST_CASE("Disks that were live become a replica by their differences") {
     bench.prefix = "new-";
     bench.declare({"vda"}, "qcow2");
     bench.configure();
+    bench.replicate({{"vda", history.disks[1]}});
+    REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
     REQUIRE_FALSE(bench.activate(bench.kept().since).error);
     CHECK((fs::remove(base) && history.matches(bench, 2)));
   }
@@ -613,7 +587,7 @@ TEST_CASE("A pinned point is read through an overlay while the replica stays unc
   Bench::run(
       {"qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", bench.path("vda"), overlay});
   const ReplicaDisks disks{
-      {"vda",
+      {test::key_of_disk("vda"),
        {{"vda",
          "qcow2",
          overlay,
