@@ -44,6 +44,8 @@ void set_policy_key(BackupPolicy& policy, const std::string& key, const std::str
     policy.keep.min_age = backup_time(value);
   } else if (key == "quiesce") {
     policy.quiesce = value_of<Quiesce>(value);
+  } else if (key == "exclude") {
+    policy.exclude_disks = name_set(value);
   } else if (key == "window") {
     policy.window = value;
   } else {
@@ -144,11 +146,12 @@ void Player::backup(const Words& words) {
     const std::string& name = at.state().config.vms.at(subject).policy.backup->repository;
     const auto& points = cluster().env().world.backups.repositories[name].points[vm];
     if (points.empty()) throw Failure("{} has no restore point", subject);
-    RestoreRequest restore =
-        sim::restore_in_place(cluster(), at, vm, name, points.front().id, has("--instant"));
-    restore.discard_writes = has("--discard-writes");
-    restore.order->disks.at("vda").overwrite = !has("--unconfirmed");
-    request = std::move(restore);
+    const std::string& point = (has("--newest") ? points.back() : points.front()).id;
+    auto restore = sim::restore_in_place(cluster(), at, vm, name, point, has("--instant"));
+    if (!restore) throw Failure("{} has no disk of the point {}", subject, point);
+    restore->discard_writes = has("--discard-writes");
+    for (auto& [target, disk] : restore->order->disks) disk.overwrite = !has("--unconfirmed");
+    request = std::move(*restore);
   } else if (what != "cancel") {
     BackupCommand command;
     if (what != "now") command.kind = value_of<BackupJobKind>(what);
@@ -181,17 +184,23 @@ std::string Player::check_backup(const Words& condition) const {
     return compare_count(vms.size(), word(condition, 2));
   }
   const VmId vm = sim::vm_id(vm_number(word(condition, 2)));
-  const sim::SimDisk& disk = backups.disks["/san/" + condition[2]];
+  const sim::SimDisk& disk = backups.image("/san/" + condition[2]);
   if (what == "on") {
     const NodeId node(node_number(word(condition, 3)));
     const bool runs = std::ranges::any_of(backups.jobs, [&](const auto& job) {
-      return job.second.host == node && job.second.disk == "/san/" + condition[2];
+      return job.second.host == node && job.second.uses("/san/" + condition[2]);
     });
     return runs ? "" : "no job uses its disk there";
   }
   if (what == "points") {
     const auto& points = backups.repositories[word(condition, 3)].points[vm];
     return compare_count(points.size(), word(condition, 4));
+  }
+  if (what == "having") {
+    const auto count = std::ranges::count_if(
+        backups.repositories[word(condition, 3)].points[vm],
+        [&](const sim::SimPoint& point) { return point.stored.contains(word(condition, 4)); });
+    return compare_count(static_cast<std::size_t>(count), word(condition, 5));
   }
   if (what == "state" || what == "counted") {
     const std::vector<VmBackupReport> vms = status().backups.vms;

@@ -76,6 +76,7 @@ std::string Player::check(Words condition) const {
   if (first == "mirror") return check_mirror(condition);
   if (first == "site") return check_site(condition);
   if (first == "source") return check_source(condition);
+  if (first == "disks" || first == "image") return check_disks(condition);
   if (first == "reply") return check_reply(condition);
   if (first == "events") return check_events(condition);
   if (first == "alarm") return check_notices(Pattern(condition, 1), status().alarms);

@@ -1,5 +1,6 @@
 // The scenario commands that declare and bootstrap the cluster.
 #include "tests/scenario/player.h"
+#include "tests/sim/backup_workload.h"
 #include "tests/sim/devices.h"
 
 namespace clusterd::scenario {
@@ -340,6 +341,7 @@ void Player::add_declaring() {
   // condition-policy sensor evacuate: sets the policy of a kind, or else of a subject.
   commands_["condition-policy"] = keep;
   commands_["image"] = keep;
+  commands_["disk"] = keep;
   commands_["repository"] = keep;
   commands_["policy"] = keep;
   commands_["plan"] = keep;
@@ -377,6 +379,10 @@ void Player::declare(Declarations& all, const Words& words) const {
   } else if (words[0] == "image") {
     if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
     sim::declare_image(all, name, word(words, 2));
+  } else if (words[0] == "disk") {
+    if (!all.vms.contains(name)) throw Failure("unknown VM '{}'", name);
+    sim::declare_restorable_image(all, name);
+    sim::declare_image(all, name, word(words, 3), words[2]);
   } else if (words[0] == "failure-domains") {
     all.cluster.value().reserve_failure_domains = name_set(name);
   } else if (words[0] == "parallel-starts") {

@@ -13,6 +13,26 @@ void Player::add_device_changes() {
       throw Failure("libvirt rejects the change");
     }
   };
+  commands_["eject"] = [this](const Words& w) {
+    run("virsh-set " + word(w, 1) + " " + sim::disk_key(word(w, 2)));
+  };
+  commands_["fill-image"] = [this](const Words& w) {
+    cluster().env().world.backups.fill(word(w, 1));
+  };
+  // apply-disks n1 vm1 vdb=/san/data vdc=: declares or removes these disks in one change.
+  commands_["apply-disks"] = [this](const Words& w) {
+    sim::SimNode& at = running_node(word(w, 1));
+    const Configuration& config = at.state().config;
+    RunningDevices devices =
+        sim::devices_of(config.domain_xml.at(config.vms.at(word(w, 2)).domain.xml).text(), {});
+    for (std::size_t i = 3; i < w.size(); ++i) {
+      const auto [target, source] = key_and_value(w[i]);
+      const std::string key = sim::disk_key(target);
+      devices.erase(key);
+      if (!source.empty()) devices[key] = sim::simulated_device(key, source);
+    }
+    reply_ = cluster().request(at.id(), sim::redeclare(config, w[2], devices));
+  };
   commands_["virsh-snapshot"] = [this](const Words& w) {
     sim::SimHypervisor& libvirt = node_of_vm(word(w, 1)).hypervisor();
     if (!libvirt.take_snapshot(sim::vm_id(vm_number(w[1])))) {
@@ -53,6 +73,25 @@ std::string Player::check_source(const Words& condition) const {
   const auto device = devices.find(word(condition, 2));
   const std::string source = device == devices.end() ? "none" : device->second.signature.source;
   return source == word(condition, 3) ? "" : "its source is " + source;
+}
+
+// disks vm1 vda=/san/vm1 vdb=/san/data | image /san/data data
+std::string Player::check_disks(const Words& condition) const {
+  sim::SimWorld& world = cluster().env().world;
+  if (condition[0] == "image") {
+    const auto image = world.backups.disks.find(word(condition, 1));
+    const bool has_data = image != world.backups.disks.end() && !image->second.data.is_empty();
+    return has_data == either(word(condition, 2), "data", "empty") ? "" : "that is not so";
+  }
+  const VmId vm = sim::vm_id(vm_number(word(condition, 1)));
+  const auto hosts = world.active_on(vm);
+  if (hosts.empty()) return "it runs nowhere";
+  sim::SimDiskSources wanted;
+  for (std::size_t i = 2; i < condition.size(); ++i) wanted.insert(key_and_value(condition[i]));
+  const sim::SimDiskSources disks = sim::disks_of(world.host(hosts.front()).domains.at(vm).devices);
+  std::string found = "it has";
+  for (const auto& [target, source] : disks) found += " " + target + "=" + source;
+  return disks == wanted ? "" : found;
 }
 
 }  // namespace clusterd::scenario

@@ -74,7 +74,17 @@ void Player::add_sites() {
         either(word(w, 2), "missed", "taken") ? 1000 : 0;
   };
   commands_["lose-journal"] = [this](const Words& w) {
-    site().disk(sim::vm_id(vm_number(word(w, 1)))).journal.clear();
+    site().lose_journal(sim::vm_id(vm_number(word(w, 1))));
+  };
+  commands_["deltas"] = [this](const Words& w) {
+    if (word(w, 1) == "lag" || w[1] == "flow") {
+      site().faults().deltas_lag = w[1] == "lag";
+    } else {
+      site().faults().deltas_rejected = either(w[1], "rejected", "accepted");
+    }
+  };
+  commands_["replica-storage"] = [this](const Words& w) {
+    site().set_storage_full(either(word(w, 1), "full", "free"));
   };
   // damage-replica vm1 999: another program writes to this block of the replica.
   commands_["damage-replica"] = [this](const Words& w) {
@@ -114,9 +124,13 @@ void Player::site_command(const Words& words) {
     site_client_ = cluster().send(running_node(word(words, 1)).id(), test);
     return await_site_reply(std::chrono::minutes(3));
   }
+  if (words[2] == "check") {
+    reply_ = cluster().request(running_node(words[1]).id(), CheckPlan{word(words, 3)});
+    return;
+  }
   SiteCommand request{word(words, 3), value_of<SiteOpKind>(word(words, 2))};
   if (has("--confirm-down")) request.confirm_down = site().peer().name();
-  request.overwrite = has("--yes");
+  request.overwrite = request.accept_disks = has("--yes");
   request.use_old_disks = has("--use-old-disks");
   request.force = has("--force");
   request.newest = has("--newest");
@@ -150,6 +164,10 @@ std::string Player::check_site(const Words& condition) const {
     for (const auto& [vm, member] : plan->vms) moments.insert(site().disk(vm).recovered_from);
     holds = !moments.contains(sim::SimTime(0)) &&
             (moments.size() == 1) == either(word(condition, 3), "together", "apart");
+  } else if (what == "point") {
+    const auto& journal = site().disk(sim::vm_id(vm_number(word(condition, 3)))).journal;
+    holds = !journal.empty() && targets_of(journal.back().disks->layout, PointDiskState::stored) ==
+                                    name_set(word(condition, 4));
   } else if (what == "cleared") {
     holds = plan->cleared;
   } else if (what == "testing") {

@@ -19,15 +19,37 @@ void SimBackups::let_guest_write(VmId vm) {
   for (const NodeId id : env_.world.active_on(vm)) world_.write(env_.world.host(id).domains.at(vm));
 }
 
+void SimBackups::choose_disks(SimJob& job, const RunningDevices& devices) {
+  const RunBackupJob& request = job.request;
+  SavedDisks& saved = job.point.saved;
+  saved.devices = signatures_of(devices);
+  saved.disks = disks_of_point(request.vm.disks, identify_disks(request.vm.disks, saved.devices),
+                               request.exclude_disks);
+  job.disks.clear();
+  for (const std::string& target : targets_of(saved.disks, PointDiskState::stored)) {
+    job.disks.push_back({target, saved.devices.at(disk_key(target)).source});
+  }
+}
+
 void SimBackups::add_bitmap(Serial serial, SimJob& job) {
   const VmId vm = job.request.vm.id;
   const SimDomain* domain = guest(vm);
   if (!libvirt_.available() || domain == nullptr) return end(serial, BackupError::capture_failed);
   job.process = domain->process;
-  job.disk = boot_disk_of(domain->devices);
-  SimDisk& disk = world_.disks[job.disk];
-  job.bases = usable_bitmaps(disk.list_bitmaps(), kBackupBitmapPrefix, "vda");
-  disk.bitmaps.try_emplace(disk_bitmap_name(kBackupBitmapPrefix, job.request.point, "vda"));
+  choose_disks(job, domain->devices);
+  for (SimJobDisk& one : job.disks) {
+    SimDisk& disk = world_.image(one.source);
+    one.bases = usable_bitmaps(disk.list_bitmaps(), kBackupBitmapPrefix, one.target);
+    disk.bitmaps.try_emplace(disk_bitmap_name(kBackupBitmapPrefix, job.request.point, one.target));
+  }
+  // A declaration that is later than the request does not count.
+  const RunningDevices declared = devices_of(job.request.vm.xml, {});
+  job.point.lacks_disk =
+      std::ranges::any_of(env_.world.latest_devices[vm].ejected, [&](const auto& disk) {
+        return declared.contains(disk.first) &&
+               declared.at(disk.first).signature.source == disk.second &&
+               !job.request.exclude_disks.contains(disk.first.substr(kDiskKey.size()));
+      });
   let_guest_write(vm);
   next(serial, moment(), job.owes_thaw ? &SimBackups::freeze : &SimBackups::begin_capture);
 }
@@ -54,32 +76,47 @@ void SimBackups::begin_capture(Serial serial, SimJob& job) {
   const RunBackupJob& request = job.request;
   const VmId vm = request.vm.id;
   const SimDomain* domain = guest(vm);
+  const RunningDevices devices = request.active && domain != nullptr
+                                     ? domain->devices
+                                     : devices_of(request.vm.xml, request.vm.changes);
   bool possible = libvirt_.available() && domain == nullptr;
   if (request.active) {
     const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
     possible = libvirt_.available() && domain != nullptr && domain->process == job.process &&
-               boot_disk_of(domain->devices) == job.disk && !migrating &&
+               signatures_of(devices) == job.point.saved.devices && !migrating &&
                !world_.captures.contains(vm);
   }
-  if (!possible) return end(serial, BackupError::capture_failed);
-  SimDisk disk = world_.disks[job.disk];
-  if (!request.active)
-    disk.bitmaps.merge(world_.recorded_bitmaps(request.vm.changed_blocks, job.disk, true));
-  job.instant = disk.content;
-  job.instant_partial = disk.partial;
-  if (!request.active) job.bases = usable_bitmaps(disk.list_bitmaps(), kBackupBitmapPrefix, "vda");
-  for (const auto& [point, name] : job.bases) {
-    if (disk.bitmaps.contains(name)) job.dirty[point] = disk.bitmaps.at(name).dirty;
+  if (!possible || job.disks.empty()) return end(serial, BackupError::capture_failed);
+  for (SimJobDisk& one : job.disks) {
+    SimDisk disk = world_.image(one.source);
+    if (!request.active) {
+      disk.bitmaps.merge(
+          world_.recorded_bitmaps(request.vm.changed_blocks, one.target, one.source, true));
+      one.bases = usable_bitmaps(disk.list_bitmaps(), kBackupBitmapPrefix, one.target);
+    }
+    one.instant = disk.data.content;
+    one.instant_partial = disk.partial;
+    for (const auto& [point, name] : one.bases) {
+      if (disk.bitmaps.contains(name)) one.dirty[point] = disk.bitmaps.at(name).dirty;
+    }
+    job.point.stored[one.target] = {{}, disk.data.size, disk.data.origins};
   }
-  job.point = {request.point, request.point_name, {}, 0, env_.queue.now(), request.date};
+  for (PointDisk& disk : job.point.saved.disks) {
+    if (disk.state == PointDiskState::stored) disk.size = job.point.stored.at(disk.target).size;
+  }
+  job.point.guest = world_.read(devices);
+  job.point.id = request.point;
+  job.point.name = request.point_name;
+  job.point.taken = env_.queue.now();
+  job.point.time = request.date;
   job.point.order = request.time;
   if (SimSite* site = env_.site) {
     if (request.active) site->write(host_.id, vm);
-    job.point.version = site->read(host_.id, vm, job.disk);
+    job.point.version = site->read(host_.id, vm, devices);
     job.point.was_current = site->is_current(vm, job.point.version);
   }
   if (request.active) {
-    world_.captures[vm] = {host_.id, job.disk, request.point};
+    world_.captures[vm] = {host_.id, job.disks, request.point};
     job.point.firmware = domain->firmware;
   } else if (request.vm.firmware.contains(FirmwareKind::uefi)) {
     job.point.firmware = std::stoull(request.vm.firmware.at(FirmwareKind::uefi).content);
@@ -95,32 +132,45 @@ void SimBackups::keep_thawing(Serial serial, SimJob& job) {
 void SimBackups::choose_parent(Serial serial, SimJob& job) {
   keep_thawing(serial, job);
   const auto& points = world_.repositories[job.request.repository.name].points[job.request.vm.id];
-  job.to_read.set();
-  job.result.full_read = points.empty() ? FullRead::first_backup : FullRead::bitmap_lost;
-  for (const SimPoint& parent : points) {
-    if (!job.dirty.contains(parent.id)) continue;
-    job.point.content = parent.content;
-    job.to_read = job.dirty.at(parent.id);
-    job.result.full_read.reset();
-    job.result.parent = parent.id;
-    const ComparisonSchedule& schedule = job.request.comparison;
-    const ComparedPoint compared{parent.id, parent.order, parent.difference.has_value()};
-    for (std::size_t block = 0; block < kSimBlocks; ++block) {
-      job.to_compare[block] = is_comparison_due(schedule, compared, job.request.time, block);
+  const SimPoint* parent = nullptr;
+  for (const SimPoint& point : points) {
+    const auto has_bitmap = [&](const SimJobDisk& disk) { return disk.dirty.contains(point.id); };
+    if (std::ranges::any_of(job.disks, has_bitmap)) parent = &point;
+  }
+  if (parent != nullptr) {
+    job.result.parent = parent->id;
+    const ComparedPoint compared{parent->id, parent->order, parent->difference.has_value()};
+    if (has_unreported_difference(job.request.comparison, compared)) {
+      job.point.difference = parent->difference;
     }
-    job.point.difference =
-        has_unreported_difference(schedule, compared) ? parent.difference : std::nullopt;
   }
-  SimDirty differing;
-  for (std::size_t block = 0; block < kSimBlocks; ++block) {
-    differing[block] = !job.to_read[block] && job.point.content.at(block) != job.instant.at(block);
-  }
-  if ((differing & job.to_compare).any()) {
-    job.point.difference = DiskDifference{"vda", 0, differing.count()};
-    job.to_read |= differing;
+  for (SimJobDisk& disk : job.disks) {
+    if (parent != nullptr && disk.dirty.contains(parent->id)) {
+      choose_blocks(job, disk, *parent);
+      continue;
+    }
+    disk.to_read.set();
+    job.result.full_read = points.empty() ? FullRead::first_backup : FullRead::bitmap_lost;
   }
   job.result.difference = job.point.difference;
   next(serial, job.block_time, &SimBackups::read_block);
+}
+
+void SimBackups::choose_blocks(SimJob& job, SimJobDisk& disk, const SimPoint& parent) {
+  SimContent& content = job.point.stored.at(disk.target).content;
+  content = parent.stored.at(disk.target).content;
+  disk.to_read = disk.dirty.at(parent.id);
+  const ComparedPoint compared{parent.id, parent.order, parent.difference.has_value()};
+  SimDirty differing;
+  bool is_found = false;
+  for (std::size_t block = 0; block < kSimBlocks; ++block) {
+    if (disk.to_read[block] || content.at(block) == disk.instant.at(block)) continue;
+    differing.set(block);
+    is_found |= is_comparison_due(job.request.comparison, compared, job.request.time, block);
+  }
+  if (!is_found) return;
+  job.point.difference = DiskDifference{disk.target, 0, differing.count()};
+  disk.to_read |= differing;
 }
 
 // A capture holds the instant of a running VM. The disk of a stopped VM is read as it is now.
@@ -134,14 +184,16 @@ void SimBackups::read_block(Serial serial, SimJob& job) {
   if (world_.prng.chance(world_.faults.scratch_fills))
     return end(serial, BackupError::scratch_full);
   if (!reaches_repository(serial, job, &SimBackups::read_block)) return;
-  if (!reaches_disk(serial, job, &SimBackups::read_block)) return;
+  if (!reaches_disks(serial, job, &SimBackups::read_block)) return;
   if (env_.site != nullptr && !request.active && env_.site->disk(request.vm.id).replica) {
     job.point.version = kStaleVersion;
     job.point.was_current = false;
   }
-  if (job.to_read.test(job.next_block)) {
-    const SimContent& source = request.active ? job.instant : world_.disks[job.disk].content;
-    job.point.content.at(job.next_block) = source.at(job.next_block);
+  for (const SimJobDisk& disk : job.disks) {
+    if (!disk.to_read.test(job.next_block)) continue;
+    const SimContent& source =
+        request.active ? disk.instant : world_.image(disk.source).data.content;
+    job.point.stored.at(disk.target).content.at(job.next_block) = source.at(job.next_block);
     ++job.result.bytes_read;
   }
   advance(job);
@@ -167,15 +219,21 @@ void SimBackups::store_point(Serial serial, SimJob& job) {
     env_.site->check_not_older("the restore point " + job.point.id, job.point.version,
                                job.point.was_current, points.back().version);
   }
+  // D5 has limited the difference to writes that have bypassed the bitmaps.
+  for (const auto& [target, disk] : job.point.stored)
+    job.point.guest[target].content = disk.content;
   points.push_back(job.point);
+  job.result.disks = job.point.saved.disks;
   job.result.point = job.point.id;
   next(serial, moment(), &SimBackups::store_point);
 }
 
 void SimBackups::end_capture(VmId vm, const SimCapture& capture, bool sealed) {
-  std::erase_if(world_.disks[capture.disk].bitmaps, [&](const auto& bitmap) {
-    return is_obsolete_bitmap(bitmap.first, kBackupBitmapPrefix, capture.point, sealed);
-  });
+  for (const SimJobDisk& disk : capture.disks) {
+    std::erase_if(world_.image(disk.source).bitmaps, [&](const auto& bitmap) {
+      return is_obsolete_bitmap(bitmap.first, kBackupBitmapPrefix, capture.point, sealed);
+    });
+  }
   world_.captures.erase(vm);
 }
 
@@ -186,10 +244,10 @@ void SimBackups::remove_bitmaps(const RemoveBitmaps& request) {
   if (busy) return in_daemon(seconds(1), [this, request] { remove_bitmaps(request); });
   const SimDomain* domain = guest(request.vm);
   if (!libvirt_.available() || domain == nullptr) return;
-  const auto disk = world_.disks.find(boot_disk_of(domain->devices));
-  if (disk == world_.disks.end()) return;
-  std::erase_if(disk->second.bitmaps,
-                [&](const auto& bitmap) { return bitmap.first.starts_with(request.prefix); });
+  for (const auto& [target, source] : disks_of(domain->devices)) {
+    std::erase_if(world_.image(source).bitmaps,
+                  [&](const auto& bitmap) { return bitmap.first.starts_with(request.prefix); });
+  }
 }
 
 // The agent handles its commands in order, so it does not respond while a freeze is pending.

@@ -93,26 +93,29 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
 
 void Checkers::on_point_sealed(const SimJob& job) {
   const std::string subject = "the point " + job.point.id + " of " + job.request.vm.name;
-  if (job.instant_partial && !may_have_forgotten(view_of_(job.host))) {
-    fail("D6", subject + " is taken from a partly restored disk");
-  }
   auto& bypassed = env_.world.backups.bypassed;
   if (job.point.difference && bypassed.empty()) fail("D5", subject + " reports a false difference");
   const DaemonView view = view_of_(job.host);
   const BackupPolicy* policy = view.known ? backup_policy(*view.state, job.request.vm.id) : nullptr;
-  for (std::size_t block = 0; block < kSimBlocks; ++block) {
-    const auto write = bypassed.find(job.instant.at(block));
-    if (write != bypassed.end() && !write->second) write->second = job.request.time;
-    if (job.point.content.at(block) == job.instant.at(block)) continue;
-    if (job.to_read.test(block)) fail("D2", subject + " mixes the data of different instants");
-    if (write == bypassed.end()) {
-      fail("D5", subject + " lacks a change since its parent");
-    } else if (policy != nullptr && policy->compare_every != Duration(0) &&
-               job.request.time - *write->second + policy->every >= policy->compare_every) {
-      // The next regular backup would be too late.
-      fail("D5", subject + " lacks a write that has bypassed the bitmaps, despite compare_every");
+  for (const SimJobDisk& disk : job.disks) {
+    if (disk.instant_partial && !may_have_forgotten(view)) {
+      fail("D6", subject + " is taken from a partly restored disk");
+    }
+    for (std::size_t block = 0; block < kSimBlocks; ++block) {
+      const auto write = bypassed.find(disk.instant.at(block));
+      if (write != bypassed.end() && !write->second) write->second = job.request.time;
+      if (job.point.stored.at(disk.target).content.at(block) == disk.instant.at(block)) continue;
+      if (disk.to_read.test(block)) fail("D2", subject + " mixes the data of different instants");
+      if (write == bypassed.end()) {
+        fail("D5", subject + " lacks a change since its parent");
+      } else if (policy != nullptr && policy->compare_every != Duration(0) &&
+                 job.request.time - *write->second + policy->every >= policy->compare_every) {
+        // The next regular backup would be too late.
+        fail("D5", subject + " lacks a write that has bypassed the bitmaps, despite compare_every");
+      }
     }
   }
+  check_disks_of_point(job);
 }
 
 void Checkers::watch_repair(const char* rule, std::string problem,
@@ -173,9 +176,11 @@ void Checkers::check_capture_cancelled(const SimHost& host, VmId vm, const char*
 void Checkers::on_restore_begins(const SimHost& host, const SimJob& job) {
   on_restore_write(host, job);
   SimBackupWorld& backups = env_.world.backups;
-  const SimDisk& disk = backups.disks[job.disk];
-  const bool has_data = !disk.partial && disk.content != disk.restored;
-  if (!has_data && !disk.overlay) return;
+  const auto has_data = [&](const SimJobDisk& destination) {
+    const SimDisk& disk = backups.image(destination.source);
+    return disk.overlay || (!disk.partial && disk.data.content != disk.restored);
+  };
+  if (std::ranges::none_of(job.disks, has_data)) return;
   if (--backups.restores_asked[job.request.vm.id] >= 0) return;
   if (may_have_forgotten(view_of_(host.id))) return;
   fail("D8", name_of(host.id) + " overwrites the disk of " + job.request.vm.name + " unasked");
@@ -191,7 +196,10 @@ void Checkers::on_restore_write(const SimHost& host, const SimJob& job) {
   }
   for (const auto& [serial, other] : env_.world.backups.jobs) {
     const bool writes = other.request.restore && !other.result.untouched;
-    if (&other == &job || !writes || other.disk != job.disk) continue;
+    const auto is_shared = [&, mover = &other](const SimJobDisk& disk) {
+      return mover->uses(disk.source);
+    };
+    if (&other == &job || !writes || std::ranges::none_of(job.disks, is_shared)) continue;
     fail("D6", subject + " while a mover on " + name_of(other.host) + " may write it");
   }
 }
@@ -199,16 +207,17 @@ void Checkers::on_restore_write(const SimHost& host, const SimJob& job) {
 // A start by hand is not the cluster's decision.
 void Checkers::check_disk_whole(const SimHost& host, VmId vm) {
   const SimDomain& guest = host.domains.at(vm);
-  const auto& disks = env_.world.backups.disks;
-  const auto disk = disks.find(boot_disk_of(guest.devices));
-  if (disk == disks.end() || guest.started_by == OpId{}) return;
-  const bool whole = guest.on_overlay ? disk->second.overlay.has_value() : !disk->second.partial;
-  if (whole || may_have_forgotten(view_of_(host.id))) return;
-  fail("D6", name_of(vm) + " runs on " + name_of(host.id) + " from a partly restored disk");
+  for (const auto& [target, source] : disks_of(guest.devices)) {
+    const SimDisk& disk = env_.world.backups.image(source);
+    if (!disk.partial || (guest.on_overlay && disk.overlay) || guest.started_by == OpId{}) continue;
+    if (may_have_forgotten(view_of_(host.id))) continue;
+    fail("D6", name_of(vm) + " runs on " + name_of(host.id) + " from a partly restored disk");
+  }
 }
 
 void Checkers::on_point_removed(const SimHost& host, const RunBackupJob& request, VmId vm,
                                 const std::string& point) {
+  if (request.kind == BackupJobKind::prune) check_displacement(request, vm, point);
   const DaemonView view = view_of_(host.id);
   if (!view.known || !view.local.active) return;
   // No simulated site has a `backup_keep`, so each keeps all points of the other site's VMs.

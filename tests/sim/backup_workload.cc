@@ -14,8 +14,10 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/resources/holders.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/restore.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/rule_workload.h"
+#include "tests/sim/site.h"
 
 namespace clusterd::sim {
 namespace {
@@ -107,6 +109,52 @@ void watch_lost_point(SimCluster& cluster, const std::string& repository, VmId v
   });
 }
 
+// The operator skips the disks that the VM no longer has, or gives them the one at their target.
+DiskChoice choose_destinations(const SimPoint& point, const CurrentDisks& current,
+                               const SimDiskSources& now) {
+  std::map<std::string, std::string> matches = match_disks(point.saved, current);
+  const auto is_free = [&](const std::string& target) {
+    return now.contains(target) &&
+           std::ranges::count(matches, target, &SimDiskSources::value_type::second) == 0;
+  };
+  DiskChoice choice;
+  for (const auto& [target, data] : point.stored) {
+    if (matches.contains(target)) continue;
+    if (is_free(target) && digest_of(point.id + target).value % 2 == 0) {
+      choice.named[target] = now.at(target);
+    } else {
+      choice.skip.insert(target);
+    }
+  }
+  return choice;
+}
+
+// Returns the disks of the guest at the point, with the differences that the plan names (V10).
+auto promised_disks(const SimPoint& point, const InPlacePlan& plan, const SimDiskSources& now) {
+  const auto is_named = [&](const Notice& difference) {
+    return std::ranges::count(plan.differences, difference) != 0;
+  };
+  decltype(SimExpectedDisks::disks) disks;
+  for (const auto& [then, data] : point.guest) {
+    if (is_named(notice::ctl_restore_disk_omitted(then))) continue;
+    std::string place = then;
+    for (const auto& [target, source] : now) {
+      if (is_named(notice::ctl_restore_disk_retargeted(then, target))) place = target;
+    }
+    disks[place] = data;
+  }
+  for (const auto& [target, source] : now) {
+    if (is_named(notice::ctl_restore_disk_kept(target, source))) disks[target].reset();
+  }
+  return disks;
+}
+
+// Returns whether a backup of the VM would store a disk.
+bool has_disk_to_store(const VmState& vm) {
+  return std::ranges::any_of(vm.disks.known.disks,
+                             [](const KnownDisk& disk) { return disk.attached && !disk.excluded; });
+}
+
 }  // namespace
 
 void lose_point(SimCluster& cluster, const std::string& repository, VmId vm,
@@ -130,8 +178,7 @@ void make_append_only(Repository& repository) {
 }
 
 void declare_restorable_image(Declarations& all, const std::string& name) {
-  declare_image(all, name, "/san/" + name);
-  all.vms[name].domain.devices["disk/vda"].writes = "/san/" + name;
+  if (all.vms.at(name).domain.signatures.empty()) declare_image(all, name, "/san/" + name);
 }
 
 void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share) {
@@ -149,17 +196,39 @@ void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share) {
   };
 }
 
-RestoreRequest restore_in_place(SimCluster& cluster, const SimNode& node, VmId vm,
-                                const std::string& repository, const std::string& point,
-                                bool instant) {
+std::optional<RestoreRequest> restore_in_place(SimCluster& cluster, const SimNode& node, VmId vm,
+                                               const std::string& repository,
+                                               const std::string& point, bool instant) {
+  SimBackupWorld& world = cluster.env().world.backups;
   const VmState& known = node.state().vms.at(vm);
-  const auto& effective = known.definition.effective;
-  const DomainFacts& domain =
-      effective ? *effective : node.state().config.vms.at(known.name).domain;
-  RestoreOrder order{repository, vm, point, {}, true, instant};
-  order.disks["vda"] = {domain.signatures.at("disk/vda").source, true};
-  ++cluster.env().world.backups.restores_asked[vm];
-  return {known.name, std::move(order)};
+  const RunningDevices devices = next_devices(node.state(), vm);
+  const SimDiskSources now = disks_of(devices);
+  const CurrentDisks current{known.disks.known, signatures_of(devices)};
+  const SimPoint* saved = world.repositories[repository].find(vm, point);
+  if (saved == nullptr) return std::nullopt;
+  const DiskChoice choice = choose_destinations(*saved, current, now);
+  const auto planned = plan_restore_in_place(known.name, saved->saved, current, choice);
+  const auto* plan = std::get_if<InPlacePlan>(&planned);
+  if (plan == nullptr) return std::nullopt;
+  RestoreOrder order{repository, vm, point, plan->disks, true, instant};
+  for (auto& [target, destination] : order.disks) {
+    destination.overwrite = true;
+    const SimDiskData& lost = world.image(destination.source).data;
+    if (lost.is_empty() || choice.named.contains(destination.from) ||
+        lost.is_same_disk_as(saved->guest.at(destination.from)) ||
+        node.state().untrusted_since != ClusterTime{}) {
+      continue;
+    }
+    cluster.checkers().fail("V11", "a restore of " + point + " would overwrite " +
+                                       destination.source + ", which that point does not hold");
+  }
+  world.restores_planned[vm].emplace_back(
+      order, SimExpectedDisks{"the restore point " + point,
+                              promised_disks(*saved, *plan, now),
+                              {node.state().config.vms.at(known.name).domain.xml},
+                              known.definition.changes});
+  ++world.restores_asked[vm];
+  return RestoreRequest{known.name, std::move(order)};
 }
 
 BackupWorkload::BackupWorkload(SimCluster& cluster)
@@ -313,11 +382,36 @@ void BackupWorkload::command_vm_with_job(Prng& prng) {
 void BackupWorkload::restore(const SimNode& via, VmId vm, Prng& prng) {
   const auto& points = world_.repositories[kVault].points[vm];
   if (points.empty() || !via.running() || !via.state().config.vms.contains(name_of(vm))) return;
-  const SimPoint& point = quiet_ ? points.back() : points[prng.below(points.size())];
-  const bool instant = !quiet_ && prng.chance(400);
-  RestoreRequest request = restore_in_place(cluster_, via, vm, kVault, point.id, instant);
-  request.discard_writes = quiet_ || prng.chance(300);
-  cluster_.send(via.id(), std::move(request));
+  const SimPoint& point = points[prng.below(points.size())];
+  auto request = restore_in_place(cluster_, via, vm, kVault, point.id, prng.chance(400));
+  if (!request) return;
+  request->discard_writes = prng.chance(300);
+  cluster_.send(via.id(), std::move(*request));
+}
+
+// Restores the newest point. The operator repairs the disks by other means if that would leave one
+// of them partial.
+void BackupWorkload::repair(const SimNode& via, VmId vm) {
+  const VmState& known = via.state().vms.at(vm);
+  if (overlay_blocker(via.state(), vm) && !known.holders.empty()) {
+    cluster_.send(via.id(), VmCommand{known.name, VmCommandKind::force_stop, false});
+    return;
+  }
+  const std::set<std::string> partial = partial_disks_of(via.state(), known);
+  const SimPoint* newest = world_.repositories[kVault].find(vm, "");
+  std::optional<RestoreRequest> request;
+  if (newest != nullptr) request = restore_in_place(cluster_, via, vm, kVault, newest->id, false);
+  if (!request || !std::ranges::includes(destinations_of(*request->order), partial)) {
+    // SiteWorkload repairs the disks that a reprotect has left behind.
+    if (cluster_.env().site != nullptr && cluster_.env().site->disk(vm).replica) return;
+    for (const std::string& source : partial) {
+      world_.image(source) = {.data = world_.image(source).data};
+    }
+    world_.expected.erase(vm);
+    request = RestoreRequest{known.name};
+  }
+  request->discard_writes = true;
+  cluster_.send(via.id(), std::move(*request));
 }
 
 void BackupWorkload::command_restore(Prng& prng) {
@@ -353,7 +447,7 @@ void BackupWorkload::unblock() {
       cluster_.send(best->id(), VmCommand{name_of(vm), VmCommandKind::manage, false});
     } else if (stranded || (unfinished.waiting ? check_order(state, vm, unfinished.order)
                                                : restore_blocker(state, vm, known))) {
-      restore(*best, vm, prng_);
+      repair(*best, vm);
     }
   }
 }
@@ -370,7 +464,7 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
     // The disks of a stopped VM cannot be read without its resources.
     const VmState& known = state.vms.at(vm);
     if (known.holders.empty() && !known.definition.resources.empty()) continue;
-    if (known.restraints.plan != PlanGate::open) continue;
+    if (known.restraints.plan != PlanGate::open || !has_disk_to_store(known)) continue;
     // The cluster does not resume an unmanaged guest after an I/O error.
     const auto host = active_on(known);
     if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;

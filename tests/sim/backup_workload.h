@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "tests/sim/actor.h"
@@ -13,16 +14,20 @@ namespace clusterd::sim {
 [[nodiscard]] Repository simulated_repository(const std::string& name);
 // Moves a simulated repository to an append-only server.
 void make_append_only(Repository& repository);
-// Gives the VM `name`, which must be in `all`, the writable disk /san/NAME.
+// Gives the VM `name`, which must be in `all`, the disk /san/NAME, unless it has simulated devices.
 void declare_restorable_image(Declarations& all, const std::string& name);
 // Gives `share` thousandths of the runs two repositories, and most of their VMs a backup policy.
 void draw_backups(SimOptions& sim, std::uint64_t seed, std::uint32_t share);
 
-// Returns the request to restore the VM's disk in place, as the node knows that disk. The request
-// counts as the operator's confirmation (D8).
-[[nodiscard]] RestoreRequest restore_in_place(SimCluster& cluster, const SimNode& node, VmId vm,
-                                              const std::string& repository,
-                                              const std::string& point, bool instant);
+// Returns the request with which clusterctl would restore the VM in place, as the node knows its
+// disks. The operator confirms every difference, and may name a destination for a disk that the VM
+// no longer has. Returns nullopt if no disk can be restored. The request counts as the operator's
+// confirmation (D8). Checks that no other disk is overwritten unasked (V11).
+[[nodiscard]] std::optional<RestoreRequest> restore_in_place(SimCluster& cluster,
+                                                             const SimNode& node, VmId vm,
+                                                             const std::string& repository,
+                                                             const std::string& point,
+                                                             bool instant);
 
 // Removes one point behind the cluster's back. From then on, it checks that the status does not
 // rely on that point for longer than the scans allow (J2).
@@ -47,6 +52,7 @@ class BackupWorkload final : public Actor {
   [[nodiscard]] VmId any_vm(Prng& prng) const;
   [[nodiscard]] const SimJob* any_job(Prng& prng) const;
   void restore(const SimNode& via, VmId vm, Prng& prng);
+  void repair(const SimNode& via, VmId vm);
   [[nodiscard]] std::string missing_backup(SimTime since) const;
 
   void repository_fault(Prng& prng);

@@ -9,11 +9,13 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "clusterd/base/prng.h"
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/capture_plan.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/vm/change_record.h"
 #include "tests/sim/queue.h"
 
@@ -31,9 +33,24 @@ struct SimBitmap {
   bool inconsistent = false;  // it no longer records writes
 };
 
-// The disk vda of a VM.
-struct SimDisk {
+// What a guest reads from one disk.
+struct SimDiskData {
   SimContent content{};
+  std::uint64_t size = 0;  // bytes
+  // The images whose place this one has taken, including itself. Two images with a common origin
+  // are the same disk. That is the ground truth for the engine's disk ids, and never uses them.
+  std::set<std::uint64_t> origins{};
+
+  [[nodiscard]] bool is_empty() const { return content == SimContent{}; }
+  [[nodiscard]] bool is_same_disk_as(const SimDiskData& other) const;
+  // Takes the content and the size of `other`, and becomes the same disk.
+  void copy_from(const SimDiskData& other);
+};
+using SimGuestDisks = std::map<std::string, SimDiskData>;  // by target
+
+// An image or a device.
+struct SimDisk {
+  SimDiskData data;
   std::map<std::string, SimBitmap> bitmaps;
   bool partial = false;  // a restore has begun to write it, and has not finished
   // What the guest of an instant restore sees: the point with its own writes.
@@ -50,7 +67,6 @@ struct SimDisk {
 struct SimPoint {
   std::string id;
   std::string name;
-  SimContent content{};
   std::uint64_t firmware = 0;
   SimTime taken{0};
   ClusterTime time{};         // as in its request
@@ -58,6 +74,23 @@ struct SimPoint {
   bool was_current = false;   // the VM might have booted from that version
   ClusterTime order{};        // the cluster time of its job
   std::optional<DiskDifference> difference{};
+  SavedDisks saved{};      // as the adapter describes the point
+  SimGuestDisks stored{};  // as the adapter has read them
+  // The ground truth, which no adapter reads: all disks of the guest, and whether it had ejected
+  // one that is to be backed up.
+  SimGuestDisks guest{};
+  bool lacks_disk = false;
+};
+
+// The disks with which a VM must next start, because it has been recovered (V10).
+struct SimExpectedDisks {
+  std::string point;  // a description
+  // By target. A disk without data has been named as one that keeps its content.
+  std::map<std::string, std::optional<SimDiskData>> disks;
+  // An operator who declares other XML than one of these, or changes the running guest before its
+  // restore begins, has asked for other disks.
+  std::set<Digest> declared;
+  std::optional<DeviceChanges> changes{};  // of a restore
 };
 
 struct SimRepository {
@@ -75,11 +108,22 @@ struct SimRepository {
   [[nodiscard]] const SimPoint* find(VmId vm, const std::string& point) const;
 };
 
+// A disk that a job reads or writes.
+struct SimJobDisk {
+  std::string target;  // in the point
+  std::string source;
+  SimContent instant{};  // when the capture began
+  bool instant_partial = false;
+  std::map<std::string, std::string> bases{};  // the usable bitmaps, by point
+  std::map<std::string, SimDirty> dirty{};     // their content at that instant
+  SimDirty to_read{};
+};
+
 // A job whose mover exists.
 struct SimJob {
   NodeId host;
   RunBackupJob request;
-  std::string disk;  // its source; empty if the job uses no disk
+  std::vector<SimJobDisk> disks;
   SimTime began{0};
   SimTime block_time{0};
   bool cancelled = false;
@@ -89,21 +133,17 @@ struct SimJob {
   bool owes_thaw = false;  // GuestThawed has not been posted yet
   bool sent_freeze = false;
   std::uint64_t process = 0;  // the QEMU whose disk it captures
-  SimContent instant{};       // the disk when the capture began, or the point to restore
-  bool instant_partial = false;
-  std::map<std::string, std::string> bases;  // the usable bitmaps, by point
-  std::map<std::string, SimDirty> dirty;     // their content at that instant
-  SimDirty to_read;
-  SimDirty to_compare{};
-  SimPoint point;  // being stored or restored
+  SimPoint point;             // being stored or restored
   std::size_t next_block = 0;
   SimTime progressed{0};
+
+  [[nodiscard]] bool uses(const std::string& source) const;
 };
 
 // QEMU's backup job. It outlives its mover and its daemon, but not its QEMU.
 struct SimCapture {
   NodeId host;
-  std::string disk;
+  std::vector<SimJobDisk> disks;
   std::string point;
 };
 
@@ -123,7 +163,7 @@ struct SimBackupWorld {
   Prng prng{0};
   SimBackupFaults faults;
   std::optional<SimTime> job_time;       // nullopt: random
-  std::map<std::string, SimDisk> disks;  // by source; only those that a job has used
+  std::map<std::string, SimDisk> disks;  // by source; those that exist
   // The disks of these VMs lose their bitmaps with QEMU, and have their overlays on one host.
   std::set<VmId> raw;
   std::map<std::string, SimRepository> repositories;
@@ -133,21 +173,32 @@ struct SimBackupWorld {
   std::map<VmId, SimCapture> captures;
   std::set<std::string> point_ids;              // every id that a backup was given
   std::map<VmId, std::int64_t> restores_asked;  // requests that have not destroyed data yet
+  // What each of these requests would promise, and what the last recovery has promised.
+  std::map<VmId, std::vector<std::pair<RestoreOrder, SimExpectedDisks>>> restores_planned;
+  std::map<VmId, SimExpectedDisks> expected;  // until the VM next becomes active
   std::uint64_t last_write = 0;
   // The writes that no bitmap has recorded, each with the time of the first point taken after it.
   std::map<std::uint64_t, std::optional<ClusterTime>> bypassed;
 
-  // Lets a guest write one block. A guest has no timer; it writes whenever that could matter.
+  // Returns the image at `source`. If there is none, creates an empty one with an odd size.
+  SimDisk& image(const std::string& source);
+  // Gives that image data that no other one has.
+  void fill(const std::string& source);
+  // Returns what a guest with these devices would read.
+  [[nodiscard]] SimGuestDisks read(const RunningDevices& devices, bool on_overlay = false);
+  // Lets a guest write one block of each disk. A guest has no timer; it writes whenever that could
+  // matter.
   void write(const SimDomain& guest);
-  // Changes one block of a guest's disk as another program would. Needs a disk that a job has used.
+  // Changes one block of a guest's first disk as another program would.
   void bypass(const SimDomain& guest, std::size_t block);
   // Applies the end of a QEMU process to its capture and its bitmaps.
   void qemu_ended(VmId vm, const SimDomain& guest, bool cleanly);
   // Returns the change record of a guest whose QEMU has just ended.
   [[nodiscard]] ChangeRecord record_changes(const SimDomain& guest, bool stopped);
-  // Returns the bitmaps of a record for `disk`. That of a stopped VM needs an unchanged file.
+  // Returns the bitmaps of a record for one disk. That of a stopped VM needs an unchanged file.
   [[nodiscard]] std::map<std::string, SimBitmap> recorded_bitmaps(const ChangeRecord& record,
-                                                                  const std::string& disk,
+                                                                  const std::string& target,
+                                                                  const std::string& source,
                                                                   bool stopped);
   // Gives the bitmaps of a record to the QEMU of `guest`, before that writes.
   void continue_changes(const ChangeRecord& record, const SimDomain& guest, bool stopped);

@@ -14,6 +14,26 @@ namespace clusterd::sim {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
+namespace {
+
+// Of the retention rules, only `last` and `min_age` are simulated.
+std::vector<std::string> expired_points(const std::vector<SimPoint>& points, const Retention& keep,
+                                        const RunBackupJob& prune) {
+  std::vector<std::string> expired;
+  for (auto point = points.begin(); keep.last != 0 && point != points.end(); ++point) {
+    const auto newer = std::count_if(std::next(point), points.end(), [&](const SimPoint& other) {
+      return can_displace(other.saved.disks, point->saved.disks);
+    });
+    if (newer < keep.last || !point->name.empty() || prune.kept_points.contains(point->id))
+      continue;
+    if (keep.min_age > Duration(0) && prune.date - point->time < keep.min_age) continue;
+    expired.push_back(point->id);
+  }
+  return expired;
+}
+
+}  // namespace
+
 Backups* SimBackups::connect(Post post) {
   post_ = std::move(post);
   return this;
@@ -79,11 +99,13 @@ void SimBackups::run(const RunBackupJob& request) {
   job.block_time = world_.job_time.value_or(drawn) / static_cast<std::int64_t>(kSimBlocks);
   Step first = &SimBackups::work_in_repository;
   if (request.kind == BackupJobKind::backup) {
-    job.disk = boot_disk_of(devices_of(request.vm.xml, request.vm.changes));
+    choose_disks(job, devices_of(request.vm.xml, request.vm.changes));
     job.owes_thaw = request.quiesce != Quiesce::never;
     first = request.active ? &SimBackups::add_bitmap : &SimBackups::begin_capture;
   } else if (request.kind == BackupJobKind::restore) {
-    job.disk = boot_disk_of(devices_of(request.vm.xml, request.vm.changes));
+    for (const auto& [target, disk] : request.restore->order.disks) {
+      job.disks.push_back({disk.from.empty() ? target : disk.from, disk.source});
+    }
     job.result.untouched = true;
     first = request.restore->resume ? &SimBackups::resume_restore : &SimBackups::begin_restore;
   }
@@ -119,7 +141,7 @@ void SimBackups::end(Serial serial, std::optional<BackupError> error) {
   if (job.process != 0) {
     const SimDomain* domain = guest(vm);
     if (domain != nullptr && domain->process == job.process) {
-      end_capture(vm, {host_.id, job.disk, job.request.point}, !error);
+      end_capture(vm, {host_.id, job.disks, job.request.point}, !error);
     }
   }
   report_thawed(job);
@@ -148,8 +170,11 @@ bool SimBackups::reaches_repository(Serial serial, SimJob& job, Step step) {
   return false;
 }
 
-bool SimBackups::reaches_disk(Serial serial, SimJob& job, Step step) {
-  const MirrorIo io = env_.mirrors->job_io(host_.id, job.disk, job.request.restore.has_value());
+bool SimBackups::reaches_disks(Serial serial, SimJob& job, Step step) {
+  MirrorIo io = MirrorIo::works;
+  for (const SimJobDisk& disk : job.disks) {
+    io = std::max(io, env_.mirrors->job_io(host_.id, disk.source, job.request.restore.has_value()));
+  }
   if (io == MirrorIo::waits) next(serial, seconds(1), step);
   if (io == MirrorIo::fails) end(serial, BackupError::disk_failed);
   return io == MirrorIo::works;
@@ -167,7 +192,6 @@ void SimBackups::work_in_repository(Serial serial, SimJob& job) {
   next(serial, job.block_time, &SimBackups::work_in_repository);
 }
 
-// Of the retention rules, only `last` and `min_age` are simulated.
 std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
   const RunBackupJob& request = job.request;
   SimRepository& repository = world_.repositories[request.repository.name];
@@ -183,7 +207,7 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     if (request.kind == BackupJobKind::test) return std::nullopt;
     remove(vm, job.result.point);
     if (const SimPoint* newest = repository.find(vm, "")) {
-      job.result.remaining = RemainingPoint{newest->id, newest->time};
+      job.result.remaining = RemainingPoint{newest->id, newest->time, false, newest->saved.disks};
     }
   } else if (request.kind == BackupJobKind::copy) {
     SimRepository& target = world_.repositories[request.copy_to->name];
@@ -195,18 +219,15 @@ std::optional<BackupError> SimBackups::change_repository(SimJob& job) {
     for (const auto& [of, expected] : request.expected) {
       std::vector<ListedPoint> listed;
       for (const SimPoint& point : repository.points[of]) {
-        listed.push_back({{point.id, point.time}, point.order, true});
+        listed.push_back({{point.id, point.time, false, point.saved.disks}, point.order, true});
       }
       job.result.scan.vms[of] = compare_points(expected, listed);
     }
     if (request.count_blobs) job.result.scan.blobs = repository.blobs;
   } else if (request.kind == BackupJobKind::prune) {
     for (const auto& [of, keep] : request.retention) {
-      const std::vector<SimPoint> points = repository.points[of];
-      for (std::size_t i = 0; keep.last != 0 && i + keep.last < points.size(); ++i) {
-        if (!points[i].name.empty() || request.kept_points.contains(points[i].id)) continue;
-        if (keep.min_age > Duration(0) && request.date - points[i].time < keep.min_age) continue;
-        remove(of, points[i].id);
+      for (const std::string& id : expired_points(repository.points[of], keep, request)) {
+        remove(of, id);
         ++job.result.points_removed;
       }
     }

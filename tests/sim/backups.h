@@ -1,6 +1,6 @@
 // Simulates the Backups port of one host: captures, freezes, movers and restores. The ground truth
-// is in SimBackupWorld. The rules for bitmaps are those of the real adapter
-// (model/data/capture_plan.h).
+// is in SimBackupWorld. The rules for bitmaps and for the disks of a point are those of the real
+// adapter (model/data/capture_plan.h, model/data/point_disks.h).
 #pragma once
 
 #include <cstdint>
@@ -46,8 +46,8 @@ class SimBackups final : public Backups {
   [[nodiscard]] std::optional<Serial> find(OpId job) const;
   // Returns whether the job can use its repositories now. If not, it fails or repeats `step`.
   bool reaches_repository(Serial serial, SimJob& job, Step step);
-  // The same for its disk, which may be a mirror.
-  bool reaches_disk(Serial serial, SimJob& job, Step step);
+  // The same for its disks, which may be mirrors.
+  bool reaches_disks(Serial serial, SimJob& job, Step step);
   void advance(SimJob& job);
   void kill_mover(Serial serial, SimJob& job);
   void end(Serial serial, std::optional<BackupError> error);
@@ -57,11 +57,13 @@ class SimBackups final : public Backups {
   // ---- backups (backup_capture.cc) ----
   [[nodiscard]] SimDomain* guest(VmId vm);
   void let_guest_write(VmId vm);
+  void choose_disks(SimJob& job, const RunningDevices& devices);
   void add_bitmap(Serial serial, SimJob& job);
   void freeze(Serial serial, SimJob& job);
   void begin_capture(Serial serial, SimJob& job);
   void keep_thawing(Serial serial, SimJob& job);
   void choose_parent(Serial serial, SimJob& job);
+  static void choose_blocks(SimJob& job, SimJobDisk& disk, const SimPoint& parent);
   void read_block(Serial serial, SimJob& job);
   void store_point(Serial serial, SimJob& job);
   void end_capture(VmId vm, const SimCapture& capture, bool sealed);
@@ -73,6 +75,7 @@ class SimBackups final : public Backups {
   void resume_restore(Serial serial, SimJob& job);
   void write_block(Serial serial, SimJob& job);
   void finish_restore(SimJob& job);
+  void expect_restored_disks(const SimJob& job);
 
   SimEnv& env_;
   SimBackupWorld& world_;

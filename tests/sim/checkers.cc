@@ -117,6 +117,7 @@ void Checkers::on_start(const SimHost& host, const DispatchStart& request) {
   check_resources(host, request.vm);
   check_firmware(host, request.vm);
   check_disks_current(host, request);
+  check_recovered_disks(host, request);
   started_.insert(request.vm);
 }
 
@@ -403,6 +404,7 @@ void Checkers::on_applied(NodeId node, std::uint32_t process, const ClusterState
   run.process = process;
   run.last = at;
   check_flood(node, run, state);
+  follow_declared_disks(state);
   const auto where = [&] {
     return name_of(node) + " at " + std::to_string(at.epoch.value) + "." +
            std::to_string(at.index.value);

@@ -1,5 +1,7 @@
 #include "tests/sim/devices.h"
 
+#include <algorithm>
+#include <iterator>
 #include <utility>
 
 #include "clusterd/engine/kernel/queries.h"
@@ -11,54 +13,64 @@
 namespace clusterd::sim {
 namespace {
 
-constexpr const char* kBootDisk = "disk/vda";
-constexpr const char* kSecondImage = "disk/vdd";
-constexpr std::string_view kImageMark = "<!--vda=";
+// A guest that has ejected all of its disks still has this device, and so still reports devices.
+constexpr const char* kPermanentDevice = "rng/0";
+constexpr std::string_view kMarkBegin = "<!--";
+constexpr std::string_view kMarkEnd = "-->";
 constexpr SimTime kSequelDelay{std::chrono::milliseconds(120)};
 constexpr SimTime kUnrecordedWindow{std::chrono::seconds(2)};
 
-RunningDevice simulated_device(const std::string& key, const std::string& source) {
-  return {{.source = source, .written = key.starts_with(kDiskKey), .hotplug = Hotplug::full},
-          {},
-          "<device/>"};
+bool is_mirror_device(const std::string& source) {
+  return source.starts_with("/dev/drbd");
 }
 
-// The simulated XML has a comment <!--KEY=SOURCE--> for each of these that it declares.
-constexpr const char* kDeclaredDevices[] = {"disk/vdb", "disk/vdc", "interface/1"};
-
-RunningDevices devices_at_start(const DispatchStart& request) {
-  return devices_of(request.xml, request.changes);
-}
-
-// Returns the last event that changed the VM's boot disk or left its choice to an operator.
-const Notice* last_disk_event(const ClusterState& state, VmId vm) {
-  for (auto entry = state.history.rbegin(); entry != state.history.rend(); ++entry) {
-    const HistoryEvent& event = entry->second;
-    if (event.vm != vm) continue;
-    if (event.notice == notice::vm_device_changed || event.notice == notice::vm_devices_discarded ||
-        event.notice == notice::alarm_vm_disks_unsafe) {
-      return &event.notice;
-    }
+// Gives the images what a change of the disk `key` from `before` to `after` does to them. An empty
+// source is no disk.
+void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::string& key,
+                   const std::string& before, const std::string& after) {
+  latest.successors.erase(after);
+  if (after.empty()) {
+    latest.detached[key] = before;
+    std::erase_if(latest.successors, [&](const auto& left) { return left.second == before; });
+    return;
   }
-  return nullptr;
+  const bool is_new = !images.disks.contains(after);
+  SimDisk& disk = images.image(after);
+  if (!before.empty()) {
+    disk = {.data = disk.data};
+    disk.data.copy_from(images.image(before).data);
+    for (auto& [left, successor] : latest.successors) {
+      if (successor == before) successor = after;
+    }
+    latest.successors[before] = after;
+  } else if (is_new && latest.detached.contains(key)) {
+    // A daemon that has missed the removal cannot distinguish this from a switch.
+    disk.data.origins.merge(std::set(images.image(latest.detached.at(key)).data.origins));
+  }
 }
 
 }  // namespace
 
+RunningDevice simulated_device(const std::string& key, const std::string& source) {
+  const bool is_fixed = key == kPermanentDevice || key.starts_with(disk_key("hd"));
+  RunningDevice device{{.source = source,
+                        .written = key.starts_with(kDiskKey),
+                        .hotplug = is_fixed ? Hotplug::none : Hotplug::full},
+                       {},
+                       "<device/>"};
+  if (device.signature.written) device.facts.emplace().writes = source;
+  if (is_mirror_device(source)) device.facts->needs = {Need{NeedKind::writable_device, source}};
+  return device;
+}
+
 RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes) {
   RunningDevices devices;
-  if (const auto mark = xml.find(kImageMark); mark != std::string::npos) {
-    const std::string rest = xml.substr(mark + kImageMark.size());
-    devices[kBootDisk] = simulated_device(kBootDisk, rest.substr(0, rest.find("-->")));
+  for (auto at = xml.find(kMarkBegin); at != std::string::npos; at = xml.find(kMarkBegin, at)) {
+    at += kMarkBegin.size();
+    const std::string mark = xml.substr(at, xml.find(kMarkEnd, at) - at);
+    const std::string key = mark.substr(0, mark.find('='));
+    devices[key] = simulated_device(key, mark.substr(key.size() + 1));
   }
-  const auto add = [&](const char* key) {
-    const auto mark = xml.find(std::string("<!--") + key + "=");
-    if (mark == std::string::npos) return;
-    const std::string rest = xml.substr(xml.find('=', mark) + 1);
-    devices[key] = simulated_device(key, rest.substr(0, rest.find("-->")));
-  };
-  for (const char* key : kDeclaredDevices) add(key);
-  add(kSecondImage);
   for (const auto& [key, device] : changes) {
     devices.erase(key);
     if (device) devices[key] = *device;
@@ -66,62 +78,85 @@ RunningDevices devices_of(const std::string& xml, const DeviceChanges& changes) 
   return devices;
 }
 
-std::string boot_disk_of(const RunningDevices& devices) {
-  return devices.contains(kBootDisk) ? devices.at(kBootDisk).signature.source : "";
+RunningDevices next_devices(const ClusterState& state, VmId vm) {
+  const VmState& known = state.vms.at(vm);
+  const Digest xml = state.config.vms.at(known.name).domain.xml;
+  return devices_of(state.config.domain_xml.at(xml).text(), known.definition.changes);
+}
+
+Signatures signatures_of(const RunningDevices& devices) {
+  Signatures signatures;
+  for (const auto& [key, device] : devices) signatures.emplace(key, device.signature);
+  return signatures;
+}
+
+SimDiskSources disks_of(const RunningDevices& devices) {
+  SimDiskSources sources;
+  for (const auto& [key, device] : devices) {
+    if (device.signature.written) sources[key.substr(kDiskKey.size())] = device.signature.source;
+  }
+  return sources;
+}
+
+bool has_disk(const RunningDevices& devices, const std::string& source) {
+  return std::ranges::any_of(
+      devices, [&](const auto& device) { return device.second.signature.source == source; });
 }
 
 // ---- Declarations and the operator -------------------------------------------------------------
 
-void declare_image(Declarations& all, const std::string& name, const std::string& source) {
-  DomainFacts& domain = all.vms[name].domain;
-  const std::string xml =
-      "<domain><name>" + name + "</name>" + std::string(kImageMark) + source + "--></domain>";
-  all.domain_xml.erase(domain.xml);
+std::string declare_devices(DomainFacts& domain, const std::string& name,
+                            const RunningDevices& devices) {
+  for (const auto& [key, device] : std::exchange(domain.signatures, {})) domain.devices.erase(key);
+  std::string xml = "<domain><name>" + name + "</name>";
+  for (const auto& [key, device] : devices) {
+    xml += std::string(kMarkBegin) + key + "=" + device.signature.source + std::string(kMarkEnd);
+    if (device.facts) domain.devices.insert_or_assign(key, *device.facts);
+  }
+  xml += "</domain>";
+  domain.signatures = signatures_of(devices);
   domain.xml = digest_of(xml);
-  domain.signatures[kBootDisk] = simulated_device(kBootDisk, source).signature;
+  return xml;
+}
+
+void declare_image(Declarations& all, const std::string& name, const std::string& source,
+                   const std::string& target) {
+  DomainFacts& domain = all.vms[name].domain;
+  RunningDevices devices{{kPermanentDevice, simulated_device(kPermanentDevice, "random")}};
+  for (const auto& [key, device] : domain.signatures) {
+    devices[key] = simulated_device(key, device.source);
+  }
+  devices[disk_key(target)] = simulated_device(disk_key(target), source);
+  all.domain_xml.erase(domain.xml);
+  const std::string xml = declare_devices(domain, name, devices);
   all.domain_xml[domain.xml] = xml;
 }
 
-void declare_second_image(Declarations& all, const std::string& name, const std::string& source) {
-  Configuration config;
-  config.vms = all.vms;
-  config.domain_xml = all.domain_xml;
-  const Declarations changed = declare_device(config, name, kSecondImage, source).upsert;
-  all.domain_xml.erase(all.vms.at(name).domain.xml);
-  all.vms[name] = changed.vms.at(name);
-  for (const auto& [digest, xml] : changed.domain_xml) all.domain_xml[digest] = xml;
-}
-
-ApplyConfiguration declare_device(const Configuration& config, const std::string& name,
-                                  const std::string& key, const std::string& source) {
-  ApplyConfiguration request;
-  request.base = config.version;
+ApplyConfiguration redeclare(const Configuration& config, const std::string& name,
+                             const RunningDevices& devices) {
+  ApplyConfiguration request{.base = config.version};
   VmDeclaration vm = config.vms.at(name);
-  std::string xml = config.domain_xml.at(vm.domain.xml).text();
-  if (key.starts_with(kDiskSizeKey)) {
-    vm.disk_sizes[key.substr(kDiskSizeKey.size())] = std::stoull(source) << 30;
-  } else {
-    const std::string mark = "<!--" + key + "=";
-    if (const auto at = xml.find(mark); at != std::string::npos)
-      xml.erase(at, xml.find('>', at) + 1 - at);
-    vm.domain.signatures.erase(key);
-    if (!source.empty()) {
-      xml.insert(xml.rfind("</domain>"), mark + source + "-->");
-      vm.domain.signatures[key] = simulated_device(key, source).signature;
-    }
-  }
-  vm.domain.xml = digest_of(xml);
+  const std::string xml = declare_devices(vm.domain, name, devices);
+  std::erase_if(vm.disk_sizes,
+                [&](const auto& size) { return !devices.contains(disk_key(size.first)); });
   request.upsert.domain_xml[vm.domain.xml] = xml;
   request.upsert.vms[name] = vm;
   return request;
 }
 
-void draw_devices(SimOptions& sim, std::uint64_t seed) {
-  if (!Prng(seed).chance(600)) return;
-  sim.adjust = [before = std::move(sim.adjust)](Declarations& all) {
-    if (before) before(all);
-    for (const auto& [name, vm] : all.vms) declare_image(all, name, "/san/" + name);
-  };
+ApplyConfiguration declare_device(const Configuration& config, const std::string& name,
+                                  const std::string& key, const std::string& source) {
+  RunningDevices devices =
+      devices_of(config.domain_xml.at(config.vms.at(name).domain.xml).text(), {});
+  const bool is_size = key.starts_with(kDiskSizeKey);
+  devices.erase(key);
+  if (!is_size && !source.empty()) devices[key] = simulated_device(key, source);
+  ApplyConfiguration request = redeclare(config, name, devices);
+  if (is_size) {
+    request.upsert.vms[name].disk_sizes[key.substr(kDiskSizeKey.size())] = std::stoull(source)
+                                                                           << 30;
+  }
+  return request;
 }
 
 void discard_missed_disks(SimCluster& cluster, const SimNode& coordinator) {
@@ -129,7 +164,10 @@ void discard_missed_disks(SimCluster& cluster, const SimNode& coordinator) {
   ApplyConfiguration forced;
   forced.base = state.config.version;
   for (const auto& [name, vm] : state.config.vms) {
-    if (state.vms.at(vm.domain.uuid).definition.missed.empty()) continue;
+    const VmState& known = state.vms.at(vm.domain.uuid);
+    const bool is_outdated = known.restraints.plan == PlanGate::open &&
+                             disk_blocker(state, vm.domain.uuid, known) == notice::disk_outdated;
+    if (known.definition.missed.empty() && !is_outdated) continue;
     forced.upsert.vms[name] = vm;
     forced.force_vms.insert(name);
   }
@@ -144,23 +182,33 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   RunningDevices& devices = domain->second.devices;
   const bool migrating = host_.outgoing.contains(vm) || host_.migrating_out.contains(vm);
   if (devices.empty() || migrating || domain->second.state != DomainState::running) return false;
-  // An overlay on one host is not simulated.
-  if (key == kBootDisk && env_.mirrors->uses_mirror(devices)) return false;
-  // Of these changes, QEMU accepts only an external snapshot during a capture.
-  const auto& backups = env_.world.backups;
-  const bool is_snapshot = key == kBootDisk && !source.empty() && !backups.disks.contains(source);
-  if (domain->second.on_overlay || (backups.captures.contains(vm) && !is_snapshot)) return false;
+  const bool is_disk = key.starts_with(kDiskKey);
+  const std::string before = devices.contains(key) ? devices.at(key).signature.source : "";
+  SimBackupWorld& images = env_.world.backups;
+  if (!source.empty()) {
+    // An overlay of a mirror, which would be on one host, is not simulated.
+    if (is_disk && (has_disk(devices, source) || is_mirror_device(before))) return false;
+    // Of these changes, QEMU accepts only an external snapshot during a capture.
+    const bool is_snapshot = is_disk && !before.empty() && !images.disks.contains(source);
+    if (domain->second.on_overlay || (images.captures.contains(vm) && !is_snapshot)) return false;
+  }
   env_.trace.log([&] {
     return name_of(host_.id) + "      virsh sets " + key + " of " + name_of(vm) + " to " +
            (source.empty() ? "nothing" : source);
   });
-  devices.erase(key);
-  if (!source.empty()) devices[key] = simulated_device(key, source);
-  // A restore needs the facts of the disk, which only the VMs of runs with backups declare.
-  if (key == kBootDisk && !source.empty() && !env_.world.backups.repositories.empty()) {
-    devices[key].facts.emplace().writes = source;
+  SimLatestDevices& latest = env_.world.latest_devices[vm];
+  if (is_disk && before != source) {
+    images.write(domain->second);
+    change_images(images, latest, key, before, source);
+    if (source.empty() && images.raw.contains(vm)) images.image(before).bitmaps.clear();
+    if (source.empty()) observer_.on_disk_removed(host_, vm, key);
   }
-  env_.world.latest_devices[vm].devices = devices;
+  devices.erase(key);
+  if (!source.empty()) {
+    devices[key] = simulated_device(key, source);
+    latest.ejected.erase(key);
+  }
+  latest.devices = devices;
   observer_.on_devices_changed(host_, vm);
   if (post_) post_later(std::chrono::milliseconds(50), DomainChanged{vm, StopCause::none});
   return true;
@@ -184,9 +232,19 @@ void SimHypervisor::reconfigure(const DispatchReconfiguration& request) {
       if (change.disk_size == 0 && is_same_device(found, device_or_null(change.to))) return {};
       if (!is_same_device(found, device_or_null(change.from))) return ChangeError::failed;
       if (!change.to && guest.hung) return ChangeError::not_released;
-      const bool done = change.disk_size != 0
-                            ? !env_.world.backups.captures.contains(request.vm)
-                            : change_device(request.vm, key, change.to ? change.to->source : "");
+      SimBackupWorld& images = env_.world.backups;
+      if (images.captures.contains(request.vm) && (change.disk_size != 0 || !change.to)) {
+        return ChangeError::failed;
+      }
+      if (change.disk_size != 0) {
+        std::uint64_t& size = images.image(change.to->source).data.size;
+        size = std::max(size, change.disk_size);
+        return {};
+      }
+      if (change.to && !env_.mirrors->can_open(host_.id, {{key, {*change.to}}})) {
+        return ChangeError::failed;
+      }
+      const bool done = change_device(request.vm, key, change.to ? change.to->source : "");
       return done ? std::nullopt : std::optional(ChangeError::failed);
     };
     ReconfigurationEnded ended{request.op, request.vm};
@@ -205,8 +263,8 @@ void SimHypervisor::keep_devices(const KeepDevices& request) {
 
 SimDomain SimHypervisor::with_devices(SimDomain domain, VmId vm, const DispatchStart* request) {
   // An administrator who starts a VM by hand uses its current disks.
-  domain.devices =
-      request != nullptr ? devices_at_start(*request) : env_.world.latest_devices[vm].devices;
+  domain.devices = request != nullptr ? devices_of(request->xml, request->changes)
+                                      : env_.world.latest_devices[vm].devices;
   domain.on_overlay = request != nullptr && request->instant;
   return domain;
 }
@@ -217,7 +275,11 @@ std::optional<ObservedDevices> SimHypervisor::observe_devices(VmId vm) const {
     const SimDomain& guest = domain->second;
     if (guest.devices.empty() || guest.state == DomainState::unknown) return std::nullopt;
     ObservedDevices seen{guest.devices, kept};
-    if (guest.on_overlay) seen.devices.at(kBootDisk).signature.source += kOverlaySuffix;
+    for (auto& [key, device] : seen.devices) {
+      if (!guest.on_overlay || !device.signature.written) continue;
+      std::string& source = device.signature.source;
+      if (env_.world.backups.image(source).overlay) source += kOverlaySuffix;
+    }
     return seen;
   }
   if (host_.incoming.contains(vm)) return std::nullopt;
@@ -239,8 +301,8 @@ void Nemesis::device_changes(Prng& prng) {
     const std::string base = "/san/" + name_of(vm);
     const std::string fresh = base + "." + std::to_string(prng.next());
     const std::pair<const char*, std::string> changes[] = {
-        {kBootDisk, fresh},  {kBootDisk, fresh}, {kBootDisk, fresh},     {kBootDisk, base},
-        {"disk/vdb", fresh}, {"disk/vdb", ""},   {"interface/1", "br1"}, {"interface/1", ""}};
+        {"disk/vda", fresh}, {"disk/vda", fresh}, {"disk/vdc", fresh},    {"disk/vda", base},
+        {"disk/vdb", fresh}, {"disk/vdb", ""},    {"interface/1", "br1"}, {"interface/1", ""}};
     const auto& [key, source] = changes[prng.below(std::size(changes))];
     if (!node.hypervisor().change_device(vm, key, source) || !prng.chance(250)) continue;
     later(between(prng, SimTime(0), kSequelDelay), [&node, vm] { node.hypervisor().crash(vm); });
@@ -248,32 +310,6 @@ void Nemesis::device_changes(Prng& prng) {
   if (!prng.chance(150)) return;
   later(between(prng, SimTime(0), kSequelDelay), [&node] { node.power_off(); });
   power_back_later(prng, node.id());
-}
-
-// The keys overlap with those of device_changes(), so that declarations and virsh interfere.
-void Nemesis::declared_devices(Prng& prng) {
-  const auto active = cluster_.active_nodes();
-  if (active.empty()) return;
-  SimNode& node = cluster_.node(*active.begin());
-  const Configuration& config = node.state().config;
-  ApplyConfiguration all;
-  all.base = config.version;
-  for (const auto& [name, vm] : config.vms) {
-    if (vm.domain.signatures.empty()) continue;
-    const bool grows = vm.domain.devices.contains(kBootDisk) &&
-                       vm.domain.devices.at(kBootDisk).writes.starts_with("/san/") &&
-                       prng.chance(250);
-    const std::string key =
-        grows ? "size/vda" : kDeclaredDevices[prng.below(std::size(kDeclaredDevices))];
-    // New XML with an outdated disk would make the whole request invalid.
-    if (!grows && find_outdated(node.state(), vm.domain.uuid, "/san/" + name) != nullptr) continue;
-    std::string source = std::to_string(1 + prng.below(1000));
-    if (!grows) source = prng.chance(400) ? "" : "/san/" + name + "/" + key + source;
-    const Declarations one = declare_device(config, name, key, source).upsert;
-    all.upsert.vms[name] = one.vms.at(name);
-    for (const auto& [digest, xml] : one.domain_xml) all.upsert.domain_xml[digest] = xml;
-  }
-  if (!all.upsert.vms.empty()) cluster_.send(node.id(), std::move(all));
 }
 
 // ---- Checkers ----------------------------------------------------------------------------------
@@ -308,37 +344,12 @@ void Checkers::on_devices_changed(const SimHost& host, VmId vm) {
     if (undisturbed_run() != run || env_.world.latest_devices.at(vm).changes != change) return;
     const RunningDevices& devices = host.domains.at(vm).devices;
     const Signatures& logged = view_of_(host.id).state->vms.at(vm).definition.running;
-    Signatures actual;
-    for (const auto& [key, device] : devices) actual[key] = device.signature;
     const bool kept = host.kept_devices.contains(vm) && host.kept_devices.at(vm) == devices;
-    if (logged != actual && !kept) {
+    if (logged != signatures_of(devices) && !kept) {
       fail("R31",
            name_of(host.id) + " has not recorded the devices of " + name_of(vm) + " in time");
     }
   });
-}
-
-// A start may use an older disk only if an operator chose it or accepted an untrusted state, or
-// if the node that ran the VM was lost before the switch was in the log.
-void Checkers::check_disks_current(const SimHost& host, const DispatchStart& request) {
-  const auto latest = env_.world.latest_devices.find(request.vm);
-  const DaemonView view = view_of_(host.id);
-  if (latest == env_.world.latest_devices.end() || !view.known) return;
-  const std::string current = boot_disk_of(latest->second.devices);
-  const std::string used = boot_disk_of(devices_at_start(request));
-  if (latest->second.changes == 0 || used == current) return;
-  const ClusterState& state = *view.state;
-  const Notice* event = last_disk_event(state, request.vm);
-  if (event != nullptr && *event != notice::vm_device_changed) return;
-  const NodeBoot& last = latest->second.host;
-  const SimHost& last_host = env_.world.host(last.node);
-  const bool lost = !last_host.powered || last_host.boot != last.boot || is_dead(state, last) ||
-                    state.untrusted_since != ClusterTime{};
-  const bool logged =
-      event != nullptr && *event == notice::vm_device_changed(request.name, kBootDisk, current);
-  if (lost && !logged) return;
-  fail("R31", name_of(request.vm) + " is started on " + name_of(host.id) + " from " + used +
-                  ", but its data is on " + current);
 }
 
 }  // namespace clusterd::sim

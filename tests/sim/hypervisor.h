@@ -26,6 +26,8 @@ class DispatchObserver {
   virtual void on_resume(const SimHost&, VmId) {}
   virtual void on_unblock(const SimHost&, const UnblockLibvirt&, bool /*by_guest*/) {}
   virtual void on_devices_changed(const SimHost&, VmId) {}
+  // The guest is about to lose the disk with this key.
+  virtual void on_disk_removed(const SimHost&, VmId, const std::string&) {}
   virtual void on_reconfigure(const SimHost&, const DispatchReconfiguration&) {}
   virtual void on_migrate(const SimHost&, const DispatchMigration&) {}
   virtual void on_migrate_finish(const SimHost&, const FinishMigration&) {}
@@ -115,7 +117,8 @@ class SimHypervisor final : public Hypervisor {
   // Completes or aborts that migration. Has no effect if the domain has stopped since.
   void complete_external_migration(VmId vm);
   void abort_external_migration(VmId vm);
-  // Switches or attaches a device as virsh would, or detaches it if `source` is empty. Returns
+  // Switches or attaches a device as virsh would, or removes it if `source` is empty, as the
+  // guest also can. A switch copies the data. Returns
   // false if libvirt would reject that, or if the VM has no simulated devices (devices.h).
   bool change_device(VmId vm, const std::string& key, const std::string& source);
   // Takes an internal snapshot of a booted guest. Returns false if libvirt would reject that.

@@ -285,7 +285,7 @@ void MirrorWorkload::declare_during_migration(const Target& target, Prng& prng) 
     const Configuration& config = cluster_.node(target.via).state().config;
     const std::string added = "m" + std::to_string(cluster_.declarations().mirrors.size() + 1);
     if (mirrors_.all.contains(added) || !config.mirrors.contains(target.name) ||
-        !config.vms.contains(name) || config.vms.at(name).domain.devices.size() != 1) {
+        !config.vms.contains(name) || config.vms.at(name).domain.devices.contains("disk/vdd")) {
       return;
     }
     ApplyConfiguration change{.base = config.version};

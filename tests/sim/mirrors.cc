@@ -13,11 +13,6 @@ namespace {
 
 constexpr const char* kDrbdDevice = "/dev/drbd";
 
-bool has_source(const RunningDevices& devices, const std::string& source) {
-  return std::ranges::any_of(
-      devices, [&](const auto& device) { return device.second.signature.source == source; });
-}
-
 MirrorIo io_on(const SimDrbd& drbd, NodeId host) {
   const DrbdEnd& end = drbd.ends.at(host);
   if (!end.primary) return MirrorIo::fails;
@@ -67,14 +62,9 @@ MirrorDeclaration& declare_mirror(Declarations& all, const std::string& name,
 
 void use_mirror(Declarations& all, const std::string& vm, const std::string& mirror) {
   const std::string source = kDrbdDevice + mirror.substr(1);
-  const bool is_second = all.vms[vm].domain.devices["disk/vda"].writes.starts_with(kDrbdDevice);
-  if (is_second) {
-    declare_second_image(all, vm, source);
-  } else {
-    declare_image(all, vm, source);
-  }
-  all.vms[vm].domain.devices[is_second ? "disk/vdd" : "disk/vda"] = {
-      .writes = source, .needs = {Need{NeedKind::writable_device, source}}};
+  const DeviceSignature* first = find_device(all.vms.at(vm).domain.signatures, "disk/vda");
+  const bool is_second = first != nullptr && first->source.starts_with(kDrbdDevice);
+  declare_image(all, vm, source, is_second ? "vdd" : "vda");
 }
 
 SimMirror::SimMirror(DrbdEnv& env, const std::string& name)
@@ -136,7 +126,7 @@ void SimMirrors::let_guests_write(SimMirror& mirror) {
     SimHost& host = env.sim.world.host(id);
     for (auto& [vm, guest] : host.domains) {
       if (host.frozen || guest.state != DomainState::running) continue;
-      if (!has_source(guest.devices, mirror.device)) continue;
+      if (!has_disk(guest.devices, mirror.device)) continue;
       const MirrorIo io = io_on(mirror.drbd, id);
       if (io == MirrorIo::fails) {
         cluster_.node(id).hypervisor().set_domain_state(vm, DomainState::paused_io_error);
@@ -156,13 +146,13 @@ void SimMirrors::let_guests_write(SimMirror& mirror) {
 }
 
 bool SimMirrors::uses_mirror(const RunningDevices& devices) const {
-  return std::ranges::any_of(
-      all, [&](const auto& one) { return has_source(devices, one.second.device); });
+  return std::ranges::any_of(all,
+                             [&](const auto& one) { return has_disk(devices, one.second.device); });
 }
 
 bool SimMirrors::can_open(NodeId host, const RunningDevices& devices) const {
   return std::ranges::all_of(all, [&](const auto& one) {
-    return !has_source(devices, one.second.device) || one.second.drbd.ends.at(host).primary;
+    return !has_disk(devices, one.second.device) || one.second.drbd.ends.at(host).primary;
   });
 }
 
@@ -170,7 +160,7 @@ MirrorIo SimMirrors::guest_io(NodeId host, VmId vm) const {
   MirrorIo worst = MirrorIo::works;
   for (const auto& [name, mirror] : all) {
     const auto& domains = env.sim.world.host(host).domains;
-    if (!domains.contains(vm) || !has_source(domains.at(vm).devices, mirror.device)) continue;
+    if (!domains.contains(vm) || !has_disk(domains.at(vm).devices, mirror.device)) continue;
     worst = std::max(worst, io_on(mirror.drbd, host));
   }
   return worst;
@@ -192,13 +182,13 @@ bool SimMirrors::is_open(const SimMirror& mirror, NodeId id) const {
   if (!end.primary) return false;
   const SimHost& host = env.sim.world.host(id);
   for (const auto& [vm, guest] : host.domains) {
-    if (has_source(guest.devices, mirror.device)) return true;
+    if (has_disk(guest.devices, mirror.device)) return true;
   }
   for (const auto& [vm, incoming] : host.incoming) {
-    if (has_source(incoming.domain.devices, mirror.device)) return true;
+    if (has_disk(incoming.domain.devices, mirror.device)) return true;
   }
   for (const auto& [serial, job] : env.sim.world.backups.jobs) {
-    if (job.host == id && job.disk == mirror.device) return true;
+    if (job.host == id && job.uses(mirror.device)) return true;
   }
   return end.write.has_value();
 }
@@ -288,7 +278,7 @@ void SimMirrors::set_up_by_hand(const std::string& name, NodeId first, NodeId se
 
 void SimMirrors::on_active(const SimHost& host, VmId vm) {
   for (auto& [name, mirror] : all) {
-    if (!has_source(host.domains.at(vm).devices, mirror.device)) continue;
+    if (!has_disk(host.domains.at(vm).devices, mirror.device)) continue;
     report(mirror, mirror.checker.check_read(host.id, name_of(vm)));
   }
 }

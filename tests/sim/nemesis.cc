@@ -71,7 +71,6 @@ const std::vector<Nemesis::Kind>& Nemesis::all_kinds() {
       {"snapshot_revert", &Nemesis::snapshot_revert},
       {"guest_load", &Nemesis::guest_load},
       {"rack_failure", &Nemesis::rack_failure},
-      {"declared_devices", &Nemesis::declared_devices},
       {"guest_panics", &Nemesis::guest_panics},
       {"qemu_hangs", &Nemesis::qemu_hangs},
       {"guest_blocks_libvirt", &Nemesis::guest_blocks_libvirt},

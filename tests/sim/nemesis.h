@@ -103,7 +103,6 @@ class Nemesis final : public Actor {
   void guest_load(Prng& prng);      // in load.cc
   void rack_failure(Prng& prng);    // in rule_workload.cc
   void device_changes(Prng& prng);  // disk switches and hot-plug
-  void declared_devices(Prng& prng);
   void start_faults(Prng& prng);
   void stale_locks(Prng& prng);     // a host dies, and the locks on its images outlive it
   void unstartable_vm(Prng& prng);  // one VM cannot start on some nodes, or on any

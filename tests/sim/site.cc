@@ -6,7 +6,10 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/whatif/site_forecast.h"
+#include "clusterd/notices/plans.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/devices.h"
 #include "tests/sim/site_link.h"
 #include "tests/sim/site_replication.h"
 
@@ -89,7 +92,13 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
   }
   const SimNode& node = cluster_.node(via);
   if (node.running() && node.state().sites.plans.contains(request.plan) && !request.dry_run) {
-    for (const auto& [vm, member] : node.state().sites.plans.at(request.plan).vms) {
+    const PlanState& plan = node.state().sites.plans.at(request.plan);
+    if (request.kind == SiteOpKind::failover && !plan.is_owner() && node.local().active) {
+      const PlanCheck check =
+          check_plan(node.state(), request.plan, node.local().replication, node.cluster_time());
+      predictions_[request.plan] = {env_.queue.now(), check.findings};
+    }
+    for (const auto& [vm, member] : plan.vms) {
       SimSiteDisk& own = disk(vm);
       if (request.overwrite) own.expendable = true;
       if (request.kind == SiteOpKind::failback || !request.confirm_down.empty())
@@ -111,6 +120,13 @@ void SimSite::fail(const char* rule, const std::string& detail) {
   cluster_.checkers().fail(rule, detail);
 }
 
+bool SimSite::has_forgotten() const {
+  return std::ranges::any_of(env_.world.hosts(), [this](const auto& host) {
+    const SimNode& node = cluster_.node(host.first);
+    return node.running() && node.state().untrusted_since != ClusterTime{};
+  });
+}
+
 NodeId SimSite::storage_of(NodeId node) const {
   const auto fault = env_.need_faults.find({node, NeedKind::writable_file});
   return fault != env_.need_faults.end() && fault->second == SimNeedFault::copy ? node : NodeId();
@@ -125,10 +141,10 @@ bool SimSite::has_disks(NodeId node, VmId vm) {
   return storage_of(node) == storage_of(disk(vm).storage);
 }
 
-SimVersion SimSite::read(NodeId node, VmId vm, const std::string& source) {
-  const auto& restored = env_.world.backups.disks;
-  const auto image = restored.find(source);
-  if (image != restored.end() && image->second.partial) return kStaleVersion;
+SimVersion SimSite::read(NodeId node, VmId vm, const RunningDevices& devices) {
+  for (const auto& [target, source] : disks_of(devices)) {
+    if (env_.world.backups.image(source).partial) return kStaleVersion;
+  }
   return has_disks(node, vm) ? disk(vm).content : kStaleVersion;
 }
 
@@ -185,6 +201,45 @@ void SimSite::claim_replica(NodeId node, VmId vm) {
   if (!own.replica && !own.expendable) fail("D8", subject + ", which are the only copy of a write");
   own.writer = node;
   own.replica = true;
+  env_.world.backups.expected.erase(vm);
+}
+
+void SimSite::write_replica(VmId vm, const std::string& source, const SimDiskData& data,
+                            bool was_live) {
+  SimDisk& image = env_.world.backups.image(source);
+  if (was_live && !image.data.is_empty() && !image.data.is_same_disk_as(data) && !has_forgotten() &&
+      !peer_->has_forgotten()) {
+    fail("V11", "a replica of " + name_of(vm) + " overwrites " + source + ", which no point holds");
+  }
+  // This replaces what a restore has written, but the file of its overlay remains.
+  if (image.overlay) disk(vm).outdated_overlay = true;
+  image = {.data = image.data};
+  image.data.copy_from(data);
+}
+
+void SimSite::set_storage_full(bool full) {
+  if (std::exchange(storage_full_, full) != full) obstacles_changed_at_ = env_.queue.now();
+}
+
+void SimSite::lose_journal(VmId vm) {
+  disk(vm).journal.clear();
+  obstacles_changed_at_ = env_.queue.now();
+}
+
+void SimSite::check_prediction(NodeId node, const std::string& plan, VmId vm,
+                               const std::optional<std::string>& obstacle) {
+  const auto found = predictions_.find(plan);
+  if (found == predictions_.end() || has_forgotten()) return;
+  const auto& [at, findings] = found->second;
+  if (obstacles_changed_at_ + kActivationCheckValidity + kActivationCheckInterval >= at) return;
+  const std::string subject = "the activation of " + name_of(vm) + " on " + name_of(node);
+  if (obstacle && findings.front() == notice::plan_check_passed) {
+    fail("V12", subject + " fails although site check has passed: " + *obstacle);
+  }
+  const Notice blame = notice::plan_replica_unusable(name_of(vm), kSimStorageFull);
+  if (!obstacle && std::ranges::count(findings, blame) != 0) {
+    fail("V12", subject + " works although site check has failed because of it");
+  }
 }
 
 void SimSite::repair_replica(VmId vm, const ReplicaCheck& check,

@@ -28,6 +28,13 @@ using SimVersion = std::uint64_t;
 // What a node reads from disks that are incomplete, or from an outdated copy of them.
 inline constexpr SimVersion kStaleVersion = 0;
 
+// The disks of a recovery point.
+struct SimPointDisks {
+  PointDisks layout;       // as the adapter describes them
+  RunningDevices devices;  // at the site that has taken the point
+  SimGuestDisks guest;     // what the guest would have read
+};
+
 struct SimRecoveryPoint {
   std::uint64_t id = 0;
   ClusterTime time;
@@ -37,12 +44,14 @@ struct SimRecoveryPoint {
   SimTime taken{0};        // the true time at which the guest had this content
   bool is_shared = false;  // `time` names an instant of the plan
   bool is_final = false;   // it has the content of a final delta, or of a handover
+  std::shared_ptr<const SimPointDisks> disks{};
 };
 
 // The size of a VM's disks for the check of its replica.
 inline constexpr std::uint64_t kSimCheckedBlocks = 1000;
 
-// The disks and the journal of a VM at one site. They are on shared storage.
+// The role of a VM's disks at one site, and its journal. They are on shared storage. The images
+// themselves are in SimBackupWorld.
 struct SimSiteDisk {
   SimVersion content = 0;
   bool replica = false;    // deltas may have been applied, and no activation has finished since
@@ -61,11 +70,16 @@ struct SimSiteDisk {
   std::string guarded_in{};   // the plan, if the journal has received a point under a guard
   bool released = false;      // an operator at this site has ordered a use of the points
   SimTime recovered_from{0};  // the `taken` of the point that was last activated
+  std::map<DiskId, std::string> claims{};  // the images that the journal may write
+  std::set<std::string> in_the_way{};      // other images, at which a replica would be created
+  RecoveredVm recovered{};                 // by the last activation
 };
 
 // Probabilities in thousandths.
 struct SimSiteFaults {
-  bool cut = false;  // nothing that this site sends arrives
+  bool cut = false;              // nothing that this site sends arrives
+  bool deltas_lag = false;       // the deltas that this site sends make no progress
+  bool deltas_rejected = false;  // this site refuses every delta with an error
   std::uint32_t lost = 0;
   std::uint32_t repeated = 0;  // a copy of the message arrives up to minutes later
   std::uint32_t late = 0;
@@ -73,6 +87,8 @@ struct SimSiteFaults {
   std::uint32_t adapter_slow = 0;  // a task or a new configuration takes up to a minute
   std::map<VmId, std::uint32_t> instant_missed;
 };
+
+inline constexpr const char* kSimStorageFull = "the storage of the replicas is full";
 
 // What both sites share.
 struct SimSiteTruth {
@@ -129,8 +145,8 @@ class SimSite final : public WorldObserver {
   [[nodiscard]] NodeId storage_of(NodeId node) const;
   // Returns whether the node reaches the storage that has the disks, and not an outdated copy.
   [[nodiscard]] bool has_disks(NodeId node, VmId vm);
-  // Returns the version that a reader on the node gets from the VM's boot disk `source`.
-  [[nodiscard]] SimVersion read(NodeId node, VmId vm, const std::string& source);
+  // Returns the version that a reader on the node gets from the VM's `devices`.
+  [[nodiscard]] SimVersion read(NodeId node, VmId vm, const RunningDevices& devices);
   // Returns whether the VM may boot from this version: it has the last write, or an operator has
   // accepted the loss of the later ones.
   [[nodiscard]] bool is_current(VmId vm, SimVersion version) const;
@@ -163,14 +179,37 @@ class SimSite final : public WorldObserver {
   // D2: replica disks give no new recovery point. A daemon that has hung through a handover may
   // still read them, so this is checked when this site accepts such a delta from node `from`.
   void check_replica_delta(NodeId from, VmId vm, SimVersion content);
+  // Writes `data` to the replica image `source`. V11: if the VM's disks have been live here, the
+  // image has no data, or is the same disk.
+  void write_replica(VmId vm, const std::string& source, const SimDiskData& data, bool was_live);
+
+  // ---- the failover ----
+  // With a full storage, the journal works, but no activation does.
+  void set_storage_full(bool full);
+  [[nodiscard]] bool is_storage_full() const { return storage_full_; }
+  // Removes the VM's recovery points behind the cluster's back.
+  void lose_journal(VmId vm);
+  // V12: an activation for a failover meets a lasting `obstacle` exactly if `site check` has
+  // predicted that when the failover was ordered. A fault that began or ended too late for the
+  // check is an excuse.
+  void check_prediction(NodeId node, const std::string& plan, VmId vm,
+                        const std::optional<std::string>& obstacle);
+
   // D1, and D9: the VM boots from whole disks that have its last write.
   void on_active(const SimHost& host, VmId vm) override;
   void on_gone(const SimHost& host, VmId vm) override;
   void on_power(const SimHost& host) override;
 
  private:
+  struct Prediction {
+    SimTime at;
+    std::vector<Notice> findings;
+  };
+
   void deliver_after(SimTime delay, NodeId to, const std::function<void()>& deliver);
   void check_only_site(const std::string& subject, VmId vm);
+  // Returns whether a daemon has a state that may have gone back to an earlier one (R10).
+  [[nodiscard]] bool has_forgotten() const;
   void fail(const char* rule, const std::string& detail);
 
   SimCluster& cluster_;
@@ -179,6 +218,9 @@ class SimSite final : public WorldObserver {
   SimSite* peer_ = nullptr;
   SimSiteFaults faults_;
   bool superseded_ = false;
+  bool storage_full_ = false;
+  SimTime obstacles_changed_at_{0};
+  std::map<std::string, Prediction> predictions_;  // by plan, for its last failover
   std::map<VmId, SimSiteDisk> disks_;
   std::map<std::string, SimTime> moments_;  // of the current failover of each plan
   // The points that an operator has chosen for each plan; nullopt: the newest ones. They are kept

@@ -4,6 +4,7 @@
 
 #include "clusterd/model/config/standby_policy.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/devices.h"
 
 namespace clusterd::sim {
 namespace {
@@ -20,6 +21,12 @@ StandbyPlan simulated_standby(const SimSite& site, const PlanOffer& offer) {
   std::set<std::string> omitted;
   for (auto& [name, vm] : standby.declarations.vms.edit_all()) {
     vm.policy = standby_policy(vm.policy, plan, omitted);
+    if (!offer.changes.contains(name)) continue;
+    const RunningDevices devices =
+        devices_of(offer.declarations.domain_xml.at(vm.domain.xml).text(), offer.changes.at(name));
+    standby.declarations.domain_xml.erase(vm.domain.xml);
+    const std::string xml = declare_devices(vm.domain, name, devices);
+    standby.declarations.domain_xml[vm.domain.xml] = xml;
   }
   return standby;
 }

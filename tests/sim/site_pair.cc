@@ -106,6 +106,8 @@ SimSitePair::SimSitePair(SimCluster& home, SimOptions recovery)
     : recovery_cluster_(recovery_options(home, std::move(recovery))),
       home_(home, truth_),
       recovery_(recovery_cluster_, truth_) {
+  // The images of both sites share one range of numbers.
+  recovery_cluster_.env().world.backups.last_write = 1ULL << 40;
   home_.set_peer(recovery_);
   recovery_.set_peer(home_);
   recovery_cluster_.env().trace.forward_to(home.env().trace, recovery_.name() + " ");

@@ -63,8 +63,30 @@ bool is_foreign(const SimSiteDisk& disk, const KeptVm& vm) {
          disk.content != 0;
 }
 
-std::string source_of(const ReplicatedVm& vm) {
-  return boot_disk_of(devices_of(vm.xml, vm.changes));
+MirrorIo disks_io(SimEnv& env, NodeId host, const std::vector<std::string>& sources, bool writes) {
+  MirrorIo worst = MirrorIo::works;
+  for (const std::string& source : sources) {
+    worst = std::max(worst, env.mirrors->job_io(host, source, writes));
+  }
+  return worst;
+}
+
+template <class Map>
+std::vector<std::string> sources_in(const Map& disks) {
+  std::vector<std::string> sources;
+  for (const auto& [key, source] : disks) sources.push_back(source);
+  return sources;
+}
+
+bool is_complete_point(const SimRecoveryPoint& point) {
+  return missing_targets(point.disks->layout).empty();
+}
+
+// The newest complete point does not expire.
+void expire_point(std::deque<SimRecoveryPoint>& journal) {
+  const bool stays = is_complete_point(journal.front()) &&
+                     std::none_of(journal.begin() + 1, journal.end(), is_complete_point);
+  journal.erase(journal.begin() + (stays ? 1 : 0));
 }
 
 }  // namespace
@@ -79,6 +101,8 @@ void SimReplication::disconnect() {
   applying_ = false;
   senders_.clear();
   receivers_.clear();
+  reported_.clear();
+  checking_ = false;
   announcing_.clear();
   tests_.clear();
   waiting_tasks_.clear();
@@ -186,13 +210,12 @@ void SimReplication::configure_senders() {
     for (const auto& [vm, sent] : plan.vms) {
       const auto old = before.find(vm);
       if (old != before.end() && old->second.cycle) {
-        old->second.source = source_of(sent.vm);
+        old->second.vm = sent.vm;
         old->second.compare_every = plan.declaration.compare_every;
         senders_.insert(before.extract(old));
         continue;
       }
-      senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo,
-                      source_of(sent.vm)};
+      senders_[vm] = {plan.generation, sent.active, sent.run, plan.declaration.rpo, sent.vm};
       senders_[vm].compare_every = plan.declaration.compare_every;
       senders_[vm].seen.generation = plan.generation;
       begin_cycle(vm, work_time());
@@ -242,21 +265,26 @@ void SimReplication::take_instant(VmId vm, ClusterTime name) {
 
 // The delta goes to every address, and only the receiving node accepts it.
 void SimReplication::send_delta(VmId vm, Sender& sender, std::optional<ClusterTime> instant) {
+  const RunningDevices devices = sender.active && host_.active(vm)
+                                     ? host_.domains.at(vm).devices
+                                     : devices_of(sender.vm.xml, sender.vm.changes);
   if (sender.active != host_.active(vm) || env_.prng.chance(site_.faults().task_fails) ||
-      env_.mirrors->job_io(host_.id, sender.source, false) != MirrorIo::works) {
+      disks_io(env_, host_.id, sources_in(disks_of(devices)), false) != MirrorIo::works) {
     return end_cycle(vm, sender, "the capture has failed");
   }
-  if (sender.active) site_.write(host_.id, vm);
+  if (sender.active) {
+    site_.write(host_.id, vm);
+    env_.world.backups.write(host_.domains.at(vm));
+  }
   SimSite& peer = site_.peer();
   // As on a block device, the sender does not notice a guest that writes on another node.
   const bool is_mixed = !sender.active && !env_.world.active_on(vm).empty();
-  const std::string source =
-      sender.active ? boot_disk_of(host_.domains.at(vm).devices) : sender.source;
   const SimRecoveryPoint point{*sender.cycle, site_.cluster().node(host_.id).wall_clock(),
-                               is_mixed ? kStaleVersion : site_.read(host_.id, vm, source)};
+                               is_mixed ? kStaleVersion : site_.read(host_.id, vm, devices)};
   Delta delta{vm,    sender.generation, newest_point_id(peer.disk(vm)),
               point, host_.id,          site_.disk(vm).replica};
   delta.instant = instant;
+  delta.point.disks = read_disks(sender.vm.disks, devices);
   delta.point.taken = env_.queue.now();
   delta.point.is_final = sender.final_task.has_value();
   sender.busy = true;
@@ -289,6 +317,11 @@ void SimReplication::accept(const AcceptRead& request) {
 }
 
 void SimReplication::transmit(const Delta& delta) {
+  if (site_.faults().deltas_lag) {
+    return in_daemon(std::chrono::seconds(1), [this, delta] {
+      if (sender_in(delta.vm, delta.point.id) != nullptr) transmit(delta);
+    });
+  }
   SimSite& peer = site_.peer();
   for (std::uint32_t number = 1; number <= peer.cluster().options().nodes; ++number) {
     site_.transmit(NodeId(number),
@@ -305,6 +338,7 @@ void SimReplication::confirm(const Delta& delta, const std::set<ClusterTime>& in
   sender->seen.newest = delta.point.time;
   sender->seen.check = delta.point.check;
   sender->seen.instants = instants;
+  sender->seen.disks = delta.point.disks->layout;
   ++sender->seen.bytes;
   end_cycle(delta.vm, *sender, std::nullopt);
 }
@@ -321,13 +355,15 @@ void SimReplication::end_cycle(VmId vm, Sender& sender, std::optional<std::strin
 void SimReplication::configure_receivers() {
   const std::map<VmId, Receiver> before = std::exchange(receivers_, {});
   for (const auto& [name, plan] : wanted_.kept) {
-    const bool has_instants = plan.declaration.instant_every > Duration(0);
+    const KeptPlan settings{plan.declaration, plan.site, plan.generation};
     for (const auto& [vm, kept] : plan.vms) {
-      receivers_[vm] = {plan.generation, kept, name, plan.site, has_instants};
+      receivers_[vm] = {kept, name, settings};
       if (kept.receives) site_.forget_moment(name);
     }
+    const bool has_instants = plan.declaration.instant_every > Duration(0);
     if (has_instants && announcing_.insert(name).second) announce_instant(name);
   }
+  std::erase_if(reported_, [this](const auto& vm) { return !receivers_.contains(vm.first); });
   for (std::uint32_t number = 1; number <= site_.cluster().options().vms; ++number) {
     const VmId vm = vm_id(number);
     SimSiteDisk& disk = site_.disk(vm);
@@ -341,8 +377,18 @@ void SimReplication::configure_receivers() {
       continue;
     }
     begin_receiving(vm, receiver->second);
-    report_journal(vm);
+    report_journal(vm, std::string(reported_[vm].error));
   }
+  if (!std::exchange(checking_, true)) keep_checking();
+}
+
+void SimReplication::keep_checking() {
+  checking_ = !receivers_.empty();
+  if (!checking_) return;
+  in_daemon(kActivationCheckInterval, [this] {
+    for (const auto& [vm, seen] : std::map(reported_)) report_check(vm);
+    keep_checking();
+  });
 }
 
 // A real announcement is part of each reply to a sender. This one is a message to every address.
@@ -370,6 +416,7 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   if (is_journal_of(disk, receiver.vm)) return;
   disk.term = receiver.vm.term;
   disk.since = receiver.vm.since;
+  adopt_disks(vm, receiver);
   disk.activated = false;
   disk.differences.clear();
   site_.give_up_points(host_.id, vm);
@@ -377,10 +424,17 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
   disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
   disk.journal.back().is_final = true;
+  const ReplicatedVm& own = receiver.vm.vm;
+  disk.journal.back().disks = read_disks(own.disks, devices_of(own.xml, own.changes));
 }
 
 void SimReplication::remove_foreign_disks() {
   for (const auto& [vm, receiver] : receivers_) {
+    SimSiteDisk& disk = site_.disk(vm);
+    for (const std::string& source : std::exchange(disk.in_the_way, {})) {
+      env_.trace.log([&] { return "an operator removes " + source; });
+      env_.world.backups.disks.erase(source);
+    }
     if (!is_foreign(site_.disk(vm), receiver.vm)) continue;
     env_.trace.log([&, id = vm] { return "an operator removes the old disks of " + name_of(id); });
     site_.disk(vm) = {};
@@ -394,28 +448,34 @@ void SimReplication::receive(const Delta& delta) {
   if (receiver == receivers_.end() || !receiver->second.vm.receives || disk.writer != host_.id) {
     return;
   }
-  if (receiver->second.generation != delta.generation) return;
+  if (receiver->second.settings.generation != delta.generation) return;
   if (newest_point_id(disk) != delta.base) return;
   // A full journal rather refuses a delta than gives up a point before its minimum age.
   const Receiver& kept = receiver->second;
   SimRecoveryPoint point = delta.point;
   point.received = site_.cluster().node(host_.id).wall_clock();
-  if (disk.journal.size() == kJournalPoints && kept.site.min_point_age > Duration(0) &&
-      disk.journal[1].received + kept.site.min_point_age > point.received) {
+  if (disk.journal.size() == kJournalPoints && kept.settings.site.min_point_age > Duration(0) &&
+      disk.journal[1].received + kept.settings.site.min_point_age > point.received) {
     return;
   }
-  if (env_.mirrors->job_io(host_.id, source_of(kept.vm.vm), true) != MirrorIo::works) return;
-  if (kept.vm.has_point && forbids_point_loss(kept.site, kept.plan)) disk.guarded_in = kept.plan;
+  if (site_.faults().deltas_rejected) return report_journal(delta.vm, "the delta is rejected");
+  if (const auto error = place_disks(delta.vm, kept, *point.disks)) {
+    return report_journal(delta.vm, *error);
+  }
+  if (disks_io(env_, host_.id, sources_in(disk.claims), true) != MirrorIo::works) return;
+  if (!site_.is_storage_full()) write_disks(delta.vm, kept, *point.disks);
+  if (kept.vm.has_point && forbids_point_loss(kept.settings.site, kept.plan))
+    disk.guarded_in = kept.plan;
   if (delta.from_replica) site_.check_replica_delta(delta.from, delta.vm, delta.point.content);
   if (disk.journal.empty()) {
     disk.storage = site_.storage_of(host_.id);
   } else if (disk.journal.back().is_final && disk.journal.back().content == point.content) {
     point.is_final = true;
   }
-  if (kept.has_instants) date_point(point, delta.instant, disk);
+  if (kept.has_instants()) date_point(point, delta.instant, disk);
   site_.repair_replica(delta.vm, delta.point.check, delta.repairs);
   site_.add_point(delta.vm, point);
-  if (disk.journal.size() > kJournalPoints) disk.journal.pop_front();
+  if (disk.journal.size() > kJournalPoints) expire_point(disk.journal);
   SimSite& peer = site_.peer();
   SimSiteDisk& source = peer.disk(delta.vm);
   if (source.content == delta.point.content) source.expendable = true;
@@ -424,14 +484,40 @@ void SimReplication::receive(const Delta& delta) {
                               instants = instants_in(disk)] { sender.confirm(delta, instants); });
 }
 
-void SimReplication::report_journal(VmId vm) {
-  const auto& journal = site_.disk(vm).journal;
-  VmReplication seen{receivers_.at(vm).generation};
+void SimReplication::report_journal(VmId vm, const std::string& error) {
+  const SimSiteDisk& disk = site_.disk(vm);
+  const auto& journal = disk.journal;
+  VmReplication seen{receivers_.at(vm).settings.generation};
+  seen.error = error;
   if (!journal.empty()) {
     seen.newest = journal.back().time;
     seen.oldest = journal.front().time;
     seen.check = journal.back().check;
-    if (receivers_.at(vm).has_instants) seen.instants = instants_in(site_.disk(vm));
+    if (receivers_.at(vm).has_instants()) seen.instants = instants_in(disk);
+    seen.disks = journal.back().disks->layout;
+    for (const PointDisk& one : seen.disks) {
+      if (one.state == PointDiskState::stored) seen.sources.insert(disk.claims.at(one.id));
+    }
+    const auto complete = std::find_if(journal.rbegin(), journal.rend(), is_complete_point);
+    if (complete != journal.rend()) seen.complete = complete->time;
+  }
+  reported_[vm] = std::move(seen);
+  report_check(vm);
+}
+
+std::optional<std::string> SimReplication::find_obstacle(VmId vm, const KeptVm& kept) {
+  const SimSiteDisk& disk = site_.disk(vm);
+  if (disk.journal.empty()) return "there is no recovery point";
+  if (!is_journal_of(disk, kept)) return "the journal is a later one";
+  if (site_.is_storage_full() && !disk.activated) return kSimStorageFull;
+  return std::nullopt;
+}
+
+void SimReplication::report_check(VmId vm) {
+  VmReplication& seen = reported_.at(vm);
+  if (seen.newest) {
+    seen.checks = site_.new_number();
+    seen.obstacle = find_obstacle(vm, receivers_.at(vm).vm);
   }
   post_(ReplicationObserved{vm, seen});
 }
@@ -445,14 +531,18 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
   }
   if (env_.prng.chance(site_.faults().task_fails)) return end_task(request.task, "an I/O error");
   SimSiteDisk& disk = site_.disk(request.vm);
+  const std::optional<std::string> obstacle = find_obstacle(request.vm, kept);
+  if (!request.planned && !disk.activated) {
+    site_.check_prediction(host_.id, request.plan, request.vm, obstacle);
+  }
+  if (obstacle) return end_task(request.task, obstacle);
   const SimRecoveryPoint* point = select_point(disk, request.point);
   if (point == nullptr) return end_task(request.task, "there is no such point");
-  if (!is_journal_of(disk, receiver->second.vm)) return end_task(request.task, "a later journal");
   if (!disk.activated) {
     env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
     disk.content = site_.has_disks(host_.id, request.vm) ? point->content : kStaleVersion;
     disk.recovered_from = point->taken;
-    if (receiver->second.has_instants && !request.planned) {
+    if (receiver->second.has_instants() && !request.planned) {
       site_.check_same_moment(request.plan, request.vm, request.point, *point);
     }
     site_.give_up_points(host_.id, request.vm);
@@ -460,11 +550,10 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
     disk.expendable = true;
     disk.activated = true;
     disk.writer.reset();
-    // This replaces what a restore has written, but the file of its overlay remains.
-    const auto former = env_.world.backups.disks.extract(source_of(receiver->second.vm.vm));
-    if (former && former.mapped().overlay) disk.outdated_overlay = true;
+    recover_disks(request.vm, receiver->second, *point->disks);
   }
-  post_(ReplicationTaskEnded{request.task, std::nullopt, point->time});
+  post_(ReplicationTaskEnded{
+      .task = request.task, .point = point->time, .recovered = disk.recovered});
 }
 
 }  // namespace clusterd::sim

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -54,7 +55,7 @@ class SimReplication final : public Replication {
     bool active = false;
     Generation run;
     Duration rpo{0};
-    std::string source;                    // of the boot disk, as the cluster has recorded it
+    ReplicatedVm vm;
     std::optional<std::uint64_t> cycle{};  // the current one, and its point; nullopt: retired
     std::optional<std::uint64_t> final_task{};
     VmReplication seen{};
@@ -63,11 +64,13 @@ class SimReplication final : public Replication {
     bool busy = false;  // it has read the VM, and the cycle has not ended
   };
   struct Receiver {
-    PlanGeneration generation;
     KeptVm vm;
     std::string plan;
-    Site site;
-    bool has_instants = false;
+    KeptPlan settings;  // without its VMs
+
+    [[nodiscard]] bool has_instants() const {
+      return settings.declaration.instant_every > Duration(0);
+    }
   };
 
   // Runs the action after the delay, unless the daemon has ended by then.
@@ -95,9 +98,22 @@ class SimReplication final : public Replication {
   void announce_instant(const std::string& plan);
   void begin_receiving(VmId vm, const Receiver& receiver);
   void receive(const Delta& delta);
-  void report_journal(VmId vm);
+  void report_journal(VmId vm, const std::string& error = "");
+  [[nodiscard]] std::optional<std::string> find_obstacle(VmId vm, const KeptVm& kept);
+  void report_check(VmId vm);
+  void keep_checking();
   void activate(const RunReplicationTask& request, const KeptVm& kept);
   void remove_copies(const OpId& test, const SiteTestResult& result);
+
+  // ---- the images of a replica (site_replica_disks.cc) ----
+  [[nodiscard]] std::shared_ptr<const SimPointDisks> read_disks(const KnownDisks& known,
+                                                                const RunningDevices& devices);
+  void adopt_disks(VmId vm, const Receiver& receiver);
+  // Claims an image for each disk of the point. Returns why it cannot.
+  [[nodiscard]] std::optional<std::string> place_disks(VmId vm, const Receiver& receiver,
+                                                       const SimPointDisks& point);
+  void write_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point);
+  void recover_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point);
 
   SimSite& site_;
   SimEnv& env_;
@@ -109,8 +125,10 @@ class SimReplication final : public Replication {
   SimTime asked_at_{0};    // since when that is so
   std::map<VmId, Sender> senders_;
   std::map<VmId, Receiver> receivers_;
-  std::set<std::string> announcing_;                  // the plans whose next instant is scheduled
-  std::map<OpId, std::string> tests_;                 // the plans whose copies exist
+  std::map<VmId, VmReplication> reported_;  // by the receivers
+  bool checking_ = false;                   // the next check of their activations is scheduled
+  std::set<std::string> announcing_;        // the plans whose next instant is scheduled
+  std::map<OpId, std::string> tests_;       // the plans whose copies exist
   std::vector<std::function<void()>> waiting_tasks_;  // until `wanted_` is in effect
 };
 

@@ -12,9 +12,13 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/mirror_config.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/standby_rules.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
+#include "tests/sim/devices.h"
+#include "tests/sim/disk_workload.h"
 #include "tests/sim/mirror_workload.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_replication.h"
@@ -75,6 +79,25 @@ void start_unreplicated_vms(SimSite& site, const SimNode& via, const std::string
     if (!vm.guest_off || vm.definition.resources.empty()) continue;
     site.cluster().send(via.id(), VmCommand{vm.name, VmCommandKind::start, false});
   }
+}
+
+// Returns whether a guest of the plan has other disks than it would get by a restart.
+bool has_pending_disks(const SimSite& owner, const std::string& plan) {
+  const ClusterState& state = owner.cluster().authority()->state();
+  SimWorld& world = owner.cluster().env().world;
+  for (const auto& [vm, member] : state.sites.plans.at(plan).vms) {
+    for (const NodeId id : world.active_on(vm)) {
+      const RunningDevices& devices = world.host(id).domains.at(vm).devices;
+      if (disks_of(devices) != disks_of(next_devices(state, vm))) return true;
+    }
+  }
+  return false;
+}
+
+// With such a finding, a failover succeeds, but does not give the VMs what was declared.
+bool predicts_other_result(const Notice& finding) {
+  return finding == notice::plan_definition_refused || finding == notice::plan_label_missing ||
+         finding == notice::plan_vm_commanded_off;
 }
 
 }  // namespace
@@ -166,7 +189,9 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"damage_replica", &SiteWorkload::damage_replica, 20, 400},
       {"guard_points", &SiteWorkload::guard_points, 30, 150},
       {"missed_instants", &SiteWorkload::missed_instants, 15, 800},
-      {"interrupted_failover", &SiteWorkload::interrupted_failover, 60, 700}};
+      {"interrupted_failover", &SiteWorkload::interrupted_failover, 60, 700},
+      {"replica_faults", &SiteWorkload::replica_faults, 60, 400},
+      {"change_disks_during_lag", &SiteWorkload::change_disks_during_lag, 40, 700}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -298,6 +323,41 @@ void SiteWorkload::interrupted_failover(Prng& prng) {
   }
 }
 
+// They last long enough to bind `site check` (V12).
+void SiteWorkload::replica_faults(Prng& prng) {
+  SimSite& site = any_site(prng);
+  const bool is_full = prng.chance(500);
+  site.set_storage_full(is_full);
+  site.faults().deltas_rejected = !is_full;
+  const SimTime duration = between(prng, seconds(10), seconds(200));
+  later(duration, [&site] {
+    site.set_storage_full(false);
+    site.faults().deltas_rejected = false;
+  });
+  if (!prng.chance(500)) return;
+  later(duration / 2,
+        [this, &site, own = Prng(prng.next())]() mutable { cut_power(site.peer(), own); });
+}
+
+// The other site receives the new declarations, but not the new disks.
+void SiteWorkload::change_disks_during_lag(Prng& prng) {
+  const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(home_.options().vms) + 1));
+  SimSite& site = home_.env().world.active_on(vm).empty() ? sites_.recovery() : sites_.home();
+  site.faults().deltas_lag = true;
+  SimTime delay{0};
+  do {
+    later(delay += between(prng, seconds(0), seconds(10)),
+          [&site, vm, own = Prng(prng.next())]() mutable {
+            (own.chance(200) ? eject_disk : change_disks)(site.cluster(), vm, own);
+          });
+  } while (prng.chance(600));
+  later(delay + between(prng, seconds(3), seconds(30)),
+        [this, &site, own = Prng(prng.next())]() mutable {
+          if (own.chance(400)) cut_power(site, own);
+          site.faults().deltas_lag = false;
+        });
+}
+
 // The pause of one guest begins too late.
 void SiteWorkload::missed_instants(Prng& prng) {
   const VmId vm = vm_id(static_cast<std::uint32_t>(prng.below(home_.options().vms) + 1));
@@ -314,6 +374,7 @@ void SiteWorkload::send(SimSite& site, Prng& prng, SiteCommand request) {
   const SimNode& via = any_node_of(site, prng);
   request.wait = prng.chance(700);
   request.force = true;  // the faults make replicas late, and a switchover must survive them
+  request.accept_disks = prng.chance(800);
   request.newest = request.kind == SiteOpKind::failover && !request.point && prng.chance(100);
   if (via.responsive()) order(site, via, std::move(request));
 }
@@ -441,7 +502,9 @@ void SiteWorkload::delete_during_merge(Prng& prng) {
   for (auto& [name, repository] : home_.env().world.backups.repositories) {
     const SimPoint* point = repository.find(*vm, "");
     if (point == nullptr) continue;
-    home_.send(via.id(), restore_in_place(home_, via, *vm, name, point->id, true));
+    const auto restore = restore_in_place(home_, via, *vm, name, point->id, true);
+    if (!restore) continue;
+    home_.send(via.id(), *restore);
     later(between(same_draws, seconds(1), seconds(5)),
           [this, prng, &fault = repository.fault]() mutable {
             fault = BackupError::repository_unreachable;
@@ -481,13 +544,62 @@ void SiteWorkload::reuse_disk(const std::string& name) {
 void SiteWorkload::quiet() {
   quiet_ = true;
   last_remedy_ = faults_end_ = home_.now();
-  for (SimSite* site : sites_.both()) site->faults() = {};
+  for (SimSite* site : sites_.both()) {
+    site->faults() = {};
+    site->set_storage_full(false);
+  }
 }
 
 bool SiteWorkload::wind_up() {
   // Late messages still arrive, and commands that are in progress still take effect.
   home_.run_for(std::max<SimTime>(faults_end_ + minutes(4) - home_.now(), seconds(25)));
-  return settled_rounds_ >= 2 && sites_.unsettled().empty();
+  if (settled_rounds_ < 1 || !sites_.unsettled().empty()) return false;
+  if (!std::exchange(rehearsed_, true)) rehearse_failover();
+  return settled_rounds_ >= 2;
+}
+
+// No fault follows the check, so it must predict the result of the whole failover.
+void SiteWorkload::rehearse_failover() {
+  const PlanState* any = plan_at(sites_.home(), any_plan(prng_));
+  if (any == nullptr) return;
+  SimSite& site = any->is_owner() ? sites_.recovery() : sites_.home();
+  SimCluster& cluster = site.cluster();
+  SimCluster& lost = site.peer().cluster();
+  const std::uint64_t fault = prng_.below(4);
+  site.set_storage_full(fault == 0);
+  site.faults().deltas_rejected = fault == 1;
+  home_.run_for(between(prng_, 2 * kActivationCheckInterval, seconds(50)));
+  for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.pull_cord(number);
+  bool predicted = true;
+  bool is_exact = true;
+  std::string findings;
+  std::vector<ClientId> clients;
+  for (const std::string& name : plans_) {
+    const PlanState* plan = plan_at(site, name);
+    if (plan == nullptr || plan->is_owner()) continue;
+    const ControlReply check = cluster.request(NodeId(1), CheckPlan{name});
+    predicted = predicted && check.code == ReplyCode::done;
+    is_exact = is_exact && std::ranges::none_of(check.notices, predicts_other_result);
+    findings += describe_reply(check) + "; ";
+    clients.push_back(site.command(NodeId(1), {name, SiteOpKind::failover, site.peer().name()}));
+  }
+  const auto has_replied = [&](ClientId client) { return cluster.reply_to(client) != nullptr; };
+  home_.run_until([&] { return std::ranges::all_of(clients, has_replied); },
+                  predicted ? kOperationLimit : SimTime(3 * kSiteSilence));
+  bool worked = true;
+  for (const ClientId client : clients) {
+    const ControlReply* reply = cluster.reply_to(client);
+    worked = worked && reply != nullptr && reply->code == ReplyCode::done;
+    findings += "failover: " + (reply != nullptr ? describe_reply(*reply) : "no end") + "; ";
+  }
+  if (worked != predicted && is_exact && !home_.violated()) {
+    cluster.checkers().fail("V12", "site check has not predicted the failover: " + findings);
+  }
+  site.set_storage_full(false);
+  site.faults().deltas_rejected = false;
+  for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.power_back(number);
+  settled_rounds_ = 0;
+  last_remedy_ = home_.now();
 }
 
 // A switchover is rejected while a VM is held after an external migration.
@@ -600,7 +712,8 @@ void SiteWorkload::unblock() {
                                      .overwrite = true,
                                      .use_old_disks = kind == SiteOpKind::resume,
                                      .wait = false,
-                                     .force = true});
+                                     .force = true,
+                                     .accept_disks = true});
       if (plan.home && kind == SiteOpKind::switchover) remedial_switchover_.emplace(name, client);
       if (kind != SiteOpKind::cancel) last_remedy_ = home_.now();
     }
@@ -620,12 +733,23 @@ void SiteWorkload::unblock() {
   }
 }
 
+void SiteWorkload::check_disks_need_consent(const SiteCommand& request) {
+  const ControlReply reply = home_.request(NodeId(1), request, seconds(30));
+  if (reply.code == ReplyCode::rejected || home_.violated()) return;
+  home_.checkers().fail("V10", fmt::format("the {} of {} changes disks without a confirmation",
+                                           yaml_value(request.kind), request.plan));
+}
+
 // The home site asks for its plan by a failback, and gives it away by a switchover.
 void SiteWorkload::switch_over(const std::string& plan) {
   const PlanState before = *plan_at(sites_.home(), plan);
   const SiteOpKind kind = before.is_owner() ? SiteOpKind::switchover : SiteOpKind::failback;
-  const ClientId client = sites_.home().command(
-      NodeId(1), {.plan = plan, .kind = kind, .overwrite = true, .force = true});
+  SiteCommand request{.plan = plan, .kind = kind, .overwrite = true, .force = true};
+  if (has_pending_disks(before.is_owner() ? sites_.home() : sites_.recovery(), plan)) {
+    check_disks_need_consent(request);
+    request.accept_disks = true;
+  }
+  const ClientId client = sites_.home().command(NodeId(1), request);
   home_.run_until([&] { return home_.reply_to(client) != nullptr; }, kOperationLimit);
   const ControlReply* reply = home_.reply_to(client);
   const std::string subject = fmt::format("the {} of {} ", yaml_value(kind), plan);

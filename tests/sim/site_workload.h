@@ -30,7 +30,8 @@ class SiteWorkload final : public Actor {
   void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends the faults of the link and the adapters, and disables the remaining scheduled entries.
   void quiet() override;
-  // Returns true once the operator has found both sites settled, and has left them so.
+  // Returns true once the operator has found both sites settled, and has left them so. The first
+  // time that they are, it compares `site check` with a failover (V12).
   [[nodiscard]] bool wind_up() override;
   // Follows the runbooks: reprotects diverged disks, and cancels an operation that stays open.
   void unblock() override;
@@ -53,6 +54,8 @@ class SiteWorkload final : public Actor {
   void reuse_disk(const std::string& name);
   void release_holds(SimCluster& cluster, const SimNode& via);
   void switch_over(const std::string& plan);
+  void check_disks_need_consent(const SiteCommand& request);
+  void rehearse_failover();
   void check_standby(SimSite& site);
 
   void site_power_loss(Prng& prng);
@@ -61,6 +64,8 @@ class SiteWorkload final : public Actor {
   void adapter_faults(Prng& prng);
   void receiving_daemon_dies(Prng& prng);
   void damage_replica(Prng& prng);
+  void replica_faults(Prng& prng);
+  void change_disks_during_lag(Prng& prng);
   void missed_instants(Prng& prng);
   void interrupted_failover(Prng& prng);
   void next_operation(Prng& prng);
@@ -78,6 +83,7 @@ class SiteWorkload final : public Actor {
   Prng prng_;
   std::vector<std::string> plans_;
   bool quiet_ = false;
+  bool rehearsed_ = false;
   int settled_rounds_ = 0;  // the consecutive calls of unblock() that have found both sites settled
   SimTime faults_end_{0};
   SimTime last_remedy_{0};  // or the end of the faults

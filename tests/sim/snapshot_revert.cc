@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "tests/sim/devices.h"
 #include "tests/sim/hypervisor.h"
 #include "tests/sim/mirrors.h"
 #include "tests/sim/nemesis.h"
@@ -80,6 +81,13 @@ void SimHypervisor::finish_revert(VmId vm, const SimDomain& next, bool fails) {
   }
   env_.trace.log([&] { return name_of(host_.id) + "      active " + name_of(vm); });
   const bool same_devices = env_.world.latest_devices[vm].devices == next.devices;
+  // To a daemon, a disk that the snapshot has in the place of another one is a switch.
+  SimBackupWorld& images = env_.world.backups;
+  const SimGuestDisks replaced = images.read(env_.world.latest_devices[vm].devices);
+  for (const auto& [target, source] : disks_of(next.devices)) {
+    if (!replaced.contains(target)) continue;
+    images.image(source).data.origins.merge(std::set(replaced.at(target).origins));
+  }
   // The run continues, so the guest's earlier firmware writes must still survive its end (R32).
   auto promise = env_.world.firmware_promises.extract(vm);
   auto snapshots = host_.snapshot_lists.extract(vm);

@@ -169,15 +169,20 @@ Start job(BackupJobKind kind) {
 Start restore(bool instant) {
   return [instant](SimSite& site, const SimNode& via) {
     SimCluster& cluster = site.cluster();
-    return cluster.send(via.id(), restore_in_place(cluster, via, vm_id(1), kRepository,
-                                                   oldest_point(site), instant));
+    const auto request =
+        restore_in_place(cluster, via, vm_id(1), kRepository, oldest_point(site), instant);
+    return cluster.send(via.id(), request.value_or(RestoreRequest{"vm1"}));
   };
 }
 
 Start plan_command(SiteOpKind kind) {
   return [kind](SimSite& site, const SimNode& via) {
-    SiteCommand command{
-        .plan = kPlan, .kind = kind, .overwrite = true, .wait = false, .force = true};
+    SiteCommand command{.plan = kPlan,
+                        .kind = kind,
+                        .overwrite = true,
+                        .wait = false,
+                        .force = true,
+                        .accept_disks = true};
     if (site.peer().is_off()) command.confirm_down = site.peer().name();
     return site.command(via.id(), command);
   };

@@ -6,7 +6,7 @@
 #include "clusterd/model/cluster/watchdog_timing.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/condition_workload.h"
-#include "tests/sim/devices.h"
+#include "tests/sim/disk_workload.h"
 #include "tests/sim/firmware.h"
 #include "tests/sim/mirror_workload.h"
 #include "tests/sim/mirrors.h"
@@ -465,8 +465,8 @@ const WorkloadKind kWorkloadKinds[] = {
      nullptr, [](SiteRun& site) { return site.cluster.env().last_firmware_version > 0; }},
     {"readiness", [](SiteDraft& site) { draw_needs(site.sim); }, start_actor<NeedWorkload>,
      [](SiteRun& site) { return !site.cluster.env().needs.empty(); }},
-    {"devices", [](SiteDraft& site) { draw_devices(site.sim, site.sim.seed ^ 0x766461); }, nullptr,
-     had_device_changes},
+    {"devices", [](SiteDraft& site) { draw_disks(site.sim, site.sim.seed ^ 0x766461); },
+     start_actor<DiskWorkload>, had_device_changes},
     {"backups", draw_repositories, start_actor<BackupWorkload>, had_backups},
     {"two sites", draw_recovery, start_recovery, had_change_of_owner},
     {"operator role", nullptr, start_operator,

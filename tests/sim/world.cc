@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "tests/sim/devices.h"
+
 namespace clusterd::sim {
 
 SimHost& SimWorld::add(NodeId id, MachineId machine) {
@@ -18,8 +20,15 @@ void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
   host.snapshot_lists.erase(vm);
   host.kept_devices.erase(vm);
   host.final_devices.erase(vm);
-  latest_devices[vm].devices = domain.devices;
-  latest_devices[vm].host = {host.id, host.boot};
+  SimLatestDevices& latest = latest_devices[vm];
+  latest.devices = domain.devices;
+  latest.host = {host.id, host.boot};
+  std::erase_if(latest.successors, [&](const auto& left) {
+    return has_disk(domain.devices, left.first) || !has_disk(domain.devices, left.second);
+  });
+  std::erase_if(latest.ejected,
+                [&](const auto& disk) { return domain.devices.contains(disk.first); });
+  backups.expected.erase(vm);
   for (WorldObserver* observer : observers_) observer->on_active(host, vm);
   backups.write(domain);
 }

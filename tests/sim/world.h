@@ -148,6 +148,11 @@ struct SimLatestDevices {
   RunningDevices devices;
   NodeBoot host;
   std::uint64_t changes = 0;  // made while it ran
+  // The images from which the guest was switched away, each with the one that has its data now.
+  std::map<std::string, std::string> successors{};
+  // By key: the declared source of each disk that the guest has ejected, while that is declared.
+  std::map<std::string, std::string> ejected{};
+  std::map<std::string, std::string> detached{};  // by key: the last disk that was removed there
 };
 
 class SimWorld {

@@ -3,6 +3,7 @@
 #include <string>
 
 #include "tests/sim/checkers.h"
+#include "tests/sim/devices.h"
 #include "tests/support/catch.h"
 
 namespace backup_rules_test {
@@ -34,7 +35,7 @@ struct Bench {
   SimHost& host(std::uint32_t n) { return env.world.host(NodeId(n)); }
   SimDomain& boot(std::uint32_t n) {
     SimDomain guest{.started_by = OpId{Epoch(1), LogIndex(1)}, .agent = true};
-    guest.devices["disk/vda"].signature.source = kDisk;
+    guest.devices["disk/vda"] = simulated_device("disk/vda", kDisk);
     env.world.domain_active(host(n), vm_id(1), guest);
     return host(n).domains.at(vm_id(1));
   }
@@ -49,7 +50,10 @@ struct Bench {
     request.quiesce = quiesce;
     if (kind == BackupJobKind::restore) request.restore.emplace();
     checkers.on_backup_job(host(n), request);
-    return backups.jobs[backups.last_job] = {.host = NodeId(n), .request = request, .disk = kDisk};
+    return backups.jobs[backups.last_job] = {.host = NodeId(n),
+                                             .request = request,
+                                             .disks = {{"vda", kDisk}},
+                                             .point = {.stored = {{"vda", {}}}}};
   }
   void wait(SimTime span) {
     const SimTime end = env.queue.now() + span;
@@ -87,8 +91,8 @@ TEST_CASE("backup checkers: D2 and D5 catch a point that differs from its instan
   bench.checkers.on_point_sealed(job);
   CHECK(bench.rule().empty());
   const bool was_read = GENERATE(true, false);
-  job.instant[3] = 7;
-  job.to_read[3] = was_read;
+  job.disks[0].instant[3] = 7;
+  job.disks[0].to_read[3] = was_read;
   bench.checkers.on_point_sealed(job);
   CHECK(bench.rule() == (was_read ? "D2" : "D5"));
 }
@@ -104,7 +108,7 @@ TEST_CASE("backup checkers: D5 catches a false difference, and a bypassed write 
     VmDeclaration& declared = bench.state.config.vms["vm1"];
     declared.domain.uuid = vm_id(1);
     declared.policy.backup = {.repository = "vault", .every = hours(1), .compare_every = hours(3)};
-    bench.backups.bypassed[job.instant[3] = 7];
+    bench.backups.bypassed[job.disks[0].instant[3] = 7];
     bench.checkers.on_point_sealed(job);
     CHECK(bench.rule().empty());
     job.request.time = job.request.time + hours(2);
@@ -141,7 +145,7 @@ TEST_CASE("backup checkers: D3 catches a guest that stays frozen while it could 
 
 TEST_CASE("backup checkers: D4 catches a capture that stays open without its mover") {
   Bench bench;
-  bench.backups.captures[vm_id(1)] = {NodeId(1), kDisk, "1"};
+  bench.backups.captures[vm_id(1)] = {NodeId(1), {}, "1"};
   bench.checkers.on_capture_orphaned(bench.host(1), vm_id(1));
   bench.wait(minutes(2));
   CHECK(bench.rule() == "D4");
@@ -169,7 +173,9 @@ TEST_CASE("backup checkers: D6 catches a partly restored disk that boots or is b
     bench.boot(1);
   }
   SECTION("a backup") {
-    bench.checkers.on_point_sealed({.host = NodeId(1), .instant_partial = true});
+    SimJob& job = bench.run(1, BackupJobKind::backup);
+    job.disks[0].instant_partial = true;
+    bench.checkers.on_point_sealed(job);
   }
   CHECK(bench.rule() == "D6");
 }
@@ -202,6 +208,48 @@ TEST_CASE("backup checkers: D8 catches the removal of the point from which a gue
   CHECK(bench.rule().empty());
   bench.checkers.on_point_removed(bench.host(1), prune, vm_id(1), "1");
   CHECK(bench.rule() == "D8");
+}
+
+TEST_CASE("backup checkers: V10 catches a start with other disks than those of the point") {
+  Bench bench;
+  bench.backups.fill(kDisk);
+  SimExpectedDisks& expected = bench.backups.expected[vm_id(1)];
+  expected.disks["vda"] = bench.backups.image(kDisk).data;
+  DispatchStart start{OpId{Epoch(1), LogIndex(1)}, vm_id(1)};
+  start.changes["disk/vda"] = simulated_device("disk/vda", kDisk);
+  bench.checkers.check_recovered_disks(bench.host(1), start);
+  CHECK(bench.rule().empty());
+  SECTION("other content") {
+    bench.backups.fill(kDisk);
+  }
+  SECTION("another size") {
+    bench.backups.image(kDisk).data.size -= 512;
+  }
+  SECTION("a further disk") {
+    start.changes["disk/vdb"] = simulated_device("disk/vdb", "/san/other");
+  }
+  SECTION("a missing disk") {
+    expected.disks["vdb"].reset();
+  }
+  bench.checkers.check_recovered_disks(bench.host(1), start);
+  CHECK(bench.rule() == "V10");
+}
+
+TEST_CASE("backup checkers: V11 catches an incomplete point that counts as a complete one") {
+  Bench bench;
+  SECTION("when it is sealed") {
+    SimJob& job = bench.run(1, BackupJobKind::backup);
+    job.point.lacks_disk = true;
+    bench.checkers.on_point_sealed(job);
+  }
+  SECTION("in a prune") {
+    bench.backups.repositories["vault"].points[vm_id(1)] = {{"1"}, {"2"}, {.lacks_disk = true}};
+    const RunBackupJob prune = bench.run(1, BackupJobKind::prune).request;
+    bench.checkers.on_point_removed(bench.host(1), prune, vm_id(1), "1");
+    CHECK(bench.rule().empty());
+    bench.checkers.on_point_removed(bench.host(1), prune, vm_id(1), "2");
+  }
+  CHECK(bench.rule() == "V11");
 }
 
 }  // namespace backup_rules_test

@@ -114,4 +114,15 @@ TEST_CASE("site checkers: D2 catches a delta from replica disks") {
   CHECK(bench.rule() == "D2");
 }
 
+TEST_CASE("site checkers: V11 catches a replica that overwrites another disk") {
+  Bench bench;
+  SimBackupWorld& images = bench.cluster.env().world.backups;
+  images.fill("/san/data");
+  const SimDiskData same = images.image("/san/data").data;
+  bench.home.write_replica(bench.vm, "/san/data", same, true);
+  CHECK(bench.rule().empty());
+  bench.home.write_replica(bench.vm, "/san/data", images.image("/san/other").data, true);
+  CHECK(bench.rule() == "V11");
+}
+
 }  // namespace site_rules_test
