@@ -49,6 +49,9 @@ CLUSTERD_NOTICE(config_mirror_both_moved, (mirror, nodes),
 CLUSTERD_NOTICE(config_mirror_move_unsafe, (node, reason),
                 "the copy on {node} cannot be given up, because the other one is not usable: "
                 "{reason}");
+CLUSTERD_NOTICE(config_mirror_move_differing, (mirror, node),
+                "the copies of {mirror} differ, and the one on {node} may be the good one. Choose "
+                "a copy with `clusterctl mirror resync {mirror} NODE` first");
 CLUSTERD_NOTICE(config_mirror_target_absent, (from, to),
                 "the copy on {from} cannot move to {to}, which is not online. If the copy "
                 "has been moved before, update this file");

@@ -112,8 +112,8 @@ CLUSTERD_NOTICE(
 CLUSTERD_NOTICE(
     mirror_accept_replica, (mirror, site),
     "{mirror} is a replica of a disk at {site}, whose recovery points do not fit a stale copy. "
-    "It cannot be replicated again, because the VM does not have its current disks there. Bring "
-    "the other copy back, or recover the VM at {site} first");
+    "It can be replicated again only while that site is reachable and has the VM. Otherwise bring "
+    "the other copy back, or unpair the sites and delete the recovery plan first");
 CLUSTERD_NOTICE(mirror_copy_in_use, (mirror, node, vm),
                 "{vm} may be using the copy of {mirror} on {node}. Stop or migrate it first");
 CLUSTERD_NOTICE(mirror_no_source, (mirror, reason),

@@ -387,6 +387,11 @@ void MirrorWorkload::gather_copies(const SimNode& via, const PlanState& plan) {
     const Mirror& mirror = state.mirrors.at(name);
     if (mirror.copies.contains(common)) continue;
     if (!is_redundant(state, mirror)) return;
+    if (mirror.mismatch != 0) {
+      command_mirror(cluster_, via.id(), MirrorCommandKind::resync, name,
+                     peer_of(mirror, mirror.primary));
+      return;
+    }
     MirrorDeclaration& moved = change.upsert.mirrors[name] = state.config.mirrors.at(name);
     std::ranges::replace(moved.nodes, name_of(peer_of(mirror, mirror.primary)), name_of(common));
     attended_.insert(name);

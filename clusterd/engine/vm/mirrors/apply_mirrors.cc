@@ -53,7 +53,6 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
   // M7: an earlier volume may still be attached, and would receive only the blocks that the
   // unfinished copy lacks.
   if (dropped.needs_rebuild) change.mark(added, CopyState::diverged);
-  change.forget_difference();
   change.require_comparison();
 }
 
@@ -187,7 +186,9 @@ std::optional<Notice> restart_replica_on(ClusterState& state, const std::string&
   PlanState& plan = state.sites.plans.at(plan_name);
   PlanMember& member = plan.vms.at(*mirror.vm);
   if (member.disks == DiskRole::diverged) return std::nullopt;
-  if (plan.is_owner() || !is_live_at(peer_view(state, plan_name), *mirror.vm)) {
+  // The last view of a site that has been lost still lists the VM.
+  if (plan.is_owner() || !site_reachable(state, plan.site) ||
+      !is_live_at(peer_view(state, plan_name), *mirror.vm)) {
     return notice::mirror_accept_replica(name, plan.site);
   }
   restart_replica(state, plan, member);

@@ -134,6 +134,7 @@ class MirrorChangeChecker {
     if (reason && !is_empty_successor(state_, mirror, dropped)) {
       return error(key, notice::config_mirror_move_unsafe(from, *reason));
     }
+    if (mirror.mismatch != 0) return error(key, notice::config_mirror_move_differing(name, from));
     // The dropped copy would stay connected, and have the only data if the other disk then failed.
     if (auto blocker = view_blocker(state_)) return error(key, std::move(*blocker));
     // DRBD would hold the I/O of a program that has the device open there.

@@ -247,6 +247,15 @@ TEST_CASE("A stale copy of a mirror is not accepted below the recovery points of
   former.state = CopyState::diverged;
   former.stale_since.reset();
   CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
+  // The site that has the VM can send it again only while it is reachable.
+  bench.state().sites.plans["all"].site = "north";
+  PlanView& view = bench.state().sites.peers["north"].view.emplace().plans["all"];
+  view.home = true;
+  view.vms[bench.web] = {};
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == notice::mirror_accept_replica);
+  bench.state().sites.peers["north"].in_contact = {n2};
+  bench.state().mirrors.at("m").vm = bench.web;
+  CHECK(bench.order(MirrorCommandKind::accept, "n2") == std::nullopt);
 }
 
 TEST_CASE("A new copy of a mirror waits for its source, and gets exactly the size of the device") {
