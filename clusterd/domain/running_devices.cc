@@ -488,7 +488,7 @@ Result<std::string> running_domain(const std::string& next, const std::string& l
   make_declarable(running.child("domain"), declared.child("domain"));
   DeviceChanges returned;
   for (const auto& [key, device] : read_running_devices(declared.child("domain"))) {
-    if (ejected.contains(key) && !key.starts_with(kDiskKey)) returned[key] = device;
+    if (ejected.contains(key) && !device.signature.written) returned[key] = device;
   }
   return apply_changes(print(running, "  ", pugi::format_indent), returned);
 }

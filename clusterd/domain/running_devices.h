@@ -51,7 +51,7 @@ inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
 // Returns a domain XML that starts the guest as it runs now. `next` is the XML of its next start,
 // `live` is libvirt's migratable XML, and `pending` is LiveChanges::pending. The result is `next`
 // itself unless a change is pending or the disks differ. It keeps the devices `ejected`, except for
-// disks, because a guest must not change what a recovery declares. Fails if either XML is
+// writable disks, because a guest must not change what a recovery declares. Fails if either XML is
 // malformed.
 [[nodiscard]] Result<std::string> running_domain(const std::string& next, const std::string& live,
                                                  bool pending,
