@@ -67,9 +67,10 @@ struct ChangeConfiguration {
   // The names of the removals that the user has confirmed. Any other removal is an error (R25).
   // It is nullopt for a review, and for a change that the cluster derives from another site's plan.
   std::optional<std::set<std::string>> confirmed_removals = {};
+  bool from_point = false;  // the VMs in `upsert` are held, because their originals may run (R30)
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.command, s.by, s.decision, s.force_vms,
-                  s.confirmed_removals);
+                  s.confirmed_removals, s.from_point);
 };
 
 // What one configuration change has added, by the names under which it could be removed again.

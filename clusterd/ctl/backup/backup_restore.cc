@@ -219,10 +219,12 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
 
 // Replaces the declaration `before` of the VM with `after`; nullptr stands for none. Fails if the
 // VM is declared differently. Other changes, such as those of parallel restores, cause a retry.
+// With `hold`, the same change holds the VM.
 ControlReply swap_declaration(const Options& options, const NewVm& vm, const VmDeclaration* before,
-                              const VmDeclaration* after) {
+                              const VmDeclaration* after, bool hold = false) {
   constexpr int kAttempts = 50;
   ApplyConfiguration request;
+  request.from_point = hold;
   // This command has declared the VM itself.
   request.confirmed_removals = {"vms." + vm.name, "vms." + vm.name + ".state"};
   if (after == nullptr) {
@@ -303,7 +305,7 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
     describe_new_vm(options, vm, details);
     return describe_order(vm.name, order, vm.omissions);
   }
-  ControlReply reply = swap_declaration(options, vm, nullptr, &stopped);
+  ControlReply reply = swap_declaration(options, vm, nullptr, &stopped, hold);
   if (reply.code != ReplyCode::done) return reply;
   if (arguments.original_is_off) reply = release_if_left_plan(options, vm.name);
   if (reply.code == ReplyCode::done) {
@@ -319,8 +321,7 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
     if (may_have_written) {
       reply.notices.push_back(notice::ctl_restore_left_declared(vm.name));
     } else {
-      undo_declaration(options, vm, stopped,
-                       hold && reply.notices.front() == notice::restore_failed, reply);
+      undo_declaration(options, vm, stopped, hold, reply);
     }
     return reply;
   }

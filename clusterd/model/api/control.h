@@ -69,9 +69,10 @@ struct ApplyConfiguration {
   std::set<std::string> force_vms = {};
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
   std::set<std::string> confirmed_removals = {};  // see Removal::name
+  bool from_point = false;  // see ChangeConfiguration
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to,
-                  s.confirmed_removals);
+                  s.confirmed_removals, s.from_point);
 };
 struct VmCommand {
   std::string name;  // the name of a VM or, with `group`, of a start/stop group
@@ -261,6 +262,7 @@ extern template class LargeVariant<ControlRequestTypes>;
   change.upsert = apply.upsert;
   change.deletions = apply.deletions;
   change.force_vms = apply.force_vms;
+  change.from_point = apply.from_point;
   if (!apply.dry_run) change.confirmed_removals = apply.confirmed_removals;
   return change;
 }

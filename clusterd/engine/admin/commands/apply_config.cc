@@ -13,6 +13,7 @@
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_names.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/apply_devices.h"
@@ -210,6 +211,15 @@ void install_configuration(ClusterState& state, Configuration config) {
   update_plans(state);
 }
 
+// The restore follows in another entry, and an operator could start the VM before it.
+void hold_restored_vms(ClusterState& state, const VmDeclarations& vms, NodeId sender) {
+  for (const auto& [name, declaration] : vms) {
+    const auto vm = state.vms.find(declaration.domain.uuid);
+    if (vm == state.vms.end() || vm->second.hold) continue;
+    place_hold(state, declaration.domain.uuid, vm->second, sender, HoldCause::restored);
+  }
+}
+
 // Installs the plan and its VMs, and deletes the VMs that have left it. Returns why it cannot.
 std::optional<Notice> declare_standby(ApplyContext& entry, const ApplyOffer& body) {
   ClusterState& state = entry.state;
@@ -373,6 +383,7 @@ std::optional<Notice> on(ApplyContext& entry, const ChangeConfiguration& body) {
     discard_changes(state, name, validated.next.vms.at(name).domain);
   }
   install_configuration(state, std::move(validated.next));
+  if (body.from_point) hold_restored_vms(state, body.upsert.vms, entry.sender);
   count_admission(state, body.command);
   record(state, EventKind::configuration, entry.sender, std::nullopt,
          notice::config_changed(state.config.version.value, changes));

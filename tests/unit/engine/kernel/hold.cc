@@ -230,6 +230,20 @@ TEST_CASE("hold: it survives when the VM is deleted and declared again") {
   CHECK(lab.vm_state("web").hold);
 }
 
+TEST_CASE("hold: a VM from a restore point is held by the change that declares it") {
+  Departures lab;
+  ChangeConfiguration change = lab.change();
+  VmDeclaration& vm = change.upsert.vms["restored"] = lab.state().config.vms.at("web");
+  vm.domain.uuid = VmId{numbered_uuid(3, 99)};
+  vm.domain.xml = digest_of("<domain/>");
+  vm.policy.state = DesiredState::stopped;
+  change.upsert.domain_xml[vm.domain.xml] = "<domain/>";
+  change.from_point = true;
+  lab.must(change);
+  const VmCommandEntry start{VmId{numbered_uuid(3, 99)}, VmCommandKind::start};
+  CHECK(lab.deliver(start).rejection == notice::vm_held);
+}
+
 TEST_CASE("hold: a deleted VM is found for its release after another one has taken its name") {
   Departures lab;
   lab.depart();
