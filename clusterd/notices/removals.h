@@ -12,6 +12,8 @@ CLUSTERD_NOTICE(removal_disk_replaced, (vm, disk, before, after),
 CLUSTERD_NOTICE(removal_disk_writable, (vm, disk), "the write access of {vm} to {disk}");
 CLUSTERD_NOTICE(removal_fencing_level, (node, devices), "the fencing of {node} by {devices}");
 CLUSTERD_NOTICE(removal_fencing_setting, (key), "the fencing that `{key}` provides");
+CLUSTERD_NOTICE(removal_fence_target, (device),
+                "the present agent or options of the fence device {device}");
 CLUSTERD_NOTICE(removal_heartbeats, (storage), "the heartbeats on {storage}");
 CLUSTERD_NOTICE(removal_reserve_failures, (before, after),
                 "the reserve for {before:% host failure|% host failures}, of which {after} would "
@@ -26,7 +28,10 @@ CLUSTERD_NOTICE(removal_guarantee, (vm),
 CLUSTERD_NOTICE(removal_health_check, (vm, check), "the health check {check} of {vm}");
 CLUSTERD_NOTICE(removal_health_action, (vm), "the recovery of {vm} after a failed health check");
 CLUSTERD_NOTICE(removal_backups, (vm, repository), "the backups of {vm} to {repository}");
-CLUSTERD_NOTICE(removal_backup_schedule, (vm), "the scheduled backups of {vm}");
+CLUSTERD_NOTICE(removal_schedule, (object, key), "the schedule `{key}` of {object}");
+CLUSTERD_NOTICE(removal_points, (object, key), "points of {object} that `{key}` keeps at present");
+CLUSTERD_NOTICE(removal_journal, (site),
+                "the journal in which this site receives the VMs of {site}");
 CLUSTERD_NOTICE(removal_disk_backups, (vm, disk, source),
                 "the backups of {disk} of {vm} ({source}), which `exclude_disks` would cover");
 CLUSTERD_NOTICE(removal_append_only, (repository),

@@ -339,7 +339,7 @@ ClientId SimCluster::send(NodeId id, ControlRequest what) {
   if (apply != nullptr && node(id).running()) {
     const ClusterState& state = node(id).state();
     const Configuration next = with_deletions(merge(state.config, apply->upsert), apply->deletions);
-    for (const Removal& removal : find_removals(state, next)) {
+    for (const Removal& removal : find_removals(state, next, apply->force_vms)) {
       apply->confirmed_removals.insert(removal.name);
     }
   }

@@ -10,17 +10,6 @@
 namespace clusterd {
 namespace {
 
-// Returns the keys in which `after` keeps less than `before`.
-std::vector<std::string> shortened_keys(const Retention& before, const Retention& after) {
-  if (after.keeps_all()) return {};
-  if (before.keeps_all()) return {"keep"};
-  std::vector<std::string> keys;
-  schema::for_each_key(before, after, [&](const auto& key, const auto& value) {
-    if (value < key.value) keys.push_back("keep." + std::string(key.path()));
-  });
-  return keys;
-}
-
 bool is_pruned_by_cluster(const Configuration& config, const BackupPolicy& policy) {
   const std::string copy = copy_target(config, policy);
   return !config.repositories.at(policy.repository).append_only ||

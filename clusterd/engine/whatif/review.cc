@@ -243,7 +243,7 @@ ConfigurationReview with_consequences(ConfigurationReview result, const ClusterS
     findings.push_back(std::move(warning));
   }
   warn_about_scheduled_sizes(state.config, result.validated.next, findings);
-  result.removals = find_removals(state, result.validated.next);
+  result.removals = find_removals(state, result.validated.next, change.force_vms);
   result.consequences = await_dead_nodes(state, copy);
   const VmPlan plan = plan_vms(copy, now);
   for (Consequence& step : next_steps(copy, plan)) result.consequences.push_back(std::move(step));

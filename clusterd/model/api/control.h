@@ -69,7 +69,7 @@ struct ApplyConfiguration {
   std::set<std::string> force_vms = {};
   std::optional<ConfigVersion> rollback_to = {};  // the restored version, for the audit trail
   std::set<std::string> confirmed_removals = {};  // see Removal::name
-  bool from_point = false;  // see ChangeConfiguration
+  bool from_point = false;                        // see ChangeConfiguration
 
   CLUSTERD_FIELDS(s.base, s.upsert, s.deletions, s.dry_run, s.force_vms, s.rollback_to,
                   s.confirmed_removals, s.from_point);

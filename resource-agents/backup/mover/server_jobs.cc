@@ -17,6 +17,10 @@ namespace {
 constexpr std::int64_t kClockToleranceMs = 3'600'000;  // between a node and the server
 constexpr std::size_t kMaxEmptyPoints = 20;            // each one takes a run of restic to find
 
+// A node can add millions of files, and the reply has a limited size.
+constexpr std::size_t kMaxListedFiles = 10'000;
+constexpr std::size_t kMaxListedProblems = 100;
+
 std::vector<ServerFile> unverified_indexes(std::vector<ServerFile> files) {
   std::erase_if(files, [](const ServerFile& file) {
     return file.folder != "index" || file.accepted || file.misplaced;
@@ -86,10 +90,11 @@ class ServerPruner {
   }
 
   void examine_files() {
+    std::size_t misplaced = 0;
     bool has_key = false;
     for (const ServerFile& file : files_) {
       if (file.misplaced) {
-        suspect(Suspicion::Kind::misplaced, file);
+        if (++misplaced <= kMaxListedProblems) suspect(Suspicion::Kind::misplaced, file);
       } else if (file.folder == "keys" && std::exchange(has_key, true) && !file.accepted) {
         suspect(Suspicion::Kind::added_key, file);
       } else if (file.folder == "snapshots") {
@@ -200,10 +205,6 @@ class ServerPruner {
   std::map<PointKey, Snapshot> seals_;  // the first of each point
   ServerPruned reply_;
 };
-
-// A node can add millions of files, and the reply has a limited size.
-constexpr std::size_t kMaxListedFiles = 10'000;
-constexpr std::size_t kMaxListedProblems = 100;
 
 // Continues after every failure that concerns one file, and lists that file in its reply.
 class Quarantiner {

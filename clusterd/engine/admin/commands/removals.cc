@@ -24,6 +24,11 @@ struct FoundRemoval {
   Removal removal;
 };
 
+// Returns whether a periodic task, for which 0 means never, is switched off.
+bool is_switched_off(Duration was, Duration is) {
+  return was != Duration(0) && is == Duration(0);
+}
+
 // Compares the declarations of one VM.
 class VmRemovals {
  public:
@@ -32,8 +37,9 @@ class VmRemovals {
              const DomainFacts& running, std::vector<FoundRemoval>& found)
       : name_(name), old_(old), now_(now), running_(running), found_(found) {}
 
-  void compare(const Configuration& before, const Configuration& after) {
-    if (old_.domain.xml != now_.domain.xml) compare_devices();
+  // `forced` means that the change discards the recorded changes.
+  void compare(const Configuration& before, const Configuration& after, bool forced) {
+    if (forced || old_.domain.xml != now_.domain.xml) compare_devices(forced);
     const ResolvedVm was = resolve(before, old_);
     const ResolvedVm is = resolve(after, now_);
     if (was.state != DesiredState::unmanaged && is.state == DesiredState::unmanaged) {
@@ -47,8 +53,15 @@ class VmRemovals {
     if (is.backup.repository.empty()) {
       return add_policy("backup", notice::removal_backups(name_, was.backup.repository));
     }
-    if (was.backup.every != Duration(0) && is.backup.every == Duration(0)) {
-      add_policy("backup.every", notice::removal_backup_schedule(name_));
+    for (const auto& [key, period] :
+         {std::pair("backup.every", &BackupPolicy::every),
+          std::pair("backup.test_every", &BackupPolicy::test_every),
+          std::pair("backup.compare_every", &BackupPolicy::compare_every)}) {
+      if (!is_switched_off(was.backup.*period, is.backup.*period)) continue;
+      add_policy(key, notice::removal_schedule(name_, key));
+    }
+    if (!shortened_keys(was.backup.keep, is.backup.keep).empty()) {
+      add_policy("backup.keep", notice::removal_points(name_, "backup.keep"));
     }
     const std::string copy = copy_target(before, was.backup);
     if (!copy.empty() && copy_target(after, is.backup).empty()) {
@@ -75,10 +88,11 @@ class VmRemovals {
                            find_device(now_.domain.signatures, key));
   }
 
-  void compare_devices() {
+  void compare_devices(bool forced) {
     for (const auto& [key, had] : running_.signatures) {
-      if (key == kVcpuKey || key == kMemoryKey || !is_redeclared(key)) continue;
       const DeviceSignature* has = find_device(now_.domain.signatures, key);
+      const bool changes = is_redeclared(key) || (forced && has == nullptr);
+      if (key == kVcpuKey || key == kMemoryKey || !changes) continue;
       const bool has_data = key.starts_with(kDiskKey) && had.hotplug != Hotplug::medium;
       if (has == nullptr) {
         add(key, notice::removal_device(name_, key, had.source));
@@ -146,9 +160,11 @@ class VmRemovals {
 
 class RemovalFinder {
  public:
-  // `state` is the cluster that has the configuration `before`, or nullptr.
-  RemovalFinder(const Configuration& before, const Configuration& after, const ClusterState* state)
-      : before_(before), after_(after), state_(state) {}
+  // `state` is the cluster that has the configuration `before`, or nullptr. `forced` is
+  // ChangeConfiguration::force_vms.
+  RemovalFinder(const Configuration& before, const Configuration& after, const ClusterState* state,
+                std::set<std::string> forced = {})
+      : before_(before), after_(after), state_(state), forced_(std::move(forced)) {}
 
   std::vector<FoundRemoval> find() && {
     compare_fencing(before_.cluster, after_.cluster);
@@ -236,9 +252,11 @@ class RemovalFinder {
       const bool known = state_ != nullptr && state_->vms.contains(old->domain.uuid);
       const DomainFacts& running =
           known ? effective_domain(state_->vms.at(old->domain.uuid), *old) : old->domain;
-      VmRemovals(name, *old, *now, running, found_).compare(before_, after_);
+      VmRemovals(name, *old, *now, running, found_)
+          .compare(before_, after_, forced_.contains(name));
     };
-    if (before_.profiles == after_.profiles && before_.repositories == after_.repositories) {
+    if (forced_.empty() && before_.profiles == after_.profiles &&
+        before_.repositories == after_.repositories) {
       return for_each_difference(was, is, compare_vm);
     }
     for (const auto& [name, old] : was) {
@@ -246,9 +264,13 @@ class RemovalFinder {
     }
   }
 
-  // Every section of the configuration needs an overload of compare().
   using Text = const std::string&;
 
+  void compare_schedule(Text path, Text name, Text key, Duration was, Duration is) {
+    if (is_switched_off(was, is)) add(path + "." + key, notice::removal_schedule(name, key));
+  }
+
+  // Every section of the configuration needs an overload of compare().
   void compare(Text path, Text name, const NodeDeclaration& was, const NodeDeclaration& is) {
     for (const std::vector<std::string>& level : was.fencing) {
       const auto includes_level = [&](const std::vector<std::string>& other) {
@@ -267,28 +289,52 @@ class RemovalFinder {
     }
   }
   void compare(Text path, Text name, const MirrorDeclaration& was, const MirrorDeclaration& is) {
+    compare_schedule(path, name, "verify_every", was.verify_every, is.verify_every);
     for (Text node : was.nodes) {
       if (std::ranges::count(is.nodes, node) != 0) continue;
       add(path + ".nodes." + node, notice::removal_mirror_copy(name, node));
     }
   }
-  void compare(Text path, Text, const RecoveryPlan& was, const RecoveryPlan& is) {
+  void compare(Text path, Text name, const RecoveryPlan& was, const RecoveryPlan& is) {
+    compare_schedule(path, name, "test_every", was.test_every, is.test_every);
+    compare_schedule(path, name, "compare_every", was.compare_every, is.compare_every);
+    compare_schedule(path, name, "instant_every", was.instant_every, is.instant_every);
+    if (is.history < was.history) add(path + ".history", notice::removal_points(name, "history"));
     for (Text vm : was.vms) {
       if (!is.vms.contains(vm)) add(path + ".vms." + vm, notice::removal_replication(vm, was.site));
     }
   }
   void compare(Text path, Text name, const Repository& was, const Repository& is) {
+    compare_schedule(path, name, "check_every", was.check_every, is.check_every);
     if (!was.append_only || is.append_only) return;
     add(path + ".append_only", notice::removal_append_only(name));
   }
+  void compare(Text path, Text name, const Site& was, const Site& is) {
+    const auto remove_points = [&](Text key) {
+      add(path + "." + key, notice::removal_points(name, key));
+    };
+    if (is.min_point_age < was.min_point_age) remove_points("min_point_age");
+    if (was.min_point_age > Duration(0) &&
+        !std::ranges::includes(was.allow_point_loss, is.allow_point_loss)) {
+      remove_points("allow_point_loss");
+    }
+    if (!shortened_keys(was.backup_keep, is.backup_keep).empty()) remove_points("backup_keep");
+    if (!was.journal_dir.empty() && is.journal_dir.empty()) {
+      add(path + ".journal_dir", notice::removal_journal(name));
+    }
+  }
+  // An earlier address or outlet may switch nothing, or another machine.
+  void compare(Text path, Text name, const FenceDevice& was, const FenceDevice& is) {
+    if (was.agent == is.agent && std::ranges::includes(is.options, was.options)) return;
+    add(path + ".options", notice::removal_fence_target(name));
+  }
   void compare(Text, Text, const VmPolicy&, const VmPolicy&) {}  // compared with each of its VMs
-  void compare(Text, Text, const FenceDevice&, const FenceDevice&) {}
   void compare(Text, Text, const OcfResource&, const OcfResource&) {}
-  void compare(Text, Text, const Site&, const Site&) {}
 
   const Configuration& before_;
   const Configuration& after_;
   const ClusterState* state_;
+  std::set<std::string> forced_;
   std::vector<FoundRemoval> found_;
 };
 
@@ -313,10 +359,11 @@ const Addition* find_addition(const ClusterState& state, const std::string& subj
 
 }  // namespace
 
-std::vector<Removal> find_removals(const ClusterState& state, const Configuration& next) {
+std::vector<Removal> find_removals(const ClusterState& state, const Configuration& next,
+                                   const std::set<std::string>& forced) {
   const Configuration before = with_names_of(state, next);
   std::vector<Removal> removals;
-  for (auto& [subject, removal] : RemovalFinder(before, next, &state).find()) {
+  for (auto& [subject, removal] : RemovalFinder(before, next, &state, forced).find()) {
     if (const Addition* addition = find_addition(state, subject)) {
       removal.added_by = addition->by;
       removal.added_at = addition->at;
@@ -335,11 +382,13 @@ std::vector<Removal> find_removals(const Configuration& before, const Configurat
 }
 
 std::vector<Finding> check_removals(const ClusterState& state, const Configuration& next,
-                                    const std::set<std::string>& confirmed) {
+                                    const ChangeConfiguration& change) {
+  if (!change.confirmed_removals) return {};
   const Configuration before = with_names_of(state, next);
   std::vector<Finding> findings;
-  for (const auto& [subject, removal] : RemovalFinder(before, next, &state).find()) {
-    if (confirmed.contains(removal.name)) continue;
+  for (const auto& [subject, removal] :
+       RemovalFinder(before, next, &state, change.force_vms).find()) {
+    if (change.confirmed_removals->contains(removal.name)) continue;
     findings.push_back({removal.name, notice::removal_unconfirmed(removal.what)});
   }
   return findings;

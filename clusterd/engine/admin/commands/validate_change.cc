@@ -239,9 +239,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);
   append(check_state_limits(state, result.next));
-  if (change.confirmed_removals && first_error(result.findings) == nullptr) {
-    append(check_removals(state, result.next, *change.confirmed_removals));
-  }
+  if (first_error(result.findings) == nullptr) append(check_removals(state, result.next, change));
   return result;
 }
 

@@ -22,6 +22,16 @@ std::string copy_target(const Configuration& config, const BackupPolicy& policy)
   return repository == config.repositories.end() ? std::string() : repository->second.copy_to;
 }
 
+std::vector<std::string> shortened_keys(const Retention& before, const Retention& after) {
+  if (after.keeps_all()) return {};
+  if (before.keeps_all()) return {"keep"};
+  std::vector<std::string> keys;
+  schema::for_each_key(before, after, [&](const auto& key, const auto& value) {
+    if (value < key.value) keys.push_back("keep." + std::string(key.path()));
+  });
+  return keys;
+}
+
 std::string subject_of(const ClusterState& state, const BackupTask& task) {
   if (!task.vm) return task.repository;
   const auto vm = state.vms.find(*task.vm);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "clusterd/model/state.h"
 
@@ -23,5 +24,9 @@ namespace clusterd {
 [[nodiscard]] inline bool uses_repository(const BackupTask& task, const std::string& repository) {
   return task.repository == repository || task.copy_to == repository;
 }
+
+// Returns the keys in which `after` keeps less than `before`, such as "keep.daily".
+[[nodiscard]] std::vector<std::string> shortened_keys(const Retention& before,
+                                                      const Retention& after);
 
 }  // namespace clusterd

@@ -45,7 +45,8 @@ void note_departure(ClusterState& state, const VmId& id) {
 // A release alone must not start the VM, because its disks may be outdated.
 void hold_departed(ClusterState& state, const VmId& id, VmState& vm) {
   vm.commanded = DesiredState::stopped;
-  if (!vm.hold) place_hold(state, id, vm, NodeId(), HoldCause::left_plan);
+  if (vm.hold && follows_migration(vm.hold->cause)) return;  // that one also reserves its disks
+  place_hold(state, id, vm, NodeId(), HoldCause::left_plan);
 }
 
 // Returns whether the other site may run the member, or may have newer data of it (D1). That site

@@ -85,6 +85,18 @@ TEST_CASE_METHOD(Change, "removals: fencing, protection and the reserve each hav
                            "recovery_plans.shop.vms.a", "mirrors.m.nodes.n2"});
 }
 
+TEST_CASE_METHOD(Change, "removals: so do retention, guards, schedules and fence targets") {
+  before.sites["north"] = {.journal_dir = "/journal", .min_point_age = std::chrono::hours(1)};
+  after.sites["north"] = {};
+  before.fence_devices["bmc"].options = {{"ip", "192.0.2.2"}};
+  after.fence_devices["bmc"].options = {{"ip", "192.0.2.1"}};
+  after.vms["a"].policy.backup->keep.last = 1;
+  after.mirrors["m"].verify_every = Duration(0);
+  CHECK(removed() == Names{"sites.north.journal_dir", "sites.north.min_point_age",
+                           "fence_devices.bmc.options", "vms.a.backup.keep",
+                           "mirrors.m.verify_every"});
+}
+
 TEST_CASE_METHOD(Change, "removals: the VMs of a profile share one confirmation") {
   before.profiles["gold"] = std::exchange(before.vms["a"].policy, {});
   before.vms["a"].profile = "gold";
