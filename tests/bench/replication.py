@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """Measures the replication to a second site, over a link of 100 Mbit/s with a round trip of 40 ms.
 
-  sudo tests/bench/replication.py [--bin DIR] [--minutes N] [--only replication|failover]
+  sudo tests/bench/replication.py [--bin DIR] [--minutes N] [--mebibytes N]
+                                  [--only replication|failover|first-copy]
 
-Prints each measurement, and then the results beside their targets. Takes 18 minutes. With
+The first copy is measured without a limit of the bandwidth, with and without that round trip.
+Prints each measurement, and then the results beside their targets. Takes 24 minutes. With
 `--minutes 30`, it is also the soak test. Installs the packages in tests/bench/packages.
 """
 
@@ -24,6 +26,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(HERE, "..", "lab")]
 
 from clusterlab import view  # noqa: E402
+from clusterlab.bare_replica import BareReplica  # noqa: E402
 from clusterlab.cluster import Cluster, down  # noqa: E402
 from clusterlab.guest_exec import in_guest, virsh_of  # noqa: E402
 from clusterlab.guests import Guest, disk_element  # noqa: E402
@@ -37,6 +40,8 @@ from peers.measure import install_peers  # noqa: E402
 NAME = "b-replication"
 RPO = 5
 STALL = 9.0
+MIB = 1 << 20
+COPY_DEADLINE = 1800.0
 RUN = 65536
 RUNS = 512  # in each half of the data disk; the first run of the disk has the guest's records
 PROGRAM = "/usr/bin/qemu-system-x86_64"
@@ -52,11 +57,11 @@ TIME_WRITES = ("now() { read -r t rest < /proc/uptime; t=${t%.*}${t#*.}; }; now;
 
 
 @contextlib.contextmanager
-def two_sites(binaries, home_nodes):
+def two_sites(binaries, home_nodes, round_trip_ms=40, megabits=100):
     try:
         home = Cluster.up(NAME, home_nodes, bin_directory=binaries)
         home.wait_formed()
-        yield Sites.add_recovery_site(home, 1, round_trip_ms=40, megabits=100)
+        yield Sites.add_recovery_site(home, 1, round_trip_ms=round_trip_ms, megabits=megabits)
     finally:
         down(NAME)
         down(recovery_name(NAME))
@@ -224,12 +229,81 @@ def measure_failover(options):
     return {"failover to a local start": (failover / local, 2.0)}
 
 
+def seconds_of_nbdcopy(sites, source):
+    """Copies a raw image to the recovery site with the defaults of nbdcopy and nbdkit, over TLS.
+    Returns the seconds until the copy is durable."""
+    # With a pre-shared key, GnuTLS would choose a cipher that makes nbdcopy twice as slow.
+    keys = sites.topology.directory
+    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=bench",
+         "-keyout", f"{keys}/server-key.pem", "-out", f"{keys}/server-cert.pem"])
+    os.link(f"{keys}/server-cert.pem", f"{keys}/ca-cert.pem")
+    target = os.path.join(sites.recovery.topology.shared_directory, "nbdcopy.img")
+    with open(target, "wb") as file:
+        file.truncate(os.path.getsize(source))
+    node, address = sites.recovery.node("n1"), sites.wan.addresses(sites.recovery.topology)[0]
+    pid_file = os.path.join(sites.topology.directory, "nbdkit.pid")
+    with node.popen(["nbdkit", "--foreground", "--pidfile", pid_file, "--tls=require",
+                     f"--tls-certificates={keys}", "file", target]):
+        wait_until(lambda: os.path.exists(pid_file), 10.0, "nbdkit listens")
+        try:
+            begin = time.monotonic()
+            sites.home.node("n1").run(
+                ["nbdcopy", "--flush", source, f"nbds://{address}/?tls-verify-peer=false"],
+                timeout=COPY_DEADLINE)
+            return time.monotonic() - begin
+        finally:
+            node.run(["pkill", "--pidfile", pid_file])
+            os.unlink(target)
+
+
+def seconds_of_first_copy(vm, size):
+    """Returns the seconds from the declaration of the plan until the recovery site has a point,
+    and has written all of it to the replica disk."""
+    sites = vm.sites
+    deltas = os.path.join(sites.recovery.topology.directory, "journal", "*", "deltas", "[0-9]*")
+
+    def is_applied():
+        with contextlib.suppress(FileNotFoundError):
+            return all(os.path.getsize(path) < MIB for path in glob.glob(deltas))
+    end, begin = sites.wan.bytes_carried() + size, time.monotonic()
+    vm.declare_plan()
+    # Asking for the status all the time would take a noticeable share of the processors.
+    wait_until(lambda: sites.wan.bytes_carried() >= end, COPY_DEADLINE, "the data is sent", 0.2)
+    wait_until(lambda: vm.status(sites.recovery).get("point_time") and is_applied(), COPY_DEADLINE,
+               "the replica disk has the first point", 0.2)
+    return time.monotonic() - begin
+
+
+def measure_first_copy(options):
+    results = {}
+    for round_trip in (0, 40):
+        with two_sites(options.bin, 1, round_trip, megabits=0) as sites:
+            path = os.path.join(sites.topology.shared_directory, "vda")
+            with open(path, "wb") as file:
+                for _ in range(options.mebibytes):
+                    file.write(os.urandom(MIB))
+                os.fsync(file.fileno())
+                # QEMU bypasses the page cache, so nbdcopy must read from the storage too.
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            theirs = seconds_of_nbdcopy(sites, path)
+            vm = BareReplica(sites, {"vda": (path, "raw")}, protected=False, rpo="1m")
+            ours = seconds_of_first_copy(vm, options.mebibytes * MIB)
+            run(["cmp", path, vm.replica("vda")], timeout=COPY_DEADLINE)
+        print(f"first copy of {options.mebibytes} MiB of random data with a round trip of"
+              f" {round_trip} ms: {ours:.1f} s, and {theirs:.1f} s with nbdcopy over TLS",
+              flush=True)
+        results[f"first copy to nbdcopy, {round_trip} ms"] = (ours / theirs, 3.0)
+    return results
+
+
 def main():
-    parts = {"replication": measure_replication, "failover": measure_failover}
+    parts = {"replication": measure_replication, "failover": measure_failover,
+             "first-copy": measure_first_copy}
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", default=DEFAULT_BIN, metavar="DIR", help="directory of clusterd")
     parser.add_argument("--minutes", type=float, default=10, help="how long the age is sampled")
+    parser.add_argument("--mebibytes", type=int, default=2048, help="the size of the first copy")
     parser.add_argument("--only", choices=parts, help="run only this part")
     options = parser.parse_args()
     complete_path()

@@ -14,9 +14,10 @@ DEADLINE = 120.0
 class BareReplica:
     """vm1 on the node n1 of the home site, with the disks in {target: (path, format)}. Their paths
     are in the site's shared directory. `site` and `standby` are further keys with which the home
-    site and the recovery site declare each other."""
+    site and the recovery site declare each other. Without `protected`, the VM runs without a plan
+    until declare_plan() is called."""
 
-    def __init__(self, sites, disks, site=None, standby=None, **plan):
+    def __init__(self, sites, disks, site=None, standby=None, protected=True, **plan):
         self.sites, self.disks = sites, disks
         self.node = sites.home.node("n1")
         for cluster, keys in ((sites.home, site or {}), (sites.recovery, standby or {})):
@@ -25,16 +26,23 @@ class BareReplica:
             view.wait_online(cluster)
         sites.pair()
         sites.vms = ["vm1"]
-        path = os.path.join(sites.home.topology.directory, "declarations", "vm1")
-        write_file(path + ".xml", bare_guest.domain_xml("".join(
+        self._path = os.path.join(sites.home.topology.directory, "declarations", "vm1")
+        write_file(self._path + ".xml", bare_guest.domain_xml("".join(
             guests.disk_element(source, target, image_format=image_format,
                                 kind="file" if os.path.isfile(source) else "block")
             for target, (source, image_format) in disks.items())))
-        write_file(path + ".yaml", "vms: { vm1: { domain: vm1.xml } }\n"
-                   + sites.plan_section(after_start={}, bridges={}, **plan))
-        sites.home.ctl("n1", "apply", "-f", path + ".yaml")
+        self._plan = sites.plan_section(after_start={}, bridges={}, **plan)
+        self._declare(self._plan if protected else "")
         self.wait_running()
-        sites.wait_protected(sites.recovery)
+        if protected:
+            sites.wait_protected(sites.recovery)
+
+    def declare_plan(self):
+        self._declare(self._plan)
+
+    def _declare(self, sections):
+        write_file(self._path + ".yaml", "vms: { vm1: { domain: vm1.xml } }\n" + sections)
+        self.sites.home.ctl("n1", "apply", "-f", self._path + ".yaml")
 
     def wait_running(self):
         wait_until(lambda: view.vms(self.sites.home, "n1")["vm1"]["state"] == "running", DEADLINE,
