@@ -1,15 +1,16 @@
 // ReplicaClient: finds the receiving node of the other site, and exchanges the messages of the data
-// protocol with it. Its calls block.
+// protocol with it. Its calls block, and it calls the functions of its options on several threads.
 #pragma once
 
 #include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <memory>
 #include <mutex>
-#include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/model/data/site.h"
 #include "resource-agents/site/delta/data_protocol.h"
@@ -50,13 +51,24 @@ class ReplicaClient {
   // Tries each address once, from the one that has answered last. Fails if none belongs to the
   // receiving node, in which case the request may nevertheless have been executed.
   [[nodiscard]] Result<DataReply> exchange(const DataRequest& request);
+  // Like exchange(), but returns when the request has been passed to the kernel, so that the next
+  // one can follow on another connection. The requests of one caller then do not compete for a slow
+  // link. The result must be destroyed before this object, and waits for the reply then.
+  [[nodiscard]] std::future<Result<DataReply>> begin_exchange(DataRequest request);
 
  private:
-  [[nodiscard]] Result<DataReply> post(const std::string& address, std::string_view body);
+  using OnSent = std::function<void()>;
+
+  [[nodiscard]] Result<DataReply> exchange(const DataRequest& request, const OnSent& on_sent);
+  [[nodiscard]] Result<DataReply> find_and_post(Client& client, const DataRequest& request,
+                                                const OnSent& on_sent);
+  [[nodiscard]] Result<DataReply> post(Client& client, const std::string& address,
+                                       const EncodedRequest& body, const OnSent& on_sent);
 
   const Options options_;
-  std::optional<Client> client_;
-  std::size_t address_ = 0;
+  std::atomic<std::size_t> address_{0};
+  std::mutex mutex_;                           // guards `idle_`
+  std::vector<std::unique_ptr<Client>> idle_;  // the last one was used last
 };
 
 }  // namespace clusterd::site

@@ -127,6 +127,9 @@ class SendingThread {
     hooks.exchange = [&](const DataAction& action) {
       return client.exchange({work_.plan, work_.generation.value, vm_, action});
     };
+    hooks.begin_exchange = [&](const DataAction& action) {
+      return client.begin_exchange({work_.plan, work_.generation.value, vm_, action});
+    };
     hooks.pause = wait;
     hooks.progress = [this](BackupProgress progress) {
       report_.transfer = progress;
@@ -154,10 +157,10 @@ class SendingThread {
 
     [[nodiscard]] bool active() const override { return source_->active(); }
     Result<SourceState> inspect() override { return source_->inspect(); }
-    Result<Spool> read(const ReadOrder& order) override {
-      auto spool = thread_.set_reading(true) ? source_->read(order) : Error{"the VM has left"};
+    Result<ReadOutcome> read(const ReadOrder& order) override {
+      auto outcome = thread_.set_reading(true) ? source_->read(order) : Error{"the VM has left"};
       thread_.set_reading(false);
-      return spool;
+      return outcome;
     }
 
    private:

@@ -1,5 +1,5 @@
 // A request or a reply of the data protocol between sites. An accepted part stays within its disks.
-// The target also tries it with a correct SHA-256, which random input would never have.
+// The target also tries it with a correct checksum, which random input would never have.
 // runs: 20000
 #include "clusterd/base/assert.h"
 #include "resource-agents/site/delta/data_protocol.h"

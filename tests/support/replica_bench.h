@@ -136,12 +136,12 @@ class ReplicaBench {
     site::DataReply reply = ask(site::QueryReplica{});
     if (reply.code != site::DataCode::ok) return reply;
     site::PutPart put{{"p" + std::to_string(++points_), reply.status.base, time, {}, is_final}};
-    std::map<std::string, std::map<std::uint64_t, site::BlockHash>> hashes;
+    std::map<std::string, site::HashPage> pages;
     for (const auto& [target, data] : disks) {
       put.manifest.disks[target] = data.size();
       reply = ask_hashes(target, site::block_count(data.size()));
       if (reply.code != site::DataCode::ok) return reply;
-      hashes[target] = reply.page.hashes;
+      pages[target] = reply.page;
     }
     site::PartBuilder builder;
     std::uint32_t disk = 0;
@@ -149,7 +149,8 @@ class ReplicaBench {
     for (const auto& [target, data] : disks) {
       for (std::uint64_t offset = 0; offset < data.size(); offset += kBlock) {
         const std::string_view block = std::string_view(data).substr(offset, kBlock);
-        if (site::hash_block(block) == hashes[target][offset / kBlock]) continue;
+        site::HashPage& page = pages[target];
+        if (site::hash_block(block, page.key) == page.hashes[offset / kBlock]) continue;
         builder.add_block(disk, offset, block);
         if (++blocks_sent % per_part != 0) continue;
         put.part = builder.take();

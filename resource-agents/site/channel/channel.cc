@@ -29,14 +29,13 @@ bool send_frame(int socket, std::string_view bytes) {
          transfer_all(::send, socket, bytes.data(), bytes.size());
 }
 
-std::optional<std::string> receive_frame(int socket, std::size_t limit) {
+bool receive_frame(int socket, std::size_t limit, std::string& bytes) {
   std::uint64_t size = 0;
   if (!transfer_all(::recv, socket, reinterpret_cast<char*>(&size), sizeof size) || size > limit) {
-    return std::nullopt;
+    return false;
   }
-  std::string bytes(size, '\0');
-  if (!transfer_all(::recv, socket, bytes.data(), bytes.size())) return std::nullopt;
-  return bytes;
+  bytes.resize(size);
+  return transfer_all(::recv, socket, bytes.data(), bytes.size());
 }
 
 }  // namespace clusterd::site

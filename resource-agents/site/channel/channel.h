@@ -7,7 +7,6 @@
 
 #include <cstddef>
 #include <map>
-#include <optional>
 #include <string>
 #include <string_view>
 
@@ -32,6 +31,7 @@ struct ReceiverSetup {
 
 // Both block on a stream socket, and fail if it is closed. A frame above `limit` is also a failure.
 [[nodiscard]] bool send_frame(int socket, std::string_view bytes);
-[[nodiscard]] std::optional<std::string> receive_frame(int socket, std::size_t limit);
+// receive_frame() uses the memory that `bytes` already has.
+[[nodiscard]] bool receive_frame(int socket, std::size_t limit, std::string& bytes);
 
 }  // namespace clusterd::site

@@ -52,17 +52,29 @@ Status check_packed_data(std::string_view bytes) {
 
 }  // namespace
 
+EncodedRequest encode_without_copy(const DataRequest& request) {
+  const auto* put = std::get_if<PutPart>(&request.action);
+  return {to_bytes(request), put != nullptr ? put->part.packed : PartData()};
+}
+
 std::string encode_data_request(const DataRequest& request) {
-  return to_bytes(request);
+  const auto [head, data] = encode_without_copy(request);
+  return head + std::string(data.view());
 }
 
 Result<DataRequest> decode_data_request(std::string_view bytes) {
-  auto request = bytes.size() <= kMaxDataMessage ? from_bytes<DataRequest>(bytes) : std::nullopt;
-  if (!request) return Error{"the request is malformed"};
-  if (const auto* put = std::get_if<PutPart>(&request->action)) {
+  auto decoded =
+      bytes.size() <= kMaxDataMessage ? decode_with_data<DataRequest>(bytes) : std::nullopt;
+  auto* put = decoded ? std::get_if<PutPart>(&decoded->first.action) : nullptr;
+  if (!decoded || (put == nullptr && decoded->second.size() != 0)) {
+    return Error{"the request is malformed"};
+  }
+  auto& [request, data] = *decoded;
+  if (put != nullptr) {
+    put->part.packed = data;
     if (const Status valid = check_put(*put); !valid) return valid.error();
   }
-  if (const auto* query = std::get_if<QueryHashes>(&request->action)) {
+  if (const auto* query = std::get_if<QueryHashes>(&request.action)) {
     const HashRange& range = query->range;
     if (!is_point_name(query->disk) || query->id.size() > kMaxResumeNote ||
         range.first >= range.end || range.end > block_count(kMaxDeltaDiskSize) ||
@@ -70,7 +82,7 @@ Result<DataRequest> decode_data_request(std::string_view bytes) {
       return Error{"the request names an invalid disk or range"};
     }
   }
-  return std::move(*request);
+  return std::move(request);
 }
 
 std::string encode_data_reply(const DataReply& reply) {

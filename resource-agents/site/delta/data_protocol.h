@@ -1,7 +1,7 @@
 // The messages with which the owner of a recovery plan sends deltas to the plan's receiving node.
 //
 // Each is the body of a POST to kDataPath, or of its response, in the encoding of base/serialize.h.
-// Any request may be repeated.
+// The packed data of a part follows its request. Any request may be repeated.
 #pragma once
 
 #include <cstddef>
@@ -40,6 +40,7 @@ struct QueryHashes {
 };
 
 // Parts are applied in order, so one may overwrite another. Part 0 abandons an unfinished delta.
+// A part that overtakes an earlier one of its delta waits for it briefly.
 struct PutPart {
   DeltaManifest manifest;  // `point`, `base` and `disks` are the same in all parts of a delta
   std::uint32_t index = 0;
@@ -86,11 +87,11 @@ struct ReplicaStatus {
   // Names the replica's newest content. It is the newest confirmed point, or else a name that no
   // sender has used, in which case the sender compares hashes. It stays the same during an upload.
   std::string base;
-  DiskSizes disks;     // at `base`; other disks, and blocks beyond these sizes, are zeros
-  std::string upload;  // the point of the unfinished delta; empty if there is none
-  std::uint32_t next_part = 0;
-  std::string resume;                // of the last part of `upload` that has arrived
-  ReplicaCheck check{};              // of the newest point
+  DiskSizes disks;              // at `base`; other disks, and blocks beyond these sizes, are zeros
+  std::string upload;           // the point of the unfinished delta; empty if there is none
+  std::uint32_t next_part = 0;  // can fall back by a few seconds if the receiving node restarts
+  std::string resume;           // of the last part of `upload` that has arrived
+  ReplicaCheck check{};         // of the newest point
   std::set<ClusterTime> instants{};  // as in VmReplication
 
   CLUSTERD_FIELDS(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants);
@@ -115,8 +116,14 @@ struct DataReply {
   CLUSTERD_FIELDS(s.code, s.message, s.status, s.page, s.clock, s.next_instant);
 };
 
+// A request on the link is `head` and then `data`.
+struct EncodedRequest {
+  std::string head;
+  PartData data{};
+};
+[[nodiscard]] EncodedRequest encode_without_copy(const DataRequest& request);
 [[nodiscard]] std::string encode_data_request(const DataRequest& request);
-// Validates everything but the compressed data.
+// Validates everything but the packed data, which the result borrows from `bytes`.
 [[nodiscard]] Result<DataRequest> decode_data_request(std::string_view bytes);
 [[nodiscard]] std::string encode_data_reply(const DataReply& reply);
 [[nodiscard]] Result<DataReply> decode_data_reply(std::string_view bytes);

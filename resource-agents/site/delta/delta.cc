@@ -5,6 +5,7 @@
 #include <zstd.h>
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 #include <utility>
 
@@ -16,31 +17,31 @@ namespace {
 
 constexpr std::size_t kMaxUnpackedFirmware = 64U << 20;  // the variable store of an ARM guest
 constexpr std::size_t kMaxPointName = 128;
-constexpr std::size_t kSha256Length = 32;
+constexpr std::size_t kSmallestSampledPart = 4U << 20;
+constexpr std::size_t kSampleStride = 17 * kExtentUnit;
 
-bool is_all_zeros(std::string_view data) {
-  return data.empty() ||
-         (data.front() == 0 && std::memcmp(data.data(), data.data() + 1, data.size() - 1) == 0);
+Digest part_checksum(const DeltaPart& part) {
+  return digest_of(to_bytes(part.extents, digest_of(part.packed.view())));
 }
 
-std::string sha256_of(std::string_view data) {
-  std::string sum(kSha256Length, '\0');
-  const int result = gnutls_hash_fast(GNUTLS_DIG_SHA256, data.data(), data.size(), sum.data());
-  CLUSTERD_ASSERT(result == 0);
-  return sum;
-}
-
-std::string part_checksum(const DeltaPart& part) {
-  return sha256_of(to_bytes(std::pair(part.extents, sha256_of(part.packed))));
-}
-
-std::string zstd_pack(std::string_view data) {
-  std::string packed(ZSTD_compressBound(data.size()), '\0');
+// Returns the zstd frame, which is in `buffer`.
+std::string_view zstd_pack(std::string_view data, std::string& buffer) {
+  buffer.resize(std::max(buffer.size(), ZSTD_compressBound(data.size())));
   const std::size_t size =
-      ZSTD_compress(packed.data(), packed.size(), data.data(), data.size(), ZSTD_CLEVEL_DEFAULT);
+      ZSTD_compress(buffer.data(), buffer.size(), data.data(), data.size(), ZSTD_CLEVEL_DEFAULT);
   CLUSTERD_ASSERT(!ZSTD_isError(size));
-  packed.resize(size);
-  return packed;
+  return {buffer.data(), size};
+}
+
+// Encrypted disks and compressed files are common, and a sample recognizes them at a seventeenth of
+// the cost. The stride is a prime number of units, so the sample has every position of a block.
+bool may_compress(std::string_view data, std::string& buffer) {
+  if (data.size() < kSmallestSampledPart) return true;
+  std::string sample;
+  for (std::size_t at = 0; at < data.size(); at += kSampleStride) {
+    sample += data.substr(at, kExtentUnit);
+  }
+  return zstd_pack(sample, buffer).size() < sample.size();
 }
 
 // Decompression in one call needs no window, so `size` bounds its memory.
@@ -60,10 +61,17 @@ bool extent_fits(const DeltaExtent& extent, std::uint64_t disk_size) {
 
 }  // namespace
 
+bool is_all_zeros(std::string_view data) {
+  return data.empty() ||
+         (data.front() == 0 && std::memcmp(data.data(), data.data() + 1, data.size() - 1) == 0);
+}
+
 void PartBuilder::add_block(std::uint32_t disk, std::uint64_t offset, std::string_view data) {
   const bool zeros = is_all_zeros(data);
   add_extent({disk, offset, data.size(), zeros});
-  if (!zeros) data_ += data;
+  if (zeros) return;
+  if (data_.empty()) data_.reserve(kMaxPartData);
+  data_ += data;
 }
 
 void PartBuilder::add_zeros(std::uint32_t disk, std::uint64_t offset, std::uint64_t length) {
@@ -86,7 +94,9 @@ bool PartBuilder::full() const {
 }
 
 DeltaPart PartBuilder::take() {
-  DeltaPart part{std::exchange(extents_, {}), data_.empty() ? "" : zstd_pack(data_)};
+  const std::string_view frame = may_compress(data_, frame_) ? zstd_pack(data_, frame_) : data_;
+  DeltaPart part{std::exchange(extents_, {}),
+                 PartData(frame.size() < data_.size() ? std::string(frame) : std::move(data_))};
   data_.clear();
   seal_part(part);
   return part;
@@ -117,7 +127,6 @@ Status check_manifest(const DeltaManifest& manifest) {
 }
 
 Result<std::size_t> check_extents(const DeltaPart& part, const DiskSizes& disks) {
-  if (part.checksum.size() != kSha256Length) return Error{"the part has no SHA-256"};
   if (part.extents.size() > kMaxPartExtents) return Error{"the part has too many extents"};
   std::vector<std::uint64_t> sizes;
   for (const auto& disk : disks) sizes.push_back(disk.second);
@@ -133,21 +142,23 @@ Result<std::size_t> check_extents(const DeltaPart& part, const DiskSizes& disks)
     if (extent.length > kMaxPartData - data) return Error{"the part has too much data"};
     data += extent.length;
   }
-  if (part.packed.size() > (data == 0 ? 0 : ZSTD_compressBound(data))) {
-    return Error{"the part has more data than its extents"};
-  }
+  if (part.packed.size() > data) return Error{"the part has more data than its extents"};
   return data;
 }
 
-Result<std::string> unpack_part(const DeltaPart& part, const DiskSizes& disks) {
+Result<PartData> unpack_part(const DeltaPart& part, const DiskSizes& disks) {
   const auto size = check_extents(part, disks);
   if (!size) return size.error();
-  if (part_checksum(part) != part.checksum) return Error{"the part does not match its SHA-256"};
-  return size.value() == 0 ? std::string() : zstd_unpack(part.packed, size.value());
+  if (part_checksum(part) != part.checksum) return Error{"the part does not match its checksum"};
+  if (part.packed.size() == size.value()) return part.packed;
+  auto data = zstd_unpack(part.packed.view(), size.value());
+  if (!data) return data.error();
+  return PartData(std::move(data).value());
 }
 
 Result<std::string> pack_firmware(std::string_view file) {
-  std::string packed = zstd_pack(file);
+  std::string buffer;
+  std::string packed(zstd_pack(file, buffer));
   if (file.size() <= kMaxUnpackedFirmware && packed.size() <= kMaxPackedFirmware) return packed;
   return Error{
       fmt::format("the firmware file exceeds {} bytes when compressed", kMaxPackedFirmware)};
@@ -160,9 +171,30 @@ Result<std::string> unpack_firmware(std::string_view packed) {
   return zstd_unpack(packed, size);
 }
 
-BlockHash hash_block(std::string_view data) {
+Result<HashKey> random_hash_key() {
+  HashKey key;
+  const int result = gnutls_rnd(GNUTLS_RND_KEY, &key, sizeof key);
+  if (result != 0) return Error{gnutls_strerror(result)}.in("cannot create a key for hashes");
+  return key;
+}
+
+BlockHash hash_block(std::string_view data, const HashKey& key) {
   if (is_all_zeros(data)) return {};
-  return *from_bytes<BlockHash>(sha256_of(data).substr(0, sizeof(BlockHash)));
+  std::string secret = to_bytes(key);
+  const gnutls_datum_t datum{reinterpret_cast<unsigned char*>(secret.data()),
+                             static_cast<unsigned>(secret.size())};
+  // A repeated nonce reveals the key to a reader of the hashes, but both sites have the key anyway.
+  const std::array<char, 12> nonce{};
+  std::string tag(sizeof(BlockHash), '\0');
+  std::size_t size = tag.size();
+  gnutls_aead_cipher_hd_t cipher = nullptr;
+  const int opened = gnutls_aead_cipher_init(&cipher, GNUTLS_CIPHER_AES_128_GCM, &datum);
+  CLUSTERD_ASSERT(opened == 0);
+  const int result = gnutls_aead_cipher_encrypt(cipher, nonce.data(), nonce.size(), data.data(),
+                                                data.size(), tag.size(), "", 0, tag.data(), &size);
+  gnutls_aead_cipher_deinit(cipher);
+  CLUSTERD_ASSERT(result == 0);
+  return *from_bytes<BlockHash>(tag);
 }
 
 }  // namespace clusterd::site

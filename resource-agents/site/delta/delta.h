@@ -1,22 +1,28 @@
 // The format of a delta, which leads a VM's replica from one recovery point to the next.
 //
 // A delta is a sequence of parts. Each part is bounded and can be verified alone: it has a list of
-// extents, one zstd frame with their data, and a SHA-256. All decoders accept any input.
+// extents, their data, and a checksum. All decoders accept any input.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <map>
+#include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
+#include "clusterd/base/digest.h"
 #include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
+#include "clusterd/base/serialize.h"
 #include "clusterd/base/time.h"
 #include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/replica_check.h"
 #include "clusterd/model/vm/firmware.h"
+#include "clusterd/os/file.h"
 
 namespace clusterd::site {
 
@@ -58,15 +64,64 @@ struct DeltaExtent {
   CLUSTERD_FIELDS(s.disk, s.offset, s.length, s.zeros);
 };
 
-struct DeltaPart {
-  std::vector<DeltaExtent> extents;  // ascending by disk and offset, without overlap
-  std::string packed;                // the data of the extents; empty if they have none
-  std::string checksum{};            // the SHA-256 of the other two members
+// Constant bytes that are never copied. A copy into new memory would cost more than encrypting
+// them.
+class PartData {
+ public:
+  PartData() = default;
+  explicit PartData(std::string bytes)
+      : owner_(std::make_shared<const std::string>(std::move(bytes))), view_(*owner_) {}
+  // The result and its copies are valid only as long as `bytes`.
+  [[nodiscard]] static PartData borrow(std::string_view bytes) {
+    PartData data;
+    data.view_ = bytes;
+    return data;
+  }
 
-  CLUSTERD_FIELDS(s.extents, s.packed, s.checksum);
+  [[nodiscard]] std::string_view view() const { return view_; }
+  [[nodiscard]] std::size_t size() const { return view_.size(); }
+
+ private:
+  std::shared_ptr<const std::string> owner_;
+  std::string_view view_;
 };
 
-// A file that begins with `length` bytes of encoded parts, each after its length in 32 bits.
+// In a message or a file, `packed` follows the encoding of the value that has the part.
+struct DeltaPart {
+  std::vector<DeltaExtent> extents;  // ascending by disk and offset, without overlap
+  PartData packed;  // the data of the extents, or else a zstd frame of it that is shorter
+  // Of the other two members. It only detects damage, because TLS authenticates the sender.
+  Digest checksum{};
+
+  CLUSTERD_FIELDS(s.extents, s.checksum);
+};
+
+// Decodes the value at the beginning of `bytes`. Returns it and the rest, which it borrows, or
+// nullopt if it is malformed.
+template <class T>
+[[nodiscard]] std::optional<std::pair<T, PartData>> decode_with_data(std::string_view bytes) {
+  Reader reader(bytes);
+  T value;
+  reader.read(value);
+  if (!reader.ok()) return std::nullopt;
+  const PartData rest = PartData::borrow(bytes.substr(encoded_size(value)));
+  return std::pair(std::move(value), rest);
+}
+
+// Writes a record at `offset`: the length of the rest in 32 bits, the encoding of `value`, and
+// `data`. Returns the size of the record, or nullopt and sets errno.
+template <class T>
+[[nodiscard]] std::optional<std::uint64_t> write_part_record(int file, std::uint64_t offset,
+                                                             const T& value, const PartData& data) {
+  const auto length = static_cast<std::uint32_t>(encoded_size(value) + data.size());
+  const std::string head = to_bytes(length, value);
+  if (!write_fully(file, offset, head) || !write_fully(file, offset + head.size(), data.view())) {
+    return std::nullopt;
+  }
+  return head.size() + data.size();
+}
+
+// A file that begins with `length` bytes of DeltaParts from write_part_record().
 struct DeltaFile {
   std::string name;
   std::uint64_t length = 0;
@@ -92,7 +147,10 @@ class PartBuilder {
 
   std::vector<DeltaExtent> extents_;
   std::string data_;
+  std::string frame_;  // keeps its memory for the next part
 };
+
+[[nodiscard]] bool is_all_zeros(std::string_view data);
 
 // Sets the checksum of a part from its other members.
 void seal_part(DeltaPart& part);
@@ -105,14 +163,25 @@ void seal_part(DeltaPart& part);
 // has an extent outside `disks`.
 [[nodiscard]] Result<std::size_t> check_extents(const DeltaPart& part, const DiskSizes& disks);
 // Returns the data of the part's extents, one after the other. Fails as check_extents() does, or
-// if the part is damaged.
-[[nodiscard]] Result<std::string> unpack_part(const DeltaPart& part, const DiskSizes& disks);
+// if the part is damaged. The result may borrow what the part borrows.
+[[nodiscard]] Result<PartData> unpack_part(const DeltaPart& part, const DiskSizes& disks);
 
 // Fails if the result would exceed kMaxPackedFirmware. Equal files give equal results.
 [[nodiscard]] Result<std::string> pack_firmware(std::string_view file);
 [[nodiscard]] Result<std::string> unpack_firmware(std::string_view packed);
 
-// The first half of a block's SHA-256. A block of zeros has a hash of zeros, whatever its length.
+// The secret of one HashPage. The default is valid, but not secret.
+struct HashKey {
+  std::uint64_t first = 0;
+  std::uint64_t second = 0;
+
+  CLUSTERD_FIELDS(s.first, s.second);
+};
+[[nodiscard]] Result<HashKey> random_hash_key();
+
+// A block's AES-GMAC (NIST SP 800-38D). A guest sees neither keys nor hashes, so two blocks that it
+// has chosen collide with a probability of about 2^-116. A block of zeros has a hash of zeros,
+// whatever its length and the key.
 struct BlockHash {
   std::uint64_t first = 0;
   std::uint64_t second = 0;
@@ -120,7 +189,7 @@ struct BlockHash {
   CLUSTERD_FIELDS(s.first, s.second);
   friend bool operator==(const BlockHash&, const BlockHash&) = default;
 };
-[[nodiscard]] BlockHash hash_block(std::string_view data);
+[[nodiscard]] BlockHash hash_block(std::string_view data, const HashKey& key);
 
 // The blocks of a disk from the number `first` to before `end`, which may lie beyond the disk.
 struct HashRange {
@@ -138,8 +207,9 @@ struct HashPage {
   std::uint64_t end = 0;
   // By the number of the block, at most kHashesPerPage. The other blocks are zeros.
   std::map<std::uint64_t, BlockHash> hashes{};
+  HashKey key{};
 
-  CLUSTERD_FIELDS(s.first, s.end, s.hashes);
+  CLUSTERD_FIELDS(s.first, s.end, s.hashes, s.key);
 };
 
 [[nodiscard]] constexpr std::uint64_t block_count(std::uint64_t size) {

@@ -50,7 +50,7 @@ struct PackRequest {
   DiskPosition begin;
   DiskPosition end;
   std::uint64_t limit = 0;  // is exceeded by at most one part
-  int file = -1;            // gets one or more SpooledParts, each after its length in 32 bits
+  int file = -1;            // gets one or more SpooledParts from write_part_record()
   std::optional<CheckedSlice> slice{};
 
   CLUSTERD_FIELDS(s.disks, s.begin, s.end, s.limit, s.file, s.slice);

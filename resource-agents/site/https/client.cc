@@ -2,13 +2,11 @@
 
 #include <curl/curl.h>
 #include <fmt/core.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstdio>
-#include <cstring>
 #include <ctime>
 #include <optional>
 #include <utility>
@@ -40,26 +38,16 @@ struct Transfer {
   curl_off_t bytes_moved = 0;
   Clock::time_point last_moved = Clock::now();
 
-  [[nodiscard]] std::uint64_t length() const {
-    return request.file >= 0 ? request.length : request.body.size();
-  }
+  [[nodiscard]] std::uint64_t length() const { return request.body.size() + request.tail.size(); }
 
   static std::size_t read(char* into, std::size_t, std::size_t room, void* self) noexcept {
     auto& transfer = *static_cast<Transfer*>(self);
     const ClientRequest& request = transfer.request;
-    std::size_t size = std::min<std::uint64_t>(room, transfer.length() - transfer.position);
+    const std::size_t head = request.body.size();
+    const std::size_t size = transfer.position < head
+                                 ? request.body.copy(into, room, transfer.position)
+                                 : request.tail.copy(into, room, transfer.position - head);
     if (size == 0) return 0;
-    if (request.file < 0) {
-      std::memcpy(into, request.body.data() + transfer.position, size);
-    } else {
-      const auto offset = static_cast<off_t>(request.offset + transfer.position);
-      const ssize_t got = ::pread(request.file, into, size, offset);
-      if (got <= 0) {
-        transfer.failure = {ClientFailure::Cause::other, "cannot read the file to be sent"};
-        return CURL_READFUNC_ABORT;
-      }
-      size = static_cast<std::size_t>(got);
-    }
     transfer.position += size;
     return transfer.report() ? size : CURL_READFUNC_ABORT;
   }

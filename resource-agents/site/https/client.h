@@ -19,11 +19,8 @@ namespace clusterd::site {
 
 struct ClientRequest {
   std::string path;  // to which the body is posted
-  // The body is `body`, unless `file` is set. Then it is `length` bytes of that file from `offset`.
   std::string_view body{};
-  int file = -1;
-  std::uint64_t offset = 0;
-  std::uint64_t length = 0;
+  std::string_view tail{};             // continues the body
   std::size_t max_response = 1 << 20;  // a longer response is a failure
   Duration connect_timeout{5'000};     // includes the TLS handshake
   Duration stall_timeout{30'000};      // without a byte in either direction

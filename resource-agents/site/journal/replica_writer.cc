@@ -1,5 +1,7 @@
 #include "resource-agents/site/journal/replica_writer.h"
 
+#include <fcntl.h>
+
 #include <algorithm>
 #include <vector>
 
@@ -214,6 +216,14 @@ Status ReplicaWriter::write(const DiskStep& step, const DeltaRange& range) {
 
 // Records that the disks have the point of `step`.
 Status ReplicaWriter::save_base(const DiskStep& step) {
+  // Freeing a large file takes long. While it is open, that happens only after the journal is
+  // unlocked, and so delays no arriving part.
+  constexpr std::uint64_t kLargeDelta = 64U << 20;
+  const Descriptor removed = job_.journal.read([&](const DeltaLog& log) {
+    if (log.content().at(step.number).length < kLargeDelta) return Descriptor();
+    const std::string path = log.delta_directory() + "/" + std::to_string(step.number);
+    return Descriptor(::open(path.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
+  });
   return job_.journal.change([&](DeltaLog& log) -> Status {
     const JournalContent& content = log.content();
     const auto files = log.files_at(step.number);

@@ -26,6 +26,7 @@ constexpr Duration kReplicaPoll{20};
 constexpr Duration kReplicaRetryPause{3000};
 constexpr Duration kLongestPinWait{2000};
 constexpr Duration kLongestServeWait{400};
+constexpr Duration kLongestWaitForPart{2000};
 // A check takes at most this fraction of the time, because opening an encrypted disk is expensive.
 constexpr int kCheckDutyDivisor = 20;
 // The points of one VM, which each need memory. The second limit applies while the minimum age
@@ -348,14 +349,24 @@ void VmReplica::record_check(const Status& result) {
 
 DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
   if (request.plan != orders().plan->name) return unknown_replica();
-  const auto deadline = Clock::now() + kLongestServeWait;
   std::unique_lock lock(mutex_);
+  // The parts of a delta arrive on several connections, so one can overtake another.
+  if (const auto* part = std::get_if<PutPart>(&request.action)) {
+    changed_.wait_for(lock, kLongestWaitForPart, [&] {
+      return !journal_.upload || journal_.upload->manifest.point != part->manifest.point ||
+             journal_.upload->next_part >= part->index;
+    });
+  }
+  const auto deadline = Clock::now() + kLongestServeWait;
   DataReply reply = handle(request);
   while (reply.code == DataCode::busy && Clock::now() < deadline) {
     changed_.wait_until(lock, deadline);
     reply = handle(request);
   }
-  if (std::holds_alternative<PutPart>(request.action)) report_.bytes += size;
+  if (std::holds_alternative<PutPart>(request.action)) {
+    report_.bytes += size;
+    changed_.notify_all();
+  }
   if (journal_.prepared != 0) {
     reply.status = {journal_.log->content().newest().name, journal_.log->content().newest().disks,
                     "", 0, ""};
@@ -476,7 +487,7 @@ DataReply VmReplica::put(const Orders& now, const PutPart& part) {
   } else if (done && !journal_.log->content().newest().time &&
              journal_.log->upload_space() >= std::min(share, kLargestFirstCopyDelta)) {
     done = commit_unfinished();
-  } else if (done) {
+  } else if (done && journal_.log->is_upload_due()) {
     done = journal_.log->keep_upload(*journal_.upload);
   }
   if (!journal_.stored(done)) {

@@ -24,6 +24,7 @@ namespace clusterd::site {
 namespace {
 
 constexpr int kReceiverRetryMs = 1000;
+constexpr int kKeepBufferMs = 1000;  // for the next part, because new memory is slow to touch
 constexpr std::size_t kMaxReceiverOutput = 4096;
 
 Result<http::Listening> listen_for_sites(const std::string& address) {
@@ -130,9 +131,11 @@ Result<Descriptor> ReceiverService::open_channel(const std::string& peer,
   }
   Descriptor theirs(ends[1]);
   auto serve = [ours = Descriptor(ends[0]), gate = gate_, peer, handler, limit] {
-    while (const auto request = receive_frame(ours.get(), limit)) {
-      const auto reply = gate->call(handler, peer, *request);
+    for (std::string request; receive_frame(ours.get(), limit, request);) {
+      const auto reply = gate->call(handler, peer, request);
       if (!reply || !send_frame(ours.get(), *reply)) return;
+      pollfd next{ours.get(), POLLIN, 0};
+      if (::poll(&next, 1, kKeepBufferMs) == 0) std::string().swap(request);
     }
   };
   try {

@@ -23,8 +23,10 @@ Result<std::string> ChannelPool::ask(std::string_view request) {
   lock.unlock();
   // Screening decompresses the request, so the number of channels also bounds that memory.
   std::optional<std::string> reply = screen_ ? screen_(request) : std::nullopt;
-  if (!reply && send_frame(channel, request)) reply = receive_frame(channel, max_reply_);
-  if (!reply) return Error{"clusterd has closed the channel"};  // which is not used again
+  if (!reply &&
+      !(send_frame(channel, request) && receive_frame(channel, max_reply_, reply.emplace()))) {
+    return Error{"clusterd has closed the channel"};  // which is not used again
+  }
   lock.lock();
   free_.push_back(channel);
   returned_.notify_one();

@@ -82,15 +82,17 @@ class Applier {
     const std::string path = request_.directory + "/" + delta.name;
     const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
     if (!file) return system_error("cannot open " + delta.name, errno);
-    std::string bytes;
-    for (std::uint64_t at = 0; at < delta.length; at += sizeof(std::uint32_t) + bytes.size()) {
-      if (Status read = read_next(file, bytes, sizeof(std::uint32_t)); !read) return read;
-      const std::uint32_t length = from_bytes<std::uint32_t>(bytes).value_or(0);
+    std::string head;
+    for (std::uint64_t at = 0; at < delta.length; at += head.size() + record_.size()) {
+      if (Status read = read_next(file, head, sizeof(std::uint32_t)); !read) return read;
+      const std::uint32_t length = from_bytes<std::uint32_t>(head).value_or(0);
       if (length > kMaxDataMessage) return damage("a part has an invalid length");
-      if (Status read = read_next(file, bytes, length); !read) return read;
-      const auto part = from_bytes<DeltaPart>(bytes);
-      if (!part) return damage("a part is malformed");
-      if (Status applied = apply(*part, delta.disks); !applied) return applied;
+      if (Status read = read_next(file, record_, length); !read) return read;
+      auto decoded = decode_with_data<DeltaPart>(record_);
+      if (!decoded) return damage("a part is malformed");
+      auto& [part, packed] = *decoded;
+      part.packed = packed;
+      if (Status applied = apply(part, delta.disks); !applied) return applied;
     }
     return ok_status();
   }
@@ -98,7 +100,7 @@ class Applier {
   Status apply(const DeltaPart& part, const DiskSizes& disks) {
     const auto data = unpack_part(part, disks);
     if (!data) return damage(data.error().message);
-    std::string_view rest = data.value();
+    std::string_view rest = data.value().view();
     for (const DeltaExtent& extent : part.extents) {
       const std::string_view bytes = rest.substr(0, extent.zeros ? 0 : extent.length);
       rest.remove_prefix(bytes.size());
@@ -131,6 +133,7 @@ class Applier {
   const ApplyRequest& request_;
   DiskSizes sizes_;
   UndoWriter undo_;
+  std::string record_;  // of the current part
   std::map<std::string, ServedDisk> disks_;
   std::map<std::string, UndoRecorder> recorders_;
   std::map<std::string, Hasher> hashes_;

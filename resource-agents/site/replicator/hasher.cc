@@ -70,8 +70,8 @@ Status Hasher::hash_blocks(std::uint64_t first, std::uint64_t end) {
   if (!read) return read.error();
   const std::string& data = read.value();
   for (std::uint64_t block = first; block < end; ++block) {
-    const BlockHash hash =
-        hash_block(std::string_view(data).substr((block - first) * kDeltaBlock, kDeltaBlock));
+    const BlockHash hash = hash_block(
+        std::string_view(data).substr((block - first) * kDeltaBlock, kDeltaBlock), page_.key);
     if (hash != BlockHash{}) page_.hashes[block] = hash;
   }
   return ok_status();
@@ -108,6 +108,9 @@ Status Hasher::fill_page() {
 
 Status Hasher::finish() {
   if (Status whole = disk_.check_size(); !whole) return whole;
+  const auto key = random_hash_key();
+  if (!key) return key.error();
+  page_.key = key.value();
   if (Status filled = fill_page(); !filled) return filled;
   const std::string bytes = to_bytes(page_);
   errno = ENOSPC;  // for a short write

@@ -1,13 +1,10 @@
 #include "resource-agents/site/replicator/packer.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <chrono>
 #include <functional>
 #include <set>
 
-#include "clusterd/base/serialize.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/helper/caller.h"
 #include "resource-agents/block/nbd/nbd_source.h"
@@ -21,6 +18,7 @@ using block::NbdSource;
 constexpr Duration kSourceTimeout{60'000};
 // Finding the zeros of a smaller range costs more than reading it.
 constexpr std::uint64_t kBytesWorthAZeroScan = 1U << 20;
+constexpr std::uint64_t kReadAhead = 1U << 20;  // one request on each of eight connections
 // A block of a slice that the guest has changed in part is sent whole, because its hash cannot show
 // whether the rest is right. The slice ends after this many, so that they do not delay the point.
 constexpr std::uint64_t kMaxPartlyMarkedBlocks = 32;
@@ -90,13 +88,12 @@ class Packer {
       block = known == replica.hashes.end() ? filled : std::min(filled, known->first);
       if (block == end) break;
       const ByteRange range = range_of_block(disk, block);
-      block_.assign(range.end - range.begin, '\0');
-      if (const Status done = block == filled ? read(number, range) : ok_status(); !done) {
-        return done.error();
-      }
+      block_ = std::string_view(zeros_).substr(0, range.end - range.begin);
+      const Status done = block == filled ? read(number, range, data.end) : ok_status();
+      if (!done) return done.error();
       const bool is_known = known != replica.hashes.end() && known->first == block;
-      const auto goes_on =
-          handle(block, hash_block(block_) != (is_known ? known->second : BlockHash{}));
+      const auto goes_on = handle(block, is_known ? hash_block(block_, replica.key) != known->second
+                                                  : !is_all_zeros(block_));
       if (!goes_on) return goes_on.error();
       if (!goes_on.value()) return block + 1;
     }
@@ -174,7 +171,7 @@ class Packer {
       }
       for (offset = data.begin; offset < data.end && !is_full(); offset += block_.size()) {
         const ByteRange piece{offset, std::min(data.end, block_count(offset + 1) * kDeltaBlock)};
-        if (Status done = read(next_.disk, piece); !done) return done;
+        if (Status done = read(next_.disk, piece, data.end); !done) return done;
         if (Status added = add_block(offset); !added) return added;
       }
     }
@@ -193,10 +190,19 @@ class Packer {
     return builder_.full() ? write_part() : ok_status();
   }
 
-  Status read(std::uint32_t number, const ByteRange& range) {
-    helper::repeat_progress();
-    block_.resize(range.end - range.begin);
-    return sources_[number].read(block_.data(), range.begin, block_.size());
+  // Sets `block_` to `range`. The bytes from there to `wanted_end` will probably be read next.
+  Status read(std::uint32_t number, const ByteRange& range, std::uint64_t wanted_end) {
+    if (number != buffered_.disk || range.begin < buffered_.offset ||
+        range.end > buffered_.offset + buffer_.size()) {
+      helper::repeat_progress();
+      buffered_ = {number, range.begin};
+      buffer_.resize(std::clamp(wanted_end, range.end, range.begin + kReadAhead) - range.begin);
+      Status done = sources_[number].read(buffer_.data(), range.begin, buffer_.size());
+      if (!done) return done;
+    }
+    block_ =
+        std::string_view(buffer_).substr(range.begin - buffered_.offset, range.end - range.begin);
+    return ok_status();
   }
 
   [[nodiscard]] std::uint64_t checked_blocks() const {
@@ -209,16 +215,10 @@ class Packer {
   }
 
   Status write_part() {
-    const std::string record =
-        to_bytes(to_bytes(SpooledPart{builder_.take(), next_, checked_blocks(), differing_}));
-    for (std::string_view rest = record; !rest.empty();) {
-      const ssize_t count = ::write(request_.file, rest.data(), rest.size());
-      if (count < 0) {
-        return system_error("cannot write to scratch_dir", errno);
-      }
-      rest.remove_prefix(static_cast<std::size_t>(count));
-    }
-    written_ += record.size();
+    const SpooledPart spooled{builder_.take(), next_, checked_blocks(), differing_};
+    const auto size = write_part_record(request_.file, written_, spooled, spooled.part.packed);
+    if (!size) return system_error("cannot write to scratch_dir", errno);
+    written_ += *size;
     return ok_status();
   }
 
@@ -228,7 +228,10 @@ class Packer {
   std::vector<NbdSource> sources_;
   DiskPosition next_;
   PartBuilder builder_;
-  std::string block_;
+  const std::string zeros_ = std::string(kDeltaBlock, '\0');
+  std::string buffer_;
+  DiskPosition buffered_;   // where `buffer_` begins
+  std::string_view block_;  // in `buffer_` or `zeros_`
   std::uint64_t written_ = 0;
   std::set<std::uint64_t> repairs_;  // the blocks of the slice that are sent whole
   std::uint64_t differing_ = 0;      // those of them that are not marked at all

@@ -21,11 +21,17 @@ Status ServedDisk::connect(int socket) {
 }
 
 Status ServedDisk::write(std::uint64_t offset, std::string_view data) {
-  if (offset >= size_) return ok_status();
-  helper::repeat_progress();
-  const std::size_t length = std::min<std::uint64_t>(data.size(), size_ - offset);
-  return nbd_pwrite(nbd_.get(), data.data(), length, offset, 0) == 0 ? ok_status()
-                                                                     : failed("write");
+  // qemu-nbd would map new memory for each larger request.
+  constexpr std::size_t kMaxWrite = 256U << 10;
+  data = data.substr(0, size_ - std::min(size_, offset));
+  for (std::size_t at = 0; at < data.size(); at += kMaxWrite) {
+    helper::repeat_progress();
+    const std::string_view piece = data.substr(at, kMaxWrite);
+    if (nbd_pwrite(nbd_.get(), piece.data(), piece.size(), offset + at, 0) != 0) {
+      return failed("write");
+    }
+  }
+  return ok_status();
 }
 
 Status ServedDisk::zero(std::uint64_t offset, std::uint64_t length) {

@@ -39,12 +39,12 @@ Status UndoWriter::write_part() {
   position_ = {};
   const DeltaPart part = builder_.take();
   if (part.extents.empty()) return ok_status();
-  const std::string bytes = to_bytes(to_bytes(part));  // as in DeltaFile
-  exceeds_limit_ = bytes.size() > room_;
+  exceeds_limit_ = sizeof(std::uint32_t) + encoded_size(part) + part.packed.size() > room_;
   if (exceeds_limit_) return Error{"the undo deltas exceed their limit"};
-  if (!write_fully(file_, length_, bytes)) return undo_failure();
-  length_ += bytes.size();
-  room_ -= bytes.size();
+  const auto size = write_part_record(file_, length_, part, part.packed);
+  if (!size) return undo_failure();
+  length_ += *size;
+  room_ -= *size;
   return ok_status();
 }
 

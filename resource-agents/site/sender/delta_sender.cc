@@ -140,7 +140,7 @@ Result<bool> DeltaSender::run_round(Round& round) {
   const bool takes_instant = instants_.is_near(SteadyClock::now()) && (!final_ || confirmed_);
   const auto due = takes_instant ? instant_cycle_time() : std::nullopt;
   if (const Status waited = due ? wait_until(*due) : ok_status(); !waited) return waited.error();
-  const auto preparing = SteadyClock::now();
+  round.preparing = SteadyClock::now();
   const auto instant = takes_instant ? take_instant() : std::optional<DueInstant>();
   if (!instant) return instant.error();
   round.instant = instant.value();
@@ -169,20 +169,24 @@ Result<bool> DeltaSender::run_round(Round& round) {
   if (!order) return order.error();
   if (order.value().with_firmware) round.put.domain = state.domain;
   set_time();
-  auto spool = source_.read(order.value());
-  if (!spool) return spool.error();
-  has_read_ = true;
-  if (order.value().window) {
-    const block::PauseOutcome& pause = spool.value().pause;
-    instants_.note_pause(std::chrono::ceil<Duration>(pause.ready - preparing), pause.delay);
+  round.pauses = order.value().window.has_value();
+  Spool spool(source_, order.value());
+  const auto ended = upload(round, spool);
+  if (spool.outcome()) has_read_ = true;
+  return ended;
+}
+
+Status DeltaSender::end_read(Round& round, const Spool& spool) {
+  if (!spool.outcome()) return spool.outcome().error();
+  const block::PauseOutcome& pause = spool.outcome().value().pause;
+  if (round.pauses) {
+    instants_.note_pause(std::chrono::ceil<Duration>(pause.ready - round.preparing), pause.delay);
     waited_ += pause.waited;
     round.begun += pause.waited;
-    manifest.time = manifest.time + pause.waited;
+    round.put.manifest.time = round.put.manifest.time + pause.waited;
   }
-  if (source_.active() && !(order.value().window && spool.value().pause.covered)) {
-    round.instant.reset();
-  }
-  return upload(round, std::move(spool).value());
+  if (source_.active() && !(round.pauses && pause.covered)) round.instant.reset();
+  return ok_status();
 }
 
 // A stopped VM needs no pause. It was stopped before the instant, and check_still_stopped() shows
@@ -216,8 +220,8 @@ Result<bool> DeltaSender::renew_point(Round& round) {
     order.pack = {{}, end_of(manifest.disks), end_of(manifest.disks), round_limit_};
     for (const auto& [target, size] : manifest.disks) order.pack.disks.push_back({target, size});
     order.pack.slice = std::move(round.slice);
-    auto spool = source_.read(order);
-    const auto part = spool ? std::move(spool).value().next() : spool.error();
+    Spool spool(source_, std::move(order));
+    const auto part = spool.outcome() ? spool.next() : spool.outcome().error();
     if (!part) return part.error();
     if (!part.value()) return Error{"clusterd-replicator has written no result"};
     // Nothing is repaired here, so the sweep stays before a difference.
@@ -229,7 +233,7 @@ Result<bool> DeltaSender::renew_point(Round& round) {
   manifest.point = manifest.base;
   round.put.part = PartBuilder().take();
   round.put.last = true;
-  if (const Status sent = put(round); !sent) return sent.error();
+  if (const Status sent = put(round, round.put); !sent) return sent.error();
   return !must_compare();
 }
 
@@ -379,13 +383,22 @@ Result<DataReply> DeltaSender::fetch_hashes(const QueryHashes& query, const Dead
   return reply;
 }
 
-Result<bool> DeltaSender::upload(Round& round, Spool spool) {
+Result<bool> DeltaSender::upload(Round& round, Spool& spool) {
   PutPart& part = round.put;
   const bool one_instant = round.begins_pass || !source_.active();
   const ReplicaCheck before = round.bookmark.check;
-  for (; !part.last; ++part.index) {
+  const std::uint32_t first = part.index;
+  std::deque<SentPart> sent;
+  for (;; ++part.index) {
+    if (const Status done = settle(round, sent, kPartsInFlight - 1); !done) return done.error();
     auto next = spool.next();
     if (!next) return next.error();
+    // Only a read that has succeeded as a whole may end a pass.
+    const bool ends_pass = next.value() && next.value()->next == end_of(part.manifest.disks);
+    if (ends_pass || !next.value()) {
+      if (const Status done = settle(round, sent, 0); !done) return done.error();
+      if (const Status read = end_read(round, spool); !read) return read.error();
+    }
     if (!next.value()) return false;
     round.bookmark.next = next.value()->next;
     if (const SpooledPart& spooled = *next.value(); spooled.checked + spooled.differing > 0) {
@@ -397,13 +410,20 @@ Result<bool> DeltaSender::upload(Round& round, Spool spool) {
     part.manifest.check = round.bookmark.check;
     part.part = std::move(std::move(next).value()->part);
     part.resume = to_bytes(round.bookmark);
-    part.last = one_instant && round.bookmark.next == end_of(part.manifest.disks);
+    part.last = one_instant && ends_pass;
     if (part.last) {
       if (const Status stopped = check_still_stopped(round); !stopped) return stopped.error();
-      part.firmware = std::move(spool.firmware);
+      part.firmware = spool.outcome().value().firmware;
     }
-    if (const Status sent = put(round); !sent) return sent.error();
-    if (!part.last) hooks_.progress(progress_at(part.manifest.disks, round.bookmark.next));
+    // The first part shows whether the other site is ready, before further ones are spent on it.
+    if (part.index != first && !ends_pass) {
+      sent.push_back({part, round.bookmark.next, hooks_.begin_exchange(part)});
+      continue;
+    }
+    if (const Status done = put(round, part); !done) return done.error();
+    if (part.last) break;
+    hooks_.progress(progress_at(part.manifest.disks, round.bookmark.next));
+    if (ends_pass) return false;
   }
   const std::string& point = part.manifest.point;
   confirmed_ = {point, source_.active() ? round.bookmark.pass : bitmap_of_point(point),
@@ -422,8 +442,22 @@ Status DeltaSender::check_still_stopped(const Round& round) {
   return Error{"a disk of the stopped VM was written while it was read"};
 }
 
-Status DeltaSender::put(Round& round) {
-  PutPart& part = round.put;
+Status DeltaSender::settle(const Round& round, std::deque<SentPart>& sent, std::size_t kept) {
+  for (; !sent.empty(); sent.pop_front()) {
+    SentPart& part = sent.front();
+    if (sent.size() <= kept && part.reply.wait_for(Duration(0)) != std::future_status::ready) break;
+    const auto reply = part.reply.get();
+    // The part may have failed only because it was early. The ones behind it fail with it.
+    const bool is_ok = reply && reply.value().code == DataCode::ok;
+    if (!is_ok) kept = 0;
+    Status done = is_ok ? note_stored(part.put, reply.value()) : put(round, part.put);
+    if (!done) return done;
+    hooks_.progress(progress_at(part.put.manifest.disks, part.next));
+  }
+  return ok_status();
+}
+
+Status DeltaSender::put(const Round& round, PutPart part) {
   if (part.last && round.instant) part.instant = round.instant->name;
   const auto reply = request([&] {
     part.age = std::chrono::ceil<Duration>(SteadyClock::now() - round.begun);
@@ -434,8 +468,11 @@ Status DeltaSender::put(Round& round) {
     }
     return sent;
   });
-  if (!reply) return reply.error();
-  replica_ = reply.value().status;
+  return reply ? note_stored(part, reply.value()) : reply.error();
+}
+
+Status DeltaSender::note_stored(const PutPart& part, const DataReply& reply) {
+  replica_ = reply.status;
   // A late request of an earlier sender may have taken the place of this part.
   const bool stored =
       part.last ? replica_->base == part.manifest.point

@@ -1,17 +1,19 @@
 // DeltaSender brings the replica of one VM up to date (D2, D4, D5 and decision 0054).
 //
-// The link is never used while a capture is open. A *round* captures the VM, packs a bounded amount
-// of data, ends the capture, and uploads the parts. A *pass* is the rounds that cover all disks
-// once. Usually one round is a pass and a delta. If a pass of an active VM needs several rounds,
-// its blocks have no common instant. Further passes then send what has changed since the previous
-// pass began, until one fits into a single round.
+// A capture never waits for the link. A *round* captures the VM, packs a bounded amount of data
+// into a file, and uploads the parts as they appear there. A *pass* is the rounds that cover all
+// disks once. Usually one round is a pass and a delta. If a pass of an active VM needs several
+// rounds, its blocks have no common instant. Further passes then send what has changed since the
+// previous pass began, until one fits into a single round.
 //
 // The other site stores where a transfer stands, so any node can continue it.
 #pragma once
 
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <functional>
+#include <future>
 #include <map>
 #include <optional>
 #include <set>
@@ -41,6 +43,8 @@ struct SenderHooks {
   std::function<void(const std::string&)> waiting;  // the receiving node has long been busy
   // Returns true once the cluster has confirmed that no node has begun to write the stopped VM.
   std::function<bool()> has_stayed_stopped;
+  // Like `exchange`, but may return as soon as the request is sent, and be called again meanwhile.
+  std::function<std::future<Result<DataReply>>(const DataAction&)> begin_exchange;
 };
 
 class DeltaSender {
@@ -97,10 +101,17 @@ class DeltaSender {
     PutPart put;  // the first part, without its data
     Bookmark bookmark;
     bool begins_pass = false;
+    bool pauses = false;  // the guest, for `instant`
     std::string stamp;
+    std::chrono::steady_clock::time_point preparing;  // since when it has prepared for `instant`
     std::chrono::steady_clock::time_point begun;
     std::optional<CheckedSlice> slice;
     std::optional<DueInstant> instant;  // of which the round reads the disks
+  };
+  struct SentPart {
+    PutPart put;
+    DiskPosition next;
+    std::future<Result<DataReply>> reply;
   };
   struct Confirmed {
     std::string point;
@@ -110,7 +121,7 @@ class DeltaSender {
 
   // These return whether the round has ended with a point.
   [[nodiscard]] Result<bool> run_round(Round& round);
-  [[nodiscard]] Result<bool> upload(Round& round, Spool spool);
+  [[nodiscard]] Result<bool> upload(Round& round, Spool& spool);
   [[nodiscard]] Result<bool> renew_point(Round& round);
 
   [[nodiscard]] Result<std::optional<DueInstant>> take_instant();
@@ -125,8 +136,13 @@ class DeltaSender {
   [[nodiscard]] Status add_hashes(PackRequest& request);
   // Returns the reply `busy` only after `deadline`.
   [[nodiscard]] Result<DataReply> fetch_hashes(const QueryHashes& query, const Deadline& deadline);
+  // Waits for the end of the read, and completes the round with its outcome.
+  [[nodiscard]] Status end_read(Round& round, const Spool& spool);
   [[nodiscard]] Status check_still_stopped(const Round& round);
-  [[nodiscard]] Status put(Round& round);
+  [[nodiscard]] Status put(const Round& round, PutPart part);
+  // Takes the replies that have arrived, and waits until at most `kept` are outstanding.
+  [[nodiscard]] Status settle(const Round& round, std::deque<SentPart>& sent, std::size_t kept);
+  [[nodiscard]] Status note_stored(const PutPart& part, const DataReply& reply);
   // Repeats the request while the receiving node is busy, and fails unless the reply is `ok`, or
   // is still `busy` at `deadline`.
   [[nodiscard]] Result<DataReply> request(const std::function<DataAction()>& make,

@@ -27,7 +27,6 @@ namespace {
 using block::CapturedDisk;
 using block::JobContext;
 
-constexpr int kSourceConnections = 2;  // one for the bitmap, and one for the allocation
 constexpr Duration kCaptureWait{5000};
 // A file that is written twice within this time may keep its time of modification.
 constexpr Duration kFileTimeResolution{100};
@@ -43,6 +42,17 @@ std::string file_stamp(const std::string& path, bool mark_new) {
   const auto age = std::chrono::system_clock::now().time_since_epoch() - modified;
   return fmt::format("{} {} {} {};", status.st_ino, status.st_size, modified.count(),
                      mark_new && std::chrono::abs(age) < kFileTimeResolution);
+}
+
+// Returns the connections for each disk: one for the bitmap and one for the allocation, or more if
+// much is to be read. Each has one small request in flight, so they hide the storage's latency.
+int source_connections(const PackRequest& pack) {
+  constexpr int kAllConnections = 64;
+  const bool is_large =
+      pack.begin != DiskPosition{} ||
+      std::ranges::any_of(pack.disks, [](const auto& disk) { return disk.bitmap.empty(); });
+  const int each = kAllConnections / std::max(static_cast<int>(pack.disks.size()), 1);
+  return is_large ? std::clamp(each, 2, 8) : 2;
 }
 
 using SentDisks = std::map<std::string, KnownDisk>;  // by target
@@ -94,16 +104,16 @@ class DomainSource : public VmSource {
 
   [[nodiscard]] bool active() const final { return sent_.active; }
 
-  Result<Spool> read(const ReadOrder& order) final {
-    Result<Spool> spool = Error{"the VM was not read"};
-    if (Status ran = run_job([&](JobContext& job) { spool = read_in(job, order); }); !ran) {
+  Result<ReadOutcome> read(const ReadOrder& order) final {
+    Result<ReadOutcome> outcome = Error{"the VM was not read"};
+    if (Status ran = run_job([&](JobContext& job) { outcome = read_in(job, order); }); !ran) {
       return ran.error();
     }
-    return spool;
+    return outcome;
   }
 
  protected:
-  [[nodiscard]] virtual Result<Spool> read_in(JobContext& job, const ReadOrder& order) = 0;
+  [[nodiscard]] virtual Result<ReadOutcome> read_in(JobContext& job, const ReadOrder& order) = 0;
 
   Status run_job(const std::function<void(JobContext&)>& body) {
     Status outcome = ok_status();
@@ -154,12 +164,16 @@ class DomainSource : public VmSource {
   }
 
   // Runs the packer on `disks`, and calls `supervise` while it works.
-  Result<Spool> pack(const JobContext& job, PackRequest request, std::vector<CapturedDisk> disks,
-                     const std::function<Status()>& supervise) {
+  Status pack(const JobContext& job, const ReadOrder& order, std::vector<CapturedDisk> disks,
+              const std::function<Status()>& supervise) {
     const std::string path = job.directory + "/parts";
     Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (!file) return system_error("cannot create " + path, errno);
+    Descriptor reader(::fcntl(file.get(), F_DUPFD_CLOEXEC, 0));
+    if (!reader) return system_error("cannot open " + path, errno);
+    order.on_file(std::move(reader));
     std::vector<int> descriptors{file.get(), job.lock_fd};
+    PackRequest request = order.pack;
     request.file = 3;
     for (const CapturedDisk& captured : disks) {
       PackedDisk& disk = request.disks.at(position_of(request, captured.target));
@@ -175,8 +189,7 @@ class DomainSource : public VmSource {
         run_replicator("pack", to_bytes(request), descriptors, job.options.stall_timeout, [&] {
           return job.cancelled() ? Error{"clusterd-replicator was interrupted"} : supervise();
         });
-    if (!result.status) return result.status.error();
-    return Result<Spool>(Spool(std::move(file)));
+    return result.status;
   }
 
   const SourceContext context_;
@@ -186,15 +199,6 @@ class DomainSource : public VmSource {
   std::string xml_;  // these two are of the last inspection
   SentDisks disks_;
 };
-
-Result<Spool> with_firmware(Result<Spool> packed, PackedFirmware firmware,
-                            block::PauseOutcome pause = {}) {
-  if (!packed) return packed;
-  Spool spool = std::move(packed).value();
-  spool.firmware = std::move(firmware);
-  spool.pause = pause;
-  return Result<Spool>(std::move(spool));
-}
 
 class ActiveSource final : public DomainSource {
  public:
@@ -257,7 +261,7 @@ class ActiveSource final : public DomainSource {
     return domain::for_any_host(running.value(), next.value());
   }
 
-  Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
+  Result<ReadOutcome> read_in(JobContext& job, const ReadOrder& order) override {
     const Status admitted = job.await_capture(id_, kReplicationBitmapPrefix, kCaptureWait);
     if (!admitted) return admitted.error();
     block::CaptureRequest request{.domain = id_,
@@ -265,7 +269,7 @@ class ActiveSource final : public DomainSource {
                                   .prefix = kReplicationBitmapPrefix,
                                   .point = order.new_bitmap,
                                   .reserve = job.options.scratch_reserve,
-                                  .connections = kSourceConnections,
+                                  .connections = source_connections(order.pack),
                                   .kept_points = order.kept_bitmaps};
     for (const auto& [target, disk] : disks_) request.targets.insert(target);
     if (request.targets.empty()) return read_without_disks(job, order);
@@ -284,19 +288,20 @@ class ActiveSource final : public DomainSource {
     if (!firmware) return firmware.error();
     auto disks = capture.connect();
     if (!disks) return disks.error();
-    return with_firmware(
-        pack(job, order.pack, std::move(disks).value(), [&] { return capture.renew_reserve(); }),
-        std::move(firmware).value(), pause.value());
+    const Status packed =
+        pack(job, order, std::move(disks).value(), [&] { return capture.renew_reserve(); });
+    if (!packed) return packed.error();
+    return ReadOutcome{std::move(firmware).value(), pause.value()};
   }
 
-  Result<Spool> read_without_disks(const JobContext& job, const ReadOrder& order) {
+  Result<ReadOutcome> read_without_disks(const JobContext& job, const ReadOrder& order) {
     auto firmware = read_firmware(order);
     if (!firmware) return firmware.error();
     // A VM without disks needs no pause, but the other site accepts no instant in advance.
     const auto ready = libvirt::Clock::now();
     if (order.window) std::this_thread::sleep_until(order.window->latest);
-    return with_firmware(pack(job, order.pack, {}, ok_status), std::move(firmware).value(),
-                         {.covered = true, .ready = ready});
+    if (const Status packed = pack(job, order, {}, ok_status); !packed) return packed.error();
+    return ReadOutcome{std::move(firmware).value(), {.covered = true, .ready = ready}};
   }
 
   KnownDisks known_;  // at the last inspection
@@ -357,7 +362,7 @@ class StoppedSource final : public DomainSource {
     return ok_status();
   }
 
-  Result<Spool> read_in(JobContext& job, const ReadOrder& order) override {
+  Result<ReadOutcome> read_in(JobContext& job, const ReadOrder& order) override {
     // After a failure, inspect() must not trust what it knows of a disk that has no stamp.
     const std::string stamp = std::exchange(state_.stamp, "");
     auto firmware = read_firmware(order);
@@ -372,11 +377,12 @@ class StoppedSource final : public DomainSource {
       const Status added = served.add(job, image, bases, sent_.changed_blocks);
       if (!added) return added.error();
     }
-    auto disks = served.connect(kSourceConnections);
+    auto disks = served.connect(source_connections(order.pack));
     if (!disks) return disks.error();
-    auto packed = pack(job, order.pack, std::move(disks).value(), ok_status);
-    if (packed) state_.stamp = stamp;
-    return with_firmware(std::move(packed), std::move(firmware).value());
+    const Status packed = pack(job, order, std::move(disks).value(), ok_status);
+    if (!packed) return packed.error();
+    state_.stamp = stamp;
+    return ReadOutcome{std::move(firmware).value()};
   }
 
   std::vector<block::DiskImage> images_;    // in the order of their targets

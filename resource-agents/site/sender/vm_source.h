@@ -1,10 +1,13 @@
 // VmSource: the disks and the firmware files of a VM that this node replicates. Every call blocks.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <set>
 #include <string>
@@ -16,6 +19,8 @@
 #include "resource-agents/site/delta/pack_request.h"
 
 namespace clusterd::site {
+
+inline constexpr std::size_t kPartsInFlight = 3;  // of one VM
 
 // A bitmap is given by the point in its name; see disk_bitmap_name().
 struct SourceState {
@@ -36,22 +41,13 @@ struct ReadOrder {
   std::set<std::string> kept_bitmaps;  // the others are removed when there is a new one
   bool with_firmware = false;
   std::optional<block::PauseWindow> window{};  // an active guest is paused across it, if possible
+  // Receives the empty file that gets the SpooledParts. It has no name once the read has ended.
+  std::function<void(Descriptor)> on_file{};
 };
 
-// The parts that one capture has given. Their file has no name, so it cannot outlive the daemon.
-class Spool {
- public:
-  explicit Spool(Descriptor file) : file_(std::move(file)) {}
-
-  // Returns the next part, or nullopt at the end. Fails if the file cannot be read.
-  [[nodiscard]] Result<std::optional<SpooledPart>> next();
-
+struct ReadOutcome {
   PackedFirmware firmware;
-  block::PauseOutcome pause;  // for ReadOrder::window
-
- private:
-  Descriptor file_;
-  std::uint64_t offset_ = 0;
+  block::PauseOutcome pause{};  // for ReadOrder::window
 };
 
 class VmSource {
@@ -64,7 +60,32 @@ class VmSource {
   [[nodiscard]] virtual Result<SourceState> inspect() = 0;
   // Reads the disks at one instant. No capture is open when this returns. Fails if the disks or
   // their bitmaps are no longer those of the order. Precondition: inspect() has succeeded.
-  [[nodiscard]] virtual Result<Spool> read(const ReadOrder& order) = 0;
+  [[nodiscard]] virtual Result<ReadOutcome> read(const ReadOrder& order) = 0;
+};
+
+// Runs VmSource::read() on a thread of its own, and gives the parts while further ones are packed.
+// The read never waits for the caller, so a slow link does not prolong a capture. The destructor
+// waits for the read, and nothing else may use the source until then.
+class Spool {
+ public:
+  Spool(VmSource& source, ReadOrder order);
+
+  // Waits for the next part, or returns nullopt after the last one. Only the newest kPartsInFlight
+  // parts stay valid. Fails if the read has failed, or if the file cannot be read.
+  [[nodiscard]] Result<std::optional<SpooledPart>> next();
+  // Waits for the end of the read.
+  [[nodiscard]] const Result<ReadOutcome>& outcome() const { return read_.get(); }
+
+ private:
+  // Returns nullopt if the file does not have the whole part yet.
+  [[nodiscard]] Result<std::optional<SpooledPart>> read_part();
+
+  std::mutex mutex_;
+  Descriptor file_;  // guarded by `mutex_`
+  std::uint64_t offset_ = 0;
+  std::size_t parts_ = 0;
+  std::array<std::string, kPartsInFlight> records_;
+  std::shared_future<Result<ReadOutcome>> read_;  // is destroyed first
 };
 
 }  // namespace clusterd::site

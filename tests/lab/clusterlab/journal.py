@@ -50,9 +50,12 @@ class Delta:
         while length := parts.read(4):
             part = _Reader(parts.read(int.from_bytes(length, "little")))
             extents = [part.take("IQQ?") for _ in range(part.count())]
-            packed = part.string()
-            data = io.BytesIO(packed and subprocess.run(
-                ["zstd", "--decompress"], input=packed, capture_output=True, check=True).stdout)
+            part.take("Q")  # the checksum
+            packed = part.read()
+            if len(packed) < sum(length for _, _, length, zeros in extents if not zeros):
+                packed = subprocess.run(["zstd", "--decompress"], input=packed,
+                                        capture_output=True, check=True).stdout
+            data = io.BytesIO(packed)
             for number, offset, length, zeros in extents:
                 disks[sorted(self.sizes)[number]][offset:offset + length] = (
                     bytes(length) if zeros else data.read(length))

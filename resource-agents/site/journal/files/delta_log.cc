@@ -25,6 +25,7 @@ namespace {
 constexpr std::uint64_t kFileOverhead = 4096;  // bytes that each delta counts beyond its parts
 constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware + 2 * limits::kDomainXml;
 constexpr std::uint64_t kExtentOverhead = 128;  // bytes of a node in a map of changes
+constexpr Duration kUploadSyncPeriod{1000};
 constexpr uid_t kSquashedRoot = 65534;
 
 using Trailer = std::pair<PointRecord, PointFiles>;
@@ -411,7 +412,13 @@ Status DeltaLog::keep_upload(const Upload& upload) {
   Status done = open_upload();
   if (done) done = upload_.sync(::fdatasync);
   if (done) done = write_file(path_ + "/upload.new", frame_of(note, content_.last()), ::fdatasync);
-  return done ? rename_durably(path_ + "/upload.new", path_ + "/upload") : done;
+  if (done) done = rename_durably(path_ + "/upload.new", path_ + "/upload");
+  upload_kept_ = std::chrono::steady_clock::now();
+  return done;
+}
+
+bool DeltaLog::is_upload_due() const {
+  return !has_upload_note_ || std::chrono::steady_clock::now() >= upload_kept_ + kUploadSyncPeriod;
 }
 
 // A note that survived its upload would vouch for the parts of the next one.
@@ -435,14 +442,18 @@ Status DeltaLog::open_upload() {
 
 Status DeltaLog::append(const DeltaPart& part) {
   if (part.extents.empty()) return ok_status();
-  const std::string bytes = to_bytes(to_bytes(part));  // the outer encoding adds the length
-  Status done = open_upload();
-  if (done) done = upload_.write_at(upload_length_, bytes);
-  upload_length_ += bytes.size();
+  if (Status opened = open_upload(); !opened) return opened;
+  const auto size = write_part_record(upload_.descriptor(), upload_length_, part, part.packed);
+  if (!size) return system_error("cannot write " + delta_directory() + "/upload", errno);
+  // This only begins the writing, so that the next sync has little to wait for. That sync reports
+  // any error.
+  ::sync_file_range(upload_.descriptor(), static_cast<off_t>(upload_length_),
+                    static_cast<off_t>(*size), SYNC_FILE_RANGE_WRITE);
+  upload_length_ += *size;
   for (const DeltaExtent& extent : part.extents) {
     upload_unpacked_ += kExtentOverhead + (extent.zeros ? 0 : extent.length);
   }
-  return done;
+  return ok_status();
 }
 
 Status DeltaLog::commit(PointRecord point, PointFiles files) {

@@ -11,6 +11,7 @@
 // durable (D2). An undo delta counts only when the record covers it.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -100,6 +101,9 @@ class DeltaLog {
   [[nodiscard]] Status append(const DeltaPart& part);
   // Makes the appended parts durable, so that a later writer continues `upload`.
   [[nodiscard]] Status keep_upload(const Upload& upload);
+  // Returns whether keep_upload() was not called for this upload in the last two seconds. It waits
+  // for three syncs, and a crash without it only makes the sender repeat the later parts.
+  [[nodiscard]] bool is_upload_due() const;
   // Makes the appended parts a delta, and sets the members of `point` that describe them. A delta
   // that changes nothing replaces a previous one of that kind, so an idle VM costs no space.
   [[nodiscard]] Status commit(PointRecord point, PointFiles files);
@@ -122,6 +126,7 @@ class DeltaLog {
   File upload_;
   std::uint64_t upload_length_ = 0;
   std::uint64_t upload_unpacked_ = 0;
+  std::chrono::steady_clock::time_point upload_kept_;
   std::optional<Upload> found_upload_;
   bool has_upload_note_ = true;  // it may exist
   std::uint64_t removed_ = 0;    // no undo delta up to this number exists

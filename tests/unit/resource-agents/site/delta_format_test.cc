@@ -26,7 +26,7 @@ TEST_CASE("A part joins neighboring blocks, and stores no zeros") {
   const PutPart put = sound_part();
   CHECK_FALSE(is_rejected(put));
   CHECK(put.part.extents.size() == 3);
-  CHECK(unpack_part(put.part, put.manifest.disks).value() ==
+  CHECK(unpack_part(put.part, put.manifest.disks).value().view() ==
         std::string(kDeltaBlock, 'a') + std::string(kDeltaBlock, 'b') + "the end");
 }
 
@@ -39,12 +39,14 @@ TEST_CASE("A block keeps its place after a gap, and its data if that is a single
   const DeltaPart part = builder.take();
   REQUIRE(part.extents.size() == 2);
   CHECK(part.extents[1].offset == 2 * kDeltaBlock);
-  CHECK((unpack_part(part, {{"vda", 3 * kDeltaBlock}}).value() == block + block));
+  CHECK((unpack_part(part, {{"vda", 3 * kDeltaBlock}}).value().view() == block + block));
 }
 
 TEST_CASE("A part with a changed bit does not match its checksum") {
   PutPart data = sound_part();
-  data.part.packed[data.part.packed.size() - 2] ^= 1;
+  std::string packed(data.part.packed.view());
+  packed[packed.size() - 2] ^= 1;
+  data.part.packed = PartData(packed);
   CHECK(is_rejected(data));
   PutPart extent = sound_part();
   extent.part.extents[1].offset += kDeltaBlock;
@@ -63,7 +65,9 @@ TEST_CASE("A malicious part is rejected although its checksum is right") {
       [](PutPart& put) {
         put.part.extents = {{0, 0, 2 * kMaxPartData, false}};
       },
-      [](PutPart& put) { put.part.packed = pack_firmware(std::string(32U << 20, 'x')).value(); },
+      [](PutPart& put) {
+        put.part.packed = PartData(pack_firmware(std::string(32U << 20, 'x')).value());
+      },
       [](PutPart& put) { put.manifest.point = "../b"; },
       [](PutPart& put) { put.manifest.disks["z/a"] = 1; },
       [](PutPart& put) {
@@ -85,19 +89,37 @@ TEST_CASE("A malicious part is rejected although its checksum is right") {
   }
 }
 
-TEST_CASE("A full part of random data fits into a message") {
+// Returns a full part whose blocks begin with `length` random bytes.
+DeltaPart full_part(std::size_t length) {
   PartBuilder builder;
   std::string block(kDeltaBlock, '\0');
   std::uint64_t state = 1;
   for (std::uint64_t offset = 0; !builder.full(); offset += 2 * kDeltaBlock) {
-    for (char& byte : block)
-      byte = static_cast<char>((state = state * 6364136223846793005 + 1) >> 56);
+    for (std::size_t at = 0; at < length; ++at) {
+      block[at] = static_cast<char>((state = state * 6364136223846793005 + 1) >> 56);
+    }
     builder.add_block(0, offset, block);
   }
+  return builder.take();
+}
+
+TEST_CASE("A full part of random data is stored as it is, and fits into a message") {
   PutPart put = sound_part();
-  put.part = builder.take();
-  CHECK(put.part.packed.size() >= kMaxPartData);
+  put.part = full_part(kDeltaBlock);
+  CHECK(put.part.packed.size() == kMaxPartData);
   CHECK_FALSE(is_rejected(put));
+  std::string packed(put.part.packed.view());
+  packed[kMaxPartData / 2] ^= 1;
+  put.part.packed = PartData(packed);
+  CHECK(is_rejected(put));
+}
+
+TEST_CASE("A full part is compressed if only the end of each block allows it") {
+  CHECK(full_part(kDeltaBlock - kExtentUnit).packed.size() < kMaxPartData * 95 / 100);
+}
+
+TEST_CASE("Only a part may be followed by data") {
+  CHECK_FALSE(decode_data_request(encode_data_request({"shop", 0, {}, QueryReplica{}}) + "x"));
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 
 #include <cstring>
 #include <fstream>
+#include <future>
 #include <random>
 
 #include "clusterd/model/data/capture_plan.h"
@@ -35,7 +36,8 @@ void run(const std::vector<std::string>& command) {
   REQUIRE(ran.value().succeeded);
 }
 
-// The other site, with its disks in memory.
+// The other site, with its disks in memory. It runs beside Bench::read(), and so must not use the
+// assertions of Catch.
 struct Peer {
   Contents disks;
   ReplicaStatus status{"empty", {}, "", 0, ""};
@@ -51,16 +53,20 @@ struct Peer {
   std::function<bool(const PutPart&)> loses_reply = [](const PutPart&) { return false; };
 
   Result<DataReply> exchange(const DataAction& action) {
-    REQUIRE(decode_data_request(encode_data_request({"shop", 1, {}, action})).ok());
+    if (!decode_data_request(encode_data_request({"shop", 1, {}, action}))) {
+      return Error{"the request is invalid"};
+    }
     DataReply reply;
     if (const auto* query = std::get_if<QueryHashes>(&action)) {
       ++hash_queries;
       const std::string_view disk = disks.at(test::name_of_disk(query->disk));
       const HashRange& range = query->range;
       reply.page = {range.first, std::min(range.end, range.first + page_blocks)};
+      reply.page.key = random_hash_key().value();
       for (auto block = range.first; block < std::min(reply.page.end, block_count(disk.size()));
            ++block) {
-        const BlockHash hash = hash_block(disk.substr(block * kDeltaBlock, kDeltaBlock));
+        const BlockHash hash =
+            hash_block(disk.substr(block * kDeltaBlock, kDeltaBlock), reply.page.key);
         if (hash != BlockHash{}) reply.page.hashes[block] = hash;
       }
       if (is_hashing) reply = {DataCode::busy};
@@ -80,7 +86,7 @@ struct Peer {
     if (put.index != unfinished.size()) return DataCode::wrong_part;
     ++parts;
     data_bytes += unpack_part(put.part, put.manifest.disks).value().size();
-    unfinished.push_back(put);
+    unfinished.emplace_back(put).part.packed = PartData(std::string(put.part.packed.view()));
     status = {status.base,   status.disks, put.manifest.point,
               put.index + 1, put.resume,   status.check};
     if (!put.last) return DataCode::ok;
@@ -92,7 +98,7 @@ struct Peer {
   }
 
   void apply(const PutPart& put) {
-    const std::string data = unpack_part(put.part, put.manifest.disks).value();
+    const std::string data(unpack_part(put.part, put.manifest.disks).value().view());
     std::size_t used = 0;
     for (const DeltaExtent& extent : put.part.extents) {
       std::string& disk =
@@ -118,8 +124,13 @@ struct Bench final : VmSource {
   bool stays_stopped = true;
   bool written = false;  // since the newest bitmap
   int reads = 0;
+  std::uint64_t round_limit = kMebi;
+  std::size_t in_flight = 0;
+  std::size_t most_in_flight = 0;
+  std::optional<std::uint32_t> refused_part;  // unless it is sent alone
   Duration compare_every{0};
   bool pauses_in_time = true;
+  bool fails_late = false;  // a read fails after it has packed everything
   std::function<void()> after_read = [] {};
   std::unique_ptr<VmSource> images;
   Peer peer;
@@ -139,12 +150,23 @@ struct Bench final : VmSource {
     return folder.path + "/" + target + ".qcow2";
   }
 
+  // The part arrives as late as possible.
+  std::future<Result<DataReply>> begin_exchange(const DataAction& action) {
+    most_in_flight = std::max(most_in_flight, ++in_flight);
+    return std::async(std::launch::deferred, [this, action]() -> Result<DataReply> {
+      --in_flight;
+      if (std::get<PutPart>(action).index == refused_part) return DataReply{DataCode::busy};
+      return peer.exchange(action);
+    });
+  }
+
   void restart() {
     sender.emplace(*this,
                    SenderHooks{[this](const DataAction& action) { return peer.exchange(action); },
                                [](Duration) { return true; }, [](BackupProgress) {},
-                               [](const std::string&) {}, [this] { return stays_stopped; }},
-                   kMebi, CheckOptions{compare_every, Duration(60'000)},
+                               [](const std::string&) {}, [this] { return stays_stopped; },
+                               [this](const DataAction& action) { return begin_exchange(action); }},
+                   round_limit, CheckOptions{compare_every, Duration(60'000)},
                    InstantSchedule(Duration(60'000), Duration(60'000)));
   }
 
@@ -220,7 +242,7 @@ struct Bench final : VmSource {
     return state;
   }
 
-  Result<Spool> read(const ReadOrder& order) override {
+  Result<ReadOutcome> read(const ReadOrder& order) override {
     if (!order.new_bitmap.empty()) {
       remove_bitmaps(order.kept_bitmaps);
       for (const auto& disk : disks) {
@@ -229,14 +251,13 @@ struct Bench final : VmSource {
       }
       written = false;
     }
-    auto spool = images->read(order);
+    const auto outcome = images->read(order);
     captured = disks;
     ++reads;
     after_read();
-    if (!spool) return spool;
-    Spool parts = std::move(spool).value();
-    parts.pause.covered = order.window && pauses_in_time;
-    return Result<Spool>(std::move(parts));
+    if (!outcome) return outcome;
+    if (fails_late) return Error{"the capture has failed"};
+    return ReadOutcome{outcome.value().firmware, {.covered = order.window && pauses_in_time}};
   }
 
   // Sends one delta, checks the replica, and returns the bytes of data that were sent.
@@ -334,6 +355,50 @@ TEST_CASE("a delta larger than the scratch space gives one instant, and survives
   CHECK(bench.replicate() == 4 * kMebi + 4 * 4096 + kDeltaBlock);
   bench.write("vda", 10 * kMebi, 4096);
   CHECK(bench.replicate() == 4096 + kDeltaBlock);
+}
+
+TEST_CASE("a part is uploaded during the read, which does not wait for the reply") {
+  Bench bench;
+  bench.add_disk("vda", 9 * kMebi);
+  bench.write("vda", 0, 9 * kMebi);
+  std::promise<void> arrived;
+  std::promise<void> resumed;
+  const auto occurs = [](std::promise<void>& event) {
+    return event.get_future().wait_for(Duration(60'000)) == std::future_status::ready;
+  };
+  bench.after_read = [&] {
+    if (bench.reads == 1 && occurs(arrived)) resumed.set_value();
+  };
+  bench.peer.loses_reply = [&](const PutPart& put) {
+    if (put.index != 0) return false;
+    arrived.set_value();
+    return !occurs(resumed);
+  };
+  bench.replicate();
+}
+
+TEST_CASE("several parts are in flight, and one that was not stored is repeated") {
+  Bench bench;
+  bench.round_limit = 64 * kMebi;
+  bench.restart();
+  bench.refused_part = 2;
+  bench.add_disk("vda", 41 * kMebi);
+  for (const std::uint64_t at : {0, 20}) bench.write("vda", at * kMebi, 21 * kMebi);
+  CHECK(bench.replicate() == 41 * kMebi);
+  CHECK(bench.most_in_flight == kPartsInFlight);
+}
+
+TEST_CASE("a read that fails after its last part gives no point") {
+  Bench bench;
+  bench.add_disk("vda", kMebi);
+  bench.write("vda", 0, 4096);
+  bench.fails_late = true;
+  // The part is in the file for a while before the failure, as when a capture ends slowly.
+  bench.after_read = [&] { run({"qemu-img", "check", bench.path("vda")}); };
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.parts == 0);
+  bench.fails_late = false;
+  bench.replicate();
 }
 
 TEST_CASE("a transfer begins again if the bitmap of its pass is lost") {

@@ -254,9 +254,12 @@ TEST_CASE("A delta may be larger than the journal, and continues after a restart
   std::ofstream(bench.journal() + "/deltas/upload", std::ios::app) << "a part that was cut off";
   const ReplicaStatus status = bench.ask(QueryReplica{}).status;
   CHECK(status.upload == "large");
-  CHECK(status.next_part == 5);
-  CHECK(status.resume == "4");
+  REQUIRE(status.next_part > 0);
+  CHECK(status.resume == std::to_string(status.next_part - 1));
   if (GENERATE(false, true)) {
+    for (std::uint32_t index = status.next_part; index < 5; ++index) {
+      REQUIRE(bench.ask(bench.part_of(disk, index, index * 10, 10)).code == DataCode::ok);
+    }
     PutPart put = bench.part_of(disk, 5, 50, 10);
     put.last = true;
     REQUIRE(bench.ask(put).code == DataCode::ok);

@@ -1,5 +1,7 @@
 #include <fcntl.h>
 
+#include <future>
+
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/site/journal/replica_disks.h"
 #include "resource-agents/site/journal/rules/disk_steps.h"
@@ -202,8 +204,9 @@ TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays 
     REQUIRE(bench.ask(PutPart{manifest, 0, builder.take(), true}).code == DataCode::ok);
   }
   const HashPage page = bench.ask_hashes("vda", kSize / kBlock).page;
-  CHECK(std::ranges::count_if(
-            page.hashes, [&](const auto& one) { return one.second == hash_block(block); }) == 100);
+  CHECK(std::ranges::count_if(page.hashes, [&](const auto& one) {
+          return one.second == hash_block(block, page.key);
+        }) == 100);
   CHECK(page.end == kSize / kBlock);
   REQUIRE_FALSE(bench.activate().error);
   CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock + kSize / 8000);  // with its tables
@@ -232,13 +235,64 @@ TEST_CASE("Hashes show the real disk together with deltas that change parts of i
     HashPage page = bench.ask_hashes("vda", 5).page;
     CHECK(page.end == 5);
     for (std::uint64_t block = 0; block < 5; ++block) {
-      CHECK(page.hashes[block] == hash_block(disk.substr(block * kBlock, kBlock)));
+      CHECK(page.hashes[block] == hash_block(disk.substr(block * kBlock, kBlock), page.key));
     }
   };
   check_hashes();
   disk[3 * kBlock] ^= 1;
   std::fstream(bench.path("vda")).seekp(3 * kBlock).put(disk[3 * kBlock]);
   check_hashes();
+}
+
+TEST_CASE("A part that overtakes the one before it waits for it") {
+  Bench bench;
+  const History history(bench);
+  PutPart put{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take()};
+  REQUIRE(bench.ask(put).code == DataCode::ok);
+  put.index = 2;
+  const std::string early = encode_data_request({"shop", 0, bench.vm, put});
+  auto reply = std::async(std::launch::async, [&] { return bench.node->serve("north", early); });
+  CHECK((reply.wait_for(Duration(50)) == std::future_status::timeout));
+  put.index = 1;
+  CHECK(bench.ask(put).status.next_part == 2);
+  CHECK(decode_data_reply(reply.get()).value().status.next_part == 3);
+}
+
+TEST_CASE("A guest cannot predict the hash of a block") {
+  Bench bench;
+  bench.replicate({{"vda", bench.noise(kBlock)}});
+  const BlockHash first = bench.ask_hashes("vda", 1).page.hashes.at(0);
+  CHECK((bench.ask_hashes("vda", 1).page.hashes.at(0) != first));
+}
+
+TEST_CASE("Not every part is synced, and a delta continues from the last one that was") {
+  Bench bench;
+  constexpr std::uint32_t kParts = 40;
+  bench.replicate({{"vda", std::string(kParts * kBlock, '\0')}});
+  const std::string disk = bench.noise(kParts * kBlock);
+  PutPart put{{"next", "p1", bench.time, {{"vda", disk.size()}}}};
+  const auto send = [&](std::uint32_t index) {
+    PartBuilder builder;
+    builder.add_block(0, index * kBlock, disk.substr(index * kBlock, kBlock));
+    put.index = index;
+    put.part = builder.take();
+    put.resume = std::to_string(index);
+    put.last = index + 1 == kParts;
+    REQUIRE(bench.ask(put).code == DataCode::ok);
+  };
+  std::set<std::string> notes;
+  for (std::uint32_t index = 0; index + 1 < kParts; ++index) {
+    send(index);
+    notes.insert(Bench::read(bench.journal() + "/upload"));
+  }
+  CHECK(notes.size() < kParts - 1);
+  bench.stop();
+  const ReplicaStatus status = bench.ask(QueryReplica{}).status;
+  REQUIRE(status.next_part > 0);
+  CHECK(status.resume == std::to_string(status.next_part - 1));
+  for (std::uint32_t index = status.next_part; index < kParts; ++index) send(index);
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK(has(bench, "vda", disk));
 }
 
 TEST_CASE("A first copy may be larger than the journal") {

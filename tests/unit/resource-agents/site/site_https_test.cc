@@ -155,19 +155,17 @@ TEST_CASE("The server names each peer by its certificate, also after it has rest
   CHECK(body_of(north.send(south.address(), {.path = "/echo", .body = "c"})) == "north:c");
 }
 
-TEST_CASE("A range of a file is uploaded with progress, and can be cancelled") {
+TEST_CASE("A body of two pieces is uploaded with progress, and can be cancelled") {
   South south;
   south.start();
-  const std::string bytes = "skipped" + std::string(300'000, 'x') + "end";
-  const Descriptor file(::memfd_create("body", MFD_CLOEXEC));
-  REQUIRE(::write(file.get(), bytes.data(), bytes.size()) == std::ssize(bytes));
+  const std::string tail(299'997, 'x');
   std::uint64_t reported = 0;
-  ClientRequest request{.path = "/echo", .file = file.get(), .offset = 7, .length = 300'001};
+  ClientRequest request{.path = "/echo", .body = "head", .tail = tail};
   request.progress = [&](std::uint64_t sent) {
     CHECK(sent - std::exchange(reported, sent) <= 64 * 1024);
     return true;
   };
-  CHECK((body_of(south.send(south.north.second, request)) == "north:" + bytes.substr(7, 300'001)));
+  CHECK((body_of(south.send(south.north.second, request)) == "north:head" + tail));
   CHECK(reported == 300'001);
   request.progress = [](std::uint64_t sent) { return sent < 100'000; };
   CHECK(failed_with(south.send(south.north.second, request), Cause::cancelled));
