@@ -37,8 +37,12 @@ struct KnownDisk {
   // but no disk whose addition or removal is pending.
   bool expected = false;
   bool excluded = false;  // from backups
+  // The VM has been without it, and no check has shown since that `source` is still the same file.
+  bool was_removed = false;
+  bool recovered = false;  // a restore or an activation has written it, so it counts as declared
 
-  CLUSTERD_FIELDS(s.id, s.source, s.target, s.attached, s.expected, s.excluded);
+  CLUSTERD_FIELDS(s.id, s.source, s.target, s.attached, s.expected, s.excluded, s.was_removed,
+                  s.recovered);
   friend bool operator==(const KnownDisk&, const KnownDisk&) = default;
 };
 

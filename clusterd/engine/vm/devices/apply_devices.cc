@@ -151,8 +151,9 @@ void warn_of_decryption(ClusterState& state, NodeId node, const ReportDevices& r
 
 // Returns whether the device `key`, which is now `found`, is a declared one that the guest may have
 // ejected. vCPUs can be ejected too. `run` and `changes` are those from before the report.
-bool is_ejection(const Signatures& declared, const Signatures& run, const DeviceChanges& changes,
-                 const std::string& key, const DeviceSignature* found) {
+bool is_ejection(const KnownDisks& known, const Signatures& declared, const Signatures& run,
+                 const DeviceChanges& changes, const std::string& key,
+                 const DeviceSignature* found) {
   const DeviceSignature* before = find_device(run, key);
   const DeviceSignature* wanted = find_device(declared, key);
   if (before == nullptr) return false;
@@ -164,8 +165,10 @@ bool is_ejection(const Signatures& declared, const Signatures& run, const Device
     const DeviceSignature* omitted = find_device(declared, change.first);
     return !change.second && omitted != nullptr && omitted->written;
   };
-  return wanted != nullptr || (before->written && changes.contains(key) &&
-                               std::ranges::any_of(changes, omits_declared_disk));
+  if (wanted != nullptr) return true;
+  if (!before->written || !changes.contains(key)) return false;
+  const KnownDisk* disk = find_disk(known, before->source);
+  return (disk != nullptr && disk->recovered) || std::ranges::any_of(changes, omits_declared_disk);
 }
 
 // Returns whether a numbered device, such as shmem/1, has only taken the number of an ejected one.
@@ -223,7 +226,7 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
     const bool own = settle_attempt(vm, key, signature_of(device));
     if ((own && as_declared) || !device) vm.live.settings.erase(key);
     if (own || key == kMemoryKey) continue;
-    if (is_ejection(declared, run, earlier, key, signature_of(device))) {
+    if (is_ejection(vm.disks.known, declared, run, earlier, key, signature_of(device))) {
       vm.live.ejected.insert(key);
       if (!earlier.contains(key)) continue;
       const std::optional<RunningDevice>& kept = definition.changes[key] = earlier.at(key);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <set>
+#include <utility>
 
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/vm/devices/devices.h"
@@ -100,6 +101,7 @@ void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
     const auto later = target_writing(next, disk.source);
     disk.target = now.value_or(later.value_or(disk.target));
     disk.attached = now.has_value();
+    if (!now && !later) disk.was_removed = true;
     disk.expected =
         later && (now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later));
     // An exclusion binds to the disk that is declared under its target, or that the VM has there
@@ -112,6 +114,22 @@ void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
   }
   vm.disks.exclusions = exclusions;
   forget_old_disks(vm.disks, next);
+}
+
+// A removed disk that returns as another file is another disk. A disk that has stayed keeps its id,
+// because a restore or an administrator may put a copy in its place.
+void record_disk_file(DiskRecord& record, Digest source, Digest file) {
+  std::vector<KnownDisk>& disks = record.known.disks;
+  const auto disk = std::ranges::find_if(
+      disks, [&](const KnownDisk& one) { return digest_of(one.source) == source; });
+  if (disk == disks.end()) return;
+  const Digest before = std::exchange(record.files[source], file);
+  if (!std::exchange(disk->was_removed, false) || before == Digest() || before == file) return;
+  // The former id stays known, so that no restore finds its disk by the path.
+  const KnownDisk former{disk->id, "replaced:" + to_string(disk->id), disk->target};
+  disk->id = new_disk_id(record.known, disk->source + " " + std::to_string(file.value));
+  record.files[digest_of(former.source)] = before;
+  disks.push_back(former);
 }
 
 }  // namespace
@@ -145,7 +163,7 @@ void record_disk_files(ClusterState& state, NodeId sender, const ReportReadiness
     if (conclusion.files.empty() || !state.vms.contains(id)) continue;
     VmState& vm = state.vms.at(id);
     if (vm.tombstone || reference_node(vm) != sender) continue;
-    for (const auto& [source, file] : conclusion.files) vm.disks.files[source] = file;
+    for (const auto& [source, file] : conclusion.files) record_disk_file(vm.disks, source, file);
     update_known_disks(state, vm);
   }
 }
@@ -159,7 +177,10 @@ void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids) {
     for (KnownDisk& other : known.disks) {
       if (other.id == id) other.id = new_disk_id(known, other.source);
     }
-    entry_for(known, source).id = id;
+    KnownDisk& disk = entry_for(known, source);
+    disk.id = id;
+    disk.was_removed = false;
+    disk.recovered = true;
   }
 }
 

@@ -127,7 +127,8 @@ DiskFiles changed_files(const ClusterState& state, const VmState& vm, NodeId sel
       const KnownDisk* disk = find_disk(vm.disks.known, device.writes);
       if (disk == nullptr) continue;
       const auto logged = vm.disks.files.find(digest_of(disk->source));
-      if (logged == vm.disks.files.end() || logged->second != *result->second.file) {
+      if (disk->was_removed || logged == vm.disks.files.end() ||
+          logged->second != *result->second.file) {
         changed[digest_of(disk->source)] = *result->second.file;
       }
     }

@@ -23,8 +23,8 @@ namespace clusterd {
 [[nodiscard]] bool is_reported(const ReportReadiness::Vm& conclusion, const VmState& vm,
                                NodeId self);
 
-// Returns the files of the VM's disks that differ from DiskRecord::files. It is empty unless `self`
-// is the node whose storage is the VM's reference.
+// Returns the files of the VM's disks that DiskRecord::files lacks or doubts. It is empty unless
+// `self` is the node whose storage is the VM's reference.
 [[nodiscard]] DiskFiles changed_files(const ClusterState& state, const VmState& vm, NodeId self,
                                       const std::map<Digest, ResourceResult>& results);
 

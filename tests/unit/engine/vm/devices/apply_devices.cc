@@ -546,7 +546,7 @@ TEST_CASE_METHOD(IdBench, "disk ids: the base into which an overlay was merged i
   CHECK(disk_at("/san/data").id == data);
 }
 
-TEST_CASE_METHOD(IdBench, "disk ids: a new path is the same disk only if it is the same file") {
+TEST_CASE_METHOD(IdBench, "disk ids: a moved or returning disk must be the same file") {
   const auto declare_file = [&](const std::string& path, Digest file) {
     const Need need{NeedKind::writable_file, path};
     ChangeConfiguration change = with_disks({{"disk/vdb", path}});
@@ -564,8 +564,13 @@ TEST_CASE_METHOD(IdBench, "disk ids: a new path is the same disk only if it is t
   web_state().last_host = self_boot();
   declare_file("/san/data", Digest(1));
   const bool renamed = GENERATE(false, true);
-  declare_file("/san/moved", Digest(renamed ? 1 : 2));
-  CHECK((disk_at("/san/moved").id == data) == renamed);
+  const std::string path = GENERATE("/san/moved", "/san/data");
+  if (path == "/san/data") cluster.must(with_disks({}));
+  declare_file(path, Digest(renamed ? 1 : 2));
+  CHECK((disk_at(path).id == data) == renamed);
+  const DiskId id = disk_at(path).id;
+  declare_file(path, Digest(3));
+  CHECK(disk_at(path).id == id);
 }
 
 TEST_CASE_METHOD(IdBench, "disk ids: adopted ids stay distinct, and few old disks are kept") {
@@ -637,6 +642,14 @@ TEST_CASE_METHOD(IdBench, "ejection: a disk that virsh has moved is started once
   report({{"disk/vdb", disk("/san/data")}});
   CHECK(web_state().definition.changes.empty());
   CHECK(web_state().live.ejected.empty());
+}
+
+TEST_CASE_METHOD(IdBench, "ejection: an undeclared disk returns only if it was recovered") {
+  report({{"disk/vdc", disk("/san/extra")}});
+  const bool recovered = GENERATE(false, true);
+  if (recovered) adopt_disk_ids(web_state(), {{"/san/extra", DiskId(7)}});
+  report({{"disk/vdc", std::nullopt}});
+  CHECK(effective().signatures.contains("disk/vdc") == recovered);
 }
 
 TEST_CASE_METHOD(IdBench, "ejection: a disk that another VM has attached blocks only the start") {
