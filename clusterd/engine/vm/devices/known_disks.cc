@@ -145,6 +145,12 @@ void attach_known_disks(const ClusterState& state, VmState& vm) {
 std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before) {
   std::vector<std::string> no_longer_excluded;
   KnownDisks& known = vm.disks.known;
+  // A late report concerns the last run of a VM that may have been declared anew since.
+  for (KnownDisk& disk : known.disks) {
+    const auto target = target_writing(before, disk.source);
+    disk.attached = target.has_value();
+    disk.target = target.value_or(disk.target);
+  }
   for (const auto& [target, found] : identify_disks(known, vm.definition.running)) {
     const auto disk = std::ranges::find(known.disks, found.id, &KnownDisk::id);
     if (disk == known.disks.end() || find_disk(known, found.source) != nullptr) continue;
