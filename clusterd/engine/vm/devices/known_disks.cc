@@ -55,7 +55,8 @@ void follow_moved_disks(VmState& vm, const Signatures& run, const Signatures& ne
   KnownDisks& known = vm.disks.known;
   for (const auto& entry : next) {
     const DeviceSignature& device = entry.second;
-    if (!device.written) continue;
+    // The id that came with the content is certain.
+    if (!device.written || entry_for(known, device.source).recovered) continue;
     const auto former = std::ranges::find_if(known.disks, [&](const KnownDisk& one) {
       return !writes_disk(next, one.source) && !writes_disk(run, one.source) &&
              continues_disk(vm, device, one);
