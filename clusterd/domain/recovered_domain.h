@@ -10,7 +10,7 @@
 
 namespace clusterd::domain {
 
-// An *image* is a domain XML with a single disk, which says where and how a replica is stored.
+// An *image* is a domain XML with a single disk, which describes where a replica is stored.
 
 // Returns the writable disks of the untrusted domain `xml` whose targets are in `images`. Each has
 // the virtual hardware that passes filter_domain(), and the storage of its image. Fails unless

@@ -1,0 +1,97 @@
+// The disks with which a VM starts after a change of site (V10).
+#include "clusterd/engine/data/sites/disk_differences.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/devices.h"
+#include "clusterd/engine/vm/devices/known_disks.h"
+#include "clusterd/notices/site_operations.h"
+#include "tests/support/catch.h"
+#include "tests/support/two_sites.h"
+
+namespace recovered_disks_test {
+
+using namespace clusterd;
+using namespace clusterd::test;
+
+RunningDevice disk_at(const std::string& source) {
+  return {{.source = source, .written = true}, DeviceFacts{source}, "<disk/>"};
+}
+
+// Declares a disk that the guest does not have yet.
+void declare_disk(PlanSite& site, const std::string& key, const std::string& source) {
+  DomainFacts& domain = site.state().config.vms["web"].domain;
+  domain.signatures.emplace(key, disk_at(source).signature);
+  domain.devices.emplace(key, DeviceFacts{source});
+  update_known_disks(site.state(), site.vm_state("web"));
+}
+
+std::set<std::string> next_disks(PlanSite& site) {
+  return exclusive_disks(effective_domain(site.state(), site.vm_state("web"))->devices);
+}
+
+void activate_with(PlanSite& site, RecoveredVm recovered) {
+  site.lose_contact();
+  site.must(site.order(SiteOpKind::failover));
+  site.claim_receiving_node();
+  ReportSiteTask report = site.task(ReplicationTaskKind::activate);
+  report.recovered = std::move(recovered);
+  site.must(report, n1);
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: every later start has the disks of the point") {
+  declare_disk(south, "disk/vdc", "/san/new");
+  activate_with(south, {{{"disk/vdb", disk_at("/san/old")}}, {{"/san/old", DiskId(7)}}});
+  CHECK(next_disks(south) == std::set<std::string>{"/san/old"});
+  const KnownDisk* known = find_disk(south.vm_state("web").disks.known, DiskId(7));
+  CHECK((known != nullptr && known->source == "/san/old"));
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: the recovery site declares the domain of the point") {
+  const DomainFacts before = south.state().config.vms.at("web").domain;
+  RecoveredVm recovered{.domain = before, .xml = "<domain>of the point</domain>"};
+  recovered.domain->xml = recovered.xml.digest();
+  const bool is_forged = GENERATE(false, true);
+  if (is_forged) recovered.domain->uuid = VmId{numbered_uuid(9, 9)};
+  activate_with(south, recovered);
+  CHECK(south.disks() == DiskRole::live);
+  CHECK(south.state().config.vms.at("web").domain.xml ==
+        (is_forged ? before.xml : recovered.xml.digest()));
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: the home site never returns to a file it has left") {
+  declare_disk(north, "disk/vdb", "/san/old");
+  const DiskId id = find_disk(north.vm_state("web").disks.known, "/san/old")->id;
+  north.must(north.order(SiteOpKind::switchover));
+  hand_over(north);
+  exchange();
+  activate_with(north, {{{"disk/vdb", disk_at("/san/beside")}}, {{"/san/beside", id}}});
+  CHECK(next_disks(north) == std::set<std::string>{"/san/beside"});
+  CHECK(find_outdated(north.state(), north.web, "/san/old") != nullptr);
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: a switchover names a pending change") {
+  const SiteCommand switchover = north.request(SiteOpKind::switchover);
+  CHECK_FALSE(disk_difference(north.state(), switchover, {}));
+  declare_disk(north, "disk/hdb", "/san/new");
+  CHECK(disk_difference(north.state(), switchover, {}) == notice::plan_disks_pending);
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: a storage's point may predate a change of disks") {
+  south.state().config.recovery_plans.at("shop").storage_adapter = "rbd-mirror";
+  const auto differs = [&](ClusterTime point) {
+    return disk_difference(south.state(), south.request(SiteOpKind::failover),
+                           {{south.web, {.newest = point}}})
+        .has_value();
+  };
+  const Duration day = std::chrono::hours(24);
+  CHECK_FALSE(differs(south.now()));
+  const DomainFacts before = north.state().config.vms.at("web").domain;
+  declare_disk(north, "disk/hdb", "/san/new");
+  exchange();
+  CHECK(differs(south.now() + day));
+  north.state().config.vms["web"].domain = before;
+  exchange();
+  CHECK(differs(ClusterTime{1}));
+  CHECK_FALSE(differs(south.now() + day));
+}
+
+}  // namespace recovered_disks_test
