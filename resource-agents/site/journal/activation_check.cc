@@ -8,6 +8,7 @@
 #include "clusterd/base/units.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/free_space.h"
+#include "resource-agents/site/journal/replica_activation.h"
 #include "resource-agents/site/journal/replica_places.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
@@ -28,6 +29,24 @@ Status check_replica_disk(const ReplicaJob& job, const ReplicaDisk& disk, std::u
   }
   if (is_pinned || image.path.empty()) return ok_status();
   return block::check_unlocked(disk.destination(true));
+}
+
+// Fails unless everything that the point `number` consists of can be used.
+Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64_t number,
+                   bool is_pinned) {
+  if (Status usable = job.journal.change(&DeltaLog::probe); !usable) return usable;
+  const auto [point, files] = job.journal.read([&](const DeltaLog& log) {
+    return std::pair(log.content().at(number), log.files_at(number));
+  });
+  if (!files) return files.error();
+  const auto recovered = recovered_point(job.vm, point.layout, files.value(), disks);
+  if (!recovered) return recovered.error();
+  for (const auto& [id, disk] : disks) {
+    if (!point.disks.contains(id)) continue;
+    const Status usable = check_replica_disk(job, disk, point.disks.at(id), is_pinned);
+    if (!usable) return usable.error().in("cannot use " + disk.identity.location);
+  }
+  return check_point_firmware(job, files.value().firmware, recovered.value().xml);
 }
 
 // Returns whether the deltas up to the point `number` should be applied to prove that they fit.
@@ -77,19 +96,8 @@ Status check_activation(const ReplicaJob& job, const ReplicaWriter& writer,
     if (journal.record().activated) return ok_status();
     const std::uint64_t number = point.value();
     if (is_first) {
-      if (Status usable = journal.change(&DeltaLog::probe); !usable) return usable;
-      const auto [chosen, files] = journal.read([&](const DeltaLog& log) {
-        return std::pair(log.content().at(number), log.files_at(number));
-      });
-      if (!files) return files.error();
-      const auto recovered = recovered_point(job.vm, chosen.layout, files.value(), writer.disks());
-      if (!recovered) return recovered.error();
-      const DiskSizes& sizes = chosen.disks;
-      for (const auto& [key, disk] : writer.disks()) {
-        if (!sizes.contains(key)) continue;
-        const Status usable = check_replica_disk(job, disk, sizes.at(key), means.is_pinned);
-        if (!usable) return usable.error().in("cannot use " + disk.identity.location);
-      }
+      if (Status usable = check_point(job, writer.disks(), number, means.is_pinned); !usable)
+        return usable;
     }
     const ReplicaRecord before = journal.record();
     if (number < before.touched) return ok_status();  // undo deltas lead to the point

@@ -1,5 +1,6 @@
 #include "resource-agents/site/journal/replica_activation.h"
 
+#include <filesystem>
 #include <set>
 
 #include "resource-agents/block/guest/point_firmware.h"
@@ -46,26 +47,44 @@ Result<DeviceChanges> adapt_devices(const ReplicaJob& job, const PointDisks& lay
   return changes;
 }
 
-Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
-                                             const std::string& xml) {
-  if (packed.empty()) return FirmwareFiles();
+struct PointFirmware {
+  block::FirmwareContents contents;
+  FirmwarePaths paths;
+};
+
+// Fails if a file could not be installed. With `create`, this provides the directories below the
+// site's allow_paths.
+Result<PointFirmware> find_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
+                                          const std::string& xml, bool create) {
   const block::JobOptions& options = job.context.options;
   libvirt::FirmwareStore store(options.firmware, options.state_dir, job.context.log);
-  CaptureFirmware installed{.vm = job.id};
-  block::FirmwareContents files;
+  PointFirmware found;
   for (const auto& [kind, path] : store.paths(job.id, job.vm.vm.name, xml)) {
     if (!packed.contains(kind)) continue;
     const auto content = unpack_firmware(packed.at(kind));
     if (!content) return content.error();
-    if (job.plan.declaration.received && allows_path(job.plan.site, path)) {
-      if (const Status made = check_allowed(job.context.session, job.plan.site, path, true); !made)
-        return made.error();
-    }
-    files[kind] = content.value();
-    installed.paths[kind] = path;
+    const bool is_guarded = job.plan.declaration.received && allows_path(job.plan.site, path);
+    Status usable =
+        is_guarded ? check_allowed(job.context.session, job.plan.site, path, create) : ok_status();
+    if (usable) usable = block::check_writable(std::filesystem::path(path).parent_path());
+    if (!usable) return usable.error();
+    found.contents[kind] = content.value();
+    found.paths[kind] = path;
   }
+  return found;
+}
+
+Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
+                                             const std::string& xml) {
+  if (packed.empty()) return FirmwareFiles();
+  const auto found = find_point_firmware(job, packed, xml, true);
+  if (!found) return found.error();
+  const block::JobOptions& options = job.context.options;
+  libvirt::FirmwareStore store(options.firmware, options.state_dir, job.context.log);
+  CaptureFirmware installed{.vm = job.id};
+  installed.paths = found.value().paths;
   Status done = libvirt::restore_tpm_state(options.firmware.swtpm_dir, job.id.uuid);
-  if (done) done = block::install_firmware(files, installed.paths);
+  if (done) done = block::install_firmware(found.value().contents, installed.paths);
   if (!done) return done.error();
   // Another node may start the VM, and then needs the files from the cluster state.
   const FirmwareCaptured captured = store.capture(installed);
@@ -74,6 +93,13 @@ Result<FirmwareFiles> install_point_firmware(const ReplicaJob& job, const Packed
 }
 
 }  // namespace
+
+Status check_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
+                            const std::string& xml) {
+  if (packed.empty()) return ok_status();
+  const auto found = find_point_firmware(job, packed, xml, false);
+  return found ? ok_status() : found.error().in("cannot install the firmware state");
+}
 
 Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job, ReplicaWriter& writer,
                                               const RunReplicationTask& task) {

@@ -5,6 +5,11 @@
 
 namespace clusterd::site {
 
+// Fails if the firmware files of a point with the domain `xml` could not be installed. Writes
+// nothing.
+[[nodiscard]] Status check_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
+                                          const std::string& xml);
+
 // Carries out `task` as ReplicationTaskKind::activate describes it, after check_activation() has
 // passed. Blocks. It may be repeated after any failure.
 [[nodiscard]] Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job,

@@ -11,9 +11,9 @@
 namespace clusterd::site {
 
 struct PreparationRequest {
-  std::uint64_t definition = 0;  // counts the changes that can give a disk another place
-  bool activates = false;        // an activation follows
-  std::function<bool()> is_pinned;
+  std::uint64_t definition = 0;     // counts the changes that can give a disk another place
+  bool activates = false;           // an activation follows
+  std::function<bool()> is_pinned;  // not used with `activates`
   const block::SeedDisks& seed;
 };
 

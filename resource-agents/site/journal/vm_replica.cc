@@ -179,11 +179,15 @@ void VmReplica::work(libvirt::Session& session) {
                            vm_,     plan.vms.at(vm_), {mutex_, journal_}};
       auto disks = prepare(job, *now);
       done = disks ? ok_status() : disks.error();
-      if (!done) return;
+      // An activation needs less preparation, so this failure may not concern it.
+      if (!done && now->tasks.empty() && job.vm.has_point) {
+        disks = prepare_replica(job, {now->definition, true, {}, services_.seed});
+      }
+      if (!disks) return;
       ReplicaWriter writer(job, std::move(disks).value());
       is_prepared = true;
       if (now->tasks.empty()) {
-        done = maintain(job, *now->plan, writer);
+        if (done) done = maintain(job, *now->plan, writer);
         const Status checked = rehearse(job, *now->plan, writer, !done);
         if (done) done = checked;
         return;

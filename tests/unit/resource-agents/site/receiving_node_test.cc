@@ -506,6 +506,13 @@ TEST_CASE("A foreign file at a disk's new location costs neither that file nor a
   bench.declare({"vda"}, "raw");
   bench.replicate({{"vda", history.disks[2]}});
   CHECK(bench.ask(QueryReplica{}).code == DataCode::failed);
+  bench.stop();
+  bench.forget_observed();
+  bench.kept().has_point = true;
+  bench.configure();
+  Bench::await([&] { return bench.observed() && bench.observed()->checks != 0; });
+  CHECK_FALSE(bench.observed()->error.empty());
+  CHECK_FALSE(bench.observed()->obstacle);
   CHECK(bench.activate().recovered.value().ids.contains(former));
   CHECK(Bench::read(bench.path("vda")) == "precious");
   CHECK((Bench::read(former) == history.disks[2]));
