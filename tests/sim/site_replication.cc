@@ -4,6 +4,8 @@
 #include <utility>
 
 #include "clusterd/engine/data/backup/backup_executor.h"
+#include "resource-agents/site/journal/rules/disk_steps.h"
+#include "resource-agents/site/journal/rules/journal_rules.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
 #include "tests/sim/mirrors.h"
@@ -37,24 +39,55 @@ void date_point(SimRecoveryPoint& point, std::optional<ClusterTime> instant,
                    : std::min(std::max(point.time, newest + Duration(1)), point.received);
 }
 
-// As JournalContent::select(). Returns nullptr if there is no such point.
-const SimRecoveryPoint* select_point(const SimSiteDisk& disk, std::optional<ClusterTime> time) {
-  const SimRecoveryPoint* found = nullptr;
-  for (const SimRecoveryPoint& point : disk.journal) {
-    if (point.is_shared && point.time == time) return &point;
-    if (!time || point.time <= *time) found = &point;
+site::ReplicaRecord record_of(const SimSiteDisk& disk) {
+  site::ReplicaRecord record;
+  record.term = disk.term.value_or(PlanGeneration()).value;
+  record.since = disk.since;
+  record.activated = disk.activated;
+  return record;
+}
+
+// Returns the journal as the real rules see it. The points are numbered from 0, and the disks have
+// the point `applied`.
+site::JournalContent content_of(const SimSiteDisk& disk, std::uint64_t applied) {
+  site::JournalContent content{record_of(disk), {}};
+  content.record.applied = content.record.touched = applied;
+  for (std::uint64_t number = 0; number < disk.journal.size(); ++number) {
+    site::PointRecord& point = number < applied    ? content.history.emplace_back()
+                               : number == applied ? content.record.base
+                                                   : content.deltas.emplace_back();
+    point.time = disk.journal[number].time;
+    point.is_shared = disk.journal[number].is_shared;
+    point.is_final = disk.journal[number].is_final;
   }
-  return found;
+  return content;
+}
+
+// Takes the real steps to the point `number`, and removes the points that they give up. Returns
+// false if they were interrupted, which has the probability `risk` in 1000 for each one.
+bool recover_point(SimSiteDisk& disk, site::ReplicaRecord record, std::uint64_t number, Prng& prng,
+                   std::uint32_t risk) {
+  bool is_reached = true;
+  while (const auto step = site::next_step(record, {site::DiskGoal::Kind::recover, number})) {
+    site::begin_step(record, *step);
+    is_reached = !prng.chance(risk);
+    if (!is_reached) break;
+    site::end_step(record, *step);
+    if (record.rewind) disk.journal.resize(record.applied + 1);
+  }
+  if (is_reached) disk.journal.resize(record.applied + 1);
+  for (; record.oldest != 0; --record.oldest) disk.journal.pop_front();
+  return is_reached;
 }
 
 bool is_journal_of(const SimSiteDisk& disk, const KeptVm& kept) {
-  return disk.term == kept.term && disk.since == kept.since;
+  return disk.term && site::is_journal_of(record_of(disk), kept);
 }
 
 // Returns whether the disks were activated for `kept`, or have a later journal.
 bool is_read_only(const SimSiteDisk& disk, const KeptVm& kept) {
   if (is_journal_of(disk, kept)) return disk.activated;
-  return disk.term >= kept.term && disk.since >= kept.since;
+  return disk.term && site::is_later_journal(record_of(disk), kept);
 }
 
 // As in the journal's adopt_disks(), a new replica never takes over disks that a VM has run on.
@@ -536,8 +569,19 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
     site_.check_prediction(host_.id, request.plan, request.vm, obstacle);
   }
   if (obstacle) return end_task(request.task, obstacle);
-  const SimRecoveryPoint* point = select_point(disk, request.point);
-  if (point == nullptr) return end_task(request.task, "there is no such point");
+  // An activation leaves its point as the newest one. Until then, the disks may have any point.
+  const std::size_t count = disk.journal.size();
+  const auto content = content_of(disk, disk.activated ? count - 1 : env_.prng.below(count));
+  const auto number = site::select_point(content, request);
+  if (!number) return end_task(request.task, number.error().message);
+  if (!disk.activated) site_.give_up_points(host_.id, request.vm);
+  const bool is_reached =
+      recover_point(disk, content.record, number.value(), env_.prng, site_.faults().task_fails);
+  if (!is_reached) {
+    report_journal(request.vm);
+    return end_task(request.task, "the writing of the disks was interrupted");
+  }
+  const SimRecoveryPoint* point = &disk.journal.back();
   if (!disk.activated) {
     env_.trace.log([&] { return name_of(host_.id) + "      activates " + name_of(request.vm); });
     disk.content = site_.has_disks(host_.id, request.vm) ? point->content : kStaleVersion;
@@ -545,7 +589,6 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
     if (receiver->second.has_instants() && !request.planned) {
       site_.check_same_moment(request.plan, request.vm, request.point, *point);
     }
-    site_.give_up_points(host_.id, request.vm);
     disk.replica = false;
     disk.expendable = true;
     disk.activated = true;
