@@ -189,8 +189,8 @@ inline constexpr std::size_t kMaxReportedInstants = 32;
 // The receiving node checks the preconditions of an activation this often, or up to three times
 // more rarely if that is expensive. An older result than the second limit claims nothing (V12).
 inline constexpr Duration kActivationCheckInterval{10'000};
-inline constexpr Duration kActivationCheckValidity{60'000};
-inline constexpr Duration kLastingReplicaError{30'000};  // until it raises an alarm
+inline constexpr Duration kActivationCheckValidity{100'000};  // a hash page can take 60 s
+inline constexpr Duration kLastingReplicaError{30'000};       // until it raises an alarm
 
 // The replication of one VM, as its sender or its receiving node sees it.
 struct VmReplication {

@@ -29,6 +29,7 @@ constexpr Duration kLongestServeWait{400};
 constexpr Duration kLongestWaitForPart{2000};
 // A check takes at most this fraction of the time, because opening an encrypted disk is expensive.
 constexpr int kCheckDutyDivisor = 20;
+constexpr Duration kCheckPausePerVm{250};  // spreads the checks of a large plan
 // The points of one VM, which each need memory. The second limit applies while the minimum age
 // keeps them, and lasts for 15 days at the default RPO.
 constexpr std::size_t kMaxJournalPoints = 16'384;
@@ -339,9 +340,11 @@ Status VmReplica::rehearse(const ReplicaJob& job, const ReceivedPlan& plan, Repl
   lock.lock();
   if (job.context.cancelled()) return result;
   record_check(result);
-  const Duration pause = std::chrono::ceil<Duration>(kCheckDutyDivisor * (Clock::now() - begun));
+  const Duration pause =
+      std::max(std::chrono::ceil<Duration>(kCheckDutyDivisor * (Clock::now() - begun)),
+               kCheckPausePerVm * std::ssize(plan.replicas));
   check_at_ = begun + std::clamp(pause, result ? kActivationCheckInterval : kReplicaRetryPause,
-                                 kActivationCheckValidity / 2);
+                                 3 * kActivationCheckInterval);
   return journal_.has_failed ? result : ok_status();
 }
 
