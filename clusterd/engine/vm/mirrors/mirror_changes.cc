@@ -89,8 +89,8 @@ class MirrorChangeChecker {
       }
     }
     if (dropped.empty()) check_link(name, *mirror);
-    const bool is_under_way = mirror->leaving && after.nodes == before.nodes;
-    if (dropped.size() == 1 && !is_under_way) check_move(name, *mirror, dropped.front());
+    const bool has_begun = mirror->leaving && after.nodes == before.nodes;
+    if (dropped.size() == 1 && !has_begun) check_move(name, *mirror, dropped.front());
     if (dropped.size() == 2) {
       error(name + ".nodes", notice::config_mirror_both_moved(name, before.nodes));
     }
