@@ -55,6 +55,8 @@ class Image:
 
 
 class DiskChanges:
+    devices = ""  # further XML of the domain
+
     def __init__(self, scenario, random, rpo):
         self.sites, self.random = scenario.sites, random
         self.home, self.recovery = self.sites.home, self.sites.recovery
@@ -67,8 +69,14 @@ class DiskChanges:
         self.node = "n1"
         run(["qemu-img", "create", "-f", "qcow2", self.top.path, str(self.size)])
         run(["qemu-io", "-c", f"write -P 1 0 {self.size}", self.top.path])
-        self._declare(rpo)
+        self.rpo = rpo
+        self._declare()
         wait_until(lambda: 1 not in self.journal.numbers(), DEADLINE, "the first copy is applied")
+        self.take_first_point()
+
+    def take_first_point(self):
+        """Notes the oldest recovery point. The disk must not have been written since that point."""
+        self._wait_recovery_point(time.time())
         self.first_point = self._points()[0]
         self.first_copy = self.read_disk()
 
@@ -80,7 +88,7 @@ class DiskChanges:
     def stores_bitmaps(self):
         return self.top.format == "qcow2" and not any(image.device for image in self.chain[:-1])
 
-    def _declare(self, rpo):
+    def _declare(self):
         self.vault.create()
         for site, sections in ((self.home, backups.section([self.vault]) + "\n"),
                                (self.recovery, "")):
@@ -90,17 +98,22 @@ class DiskChanges:
             view.wait_online(site)
         self.sites.pair()
         self.sites.vms = [VM]
-        path = os.path.join(self.home.topology.directory, "declarations", VM)
         disk = guests.disk_element(self.top.path, image_format="qcow2",
                                    driver="cache='none' discard='unmap'")
-        write_file(path + ".xml", DOMAIN.format(name=VM, uuid=self.uuid, disk=disk))
-        policy = self.vault.policy(quiesce="never")
-        write_file(path + ".yaml",
-                   f"vms:\n  {VM}:\n    domain: {VM}.xml\n    {policy}\n"
-                   + self.sites.plan_section(rpo=rpo, history="24h", after_start={}, bridges={}))
-        self.home.ctl("n1", "apply", "-f", path + ".yaml")
+        self.apply(DOMAIN.format(name=VM, uuid=self.uuid, disk=disk + self.devices))
         self._wait_running()
         self.sites.wait_protected(self.recovery)
+
+    def apply(self, xml, *options, **policy):
+        """Declares the VM and its plan. `policy` are further keys of its backup policy."""
+        path = os.path.join(self.home.topology.directory, "declarations", VM)
+        write_file(path + ".xml", xml)
+        write_file(path + ".yaml",
+                   f"vms:\n  {VM}:\n    domain: {VM}.xml\n    shutdown_timeout: 1s\n"
+                   f"    {self.vault.policy(quiesce='never', **policy)}\n"
+                   + self.sites.plan_section(rpo=self.rpo, history="24h", after_start={},
+                                             bridges={}))
+        self.home.ctl("n1", "apply", "-f", path + ".yaml", *options)
 
     def _wait_running(self):
         wait_until(lambda: view.vms(self.home, "n1")[VM]["state"] == "running", DEADLINE,
@@ -306,13 +319,20 @@ class DiskChanges:
         wait_until(lambda: list(map(os.path.basename, self._replicas())) == [name], DEADLINE,
                    f"{name} is the only replica disk")
 
+    def _wait_recovery_point(self, moment):
+        wait_until(lambda: any(datetime.datetime.fromisoformat(point).timestamp() > moment
+                               for point in self._points()[-1:]),
+                   DEADLINE, "a new recovery point", 0.3)
+
     def _require_recovery_points(self, moment, disk):
         """The replica is read without a lock, so a wrong result is read again."""
-        wait_until(lambda: datetime.datetime.fromisoformat(self._points()[-1]).timestamp() > moment,
-                   DEADLINE, "a new recovery point", 0.3)
+        self._wait_recovery_point(moment)
         self._wait_replica_moved()
+        disk_id = next(one["id"] for one in self.sites.plan(self.recovery)["vms"][0]["disks"]
+                       if one["target"] == "vda")
         for _ in range(READ_ATTEMPTS):
-            found = self.journal.newest_and_first(lambda: self.read_disk(self._replicas()[0]))
+            found = self.journal.newest_and_first(disk_id,
+                                                  lambda: self.read_disk(self._replicas()[0]))
             if found == [disk, self.first_copy]:
                 return
             time.sleep(1)

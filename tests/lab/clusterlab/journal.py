@@ -26,7 +26,7 @@ class _Reader(io.BytesIO):
 @dataclasses.dataclass(frozen=True)
 class Delta:
     time: float  # of the recovery point, as time.time() gives it; 0 if the delta is none
-    sizes: dict  # {target: bytes}
+    sizes: dict  # {disk id: bytes}
     parts: bytes
 
     @staticmethod
@@ -42,9 +42,9 @@ class Delta:
         return Delta(time, sizes, content[:end])
 
     def apply(self, disks):
-        """Changes {target: bytearray} from the previous point to this one."""
-        for target, size in self.sizes.items():
-            disk = disks.setdefault(target, bytearray())
+        """Changes {disk id: bytearray} from the previous point to this one."""
+        for disk_id, size in self.sizes.items():
+            disk = disks.setdefault(disk_id, bytearray())
             disk[size:] = bytes(max(size - len(disk), 0))
         parts = _Reader(self.parts)
         while length := parts.read(4):
@@ -73,9 +73,9 @@ class Journal:
         names = [os.path.splitext(name) for name in os.listdir(self._folder)]
         return sorted(int(stem) for stem, end in names if stem.isdigit() and end == suffix)
 
-    def newest_and_first(self, read_replica):
-        """Returns the content of vda at the newest point and at the first one, from the bytes that
-        `read_replica` returns. The result can be wrong, or None, while deltas are being applied."""
+    def newest_and_first(self, disk_id, read_replica):
+        """Returns the content of a disk at the newest point and at the first one, from the bytes
+        that `read_replica` returns. While deltas are being applied, that can be wrong, or None."""
         try:
             redo = [Delta.read(f"{self._folder}/{number}") for number in self.numbers()]
             replica = read_replica()
@@ -85,8 +85,8 @@ class Journal:
             return None
         points = []
         for deltas in (redo, undo):
-            disks = {"vda": bytearray(replica)}
+            disks = {disk_id: bytearray(replica)}
             for delta in deltas:
                 delta.apply(disks)
-            points.append(disks["vda"])
+            points.append(disks[disk_id])
         return points

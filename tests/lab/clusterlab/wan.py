@@ -38,14 +38,20 @@ class Wan:
                 f"address add 10.98.0.{number}/24 dev {INTERFACE}", f"link set {INTERFACE} up",
                 f"address add 10.98.{number}.1/24 dev brc",
                 f"route add 10.98.{other}.0/24 via 10.98.0.{other}"])
-            if megabits:
-                run(["tc", "-n", topology.switch_namespace, "qdisc", "add", "dev", INTERFACE,
-                     "root", "tbf", "rate", f"{megabits}mbit", "burst", "64kb", "latency", "100ms"])
             for node, address in zip(topology.nodes, self.addresses(topology)):
                 hosts.node_of(topology, node.name).configure_network([
                     f"address add {address}/24 dev {network.GUEST_BRIDGE}",
                     f"route add 10.98.{other}.0/24 via 10.98.{number}.1"])
+        if megabits:
+            self.limit(1000 * megabits)
         self.heal()
+
+    def limit(self, kilobits):
+        """Limits each direction to this many kbit/s. With 0, it removes an earlier limit."""
+        queue = ["tbf", "rate", f"{kilobits}kbit", "burst", "64kb", "latency", "100ms"]
+        for topology in self._ends.values():
+            run(["tc", "-n", topology.switch_namespace, "qdisc", "replace" if kilobits else "del",
+                 "dev", INTERFACE, "root", *(queue if kilobits else ())])
 
     def cut(self):
         """Drops all packets between the sites, without an error on the nodes."""
