@@ -150,9 +150,12 @@ auto promised_disks(const SimPoint& point, const InPlacePlan& plan, const SimDis
 }
 
 // Returns whether a backup of the VM would store a disk.
-bool has_disk_to_store(const VmState& vm) {
-  return std::ranges::any_of(vm.disks.known.disks,
-                             [](const KnownDisk& disk) { return disk.attached && !disk.excluded; });
+bool has_disk_to_store(const ClusterState& state, VmId id) {
+  const VmState& vm = state.vms.at(id);
+  const Signatures devices =
+      vm.holders.empty() ? signatures_of(next_devices(state, id)) : vm.definition.running;
+  return std::ranges::any_of(identify_disks(vm.disks.known, devices),
+                             [](const auto& disk) { return !disk.second.excluded; });
 }
 
 }  // namespace
@@ -464,7 +467,7 @@ std::string BackupWorkload::missing_backup(SimTime since) const {
     // The disks of a stopped VM cannot be read without its resources.
     const VmState& known = state.vms.at(vm);
     if (known.holders.empty() && !known.definition.resources.empty()) continue;
-    if (known.restraints.plan != PlanGate::open || !has_disk_to_store(known)) continue;
+    if (known.restraints.plan != PlanGate::open || !has_disk_to_store(state, vm)) continue;
     // The cluster does not resume an unmanaged guest after an I/O error.
     const auto host = active_on(known);
     if (host && known.holders.at(*host).state == DomainState::paused_io_error) continue;

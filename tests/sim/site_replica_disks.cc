@@ -16,6 +16,13 @@ std::map<std::string, KnownDisk> declared_disks(const ReplicatedVm& vm) {
   return identify_disks(vm.disks, signatures_of(devices_of(vm.xml, vm.changes)));
 }
 
+using Claims = decltype(SimSiteDisk::claims);
+
+void rename_image(std::map<std::string, SimDisk>& images, const std::string& from,
+                  const std::string& to) {
+  if (auto image = images.extract(from)) images[to] = std::move(image.mapped());
+}
+
 bool has_disk_id(const PointDisks& layout, DiskId id) {
   return std::ranges::count(layout, id, &PointDisk::id) != 0;
 }
@@ -35,14 +42,15 @@ std::shared_ptr<const SimPointDisks> SimReplication::read_disks(const KnownDisks
   return std::make_shared<const SimPointDisks>(std::move(point));
 }
 
-// The images of an activated journal belong to the VM.
+// The images of an activated journal belong to the VM, until its operator gives them up.
 void SimReplication::adopt_disks(VmId vm, const Receiver& receiver) {
   SimSiteDisk& own = site_.disk(vm);
-  if (own.activated) own.claims.clear();
+  const bool is_home = !receiver.settings.declaration.received;
+  if (own.activated && (is_home || receiver.vm.origin == ReplicaOrigin::created))
+    own.claims.clear();
   for (const auto& entry : declared_disks(receiver.vm.vm)) {
     const KnownDisk& disk = entry.second;
-    const bool is_point = receiver.vm.origin == ReplicaOrigin::handed_over;
-    if (!is_point && !was_live(receiver.settings, receiver.vm, disk)) continue;
+    if (!was_live(receiver.settings, receiver.vm, disk)) continue;
     std::erase_if(own.claims, [&](const auto& claim) { return claim.second == disk.source; });
     own.claims[disk.id] = disk.source;
   }
@@ -72,20 +80,16 @@ std::optional<std::string> SimReplication::place_disks(VmId vm, const Receiver& 
                                                       to_string(disk.id), receiver.vm.term.value);
     }
     if (claim != own.claims.end() && claim->second == place) continue;
-    if (same == nullptr && images.contains(place)) {
+    const auto occupant = std::ranges::find(own.claims, place, &Claims::value_type::second);
+    if (occupant != own.claims.end()) {
+      occupant->second += "-moved-" + to_string(occupant->first);
+      if (same == nullptr) rename_image(images, place, occupant->second);
+    } else if (same == nullptr && images.contains(place)) {
       own.in_the_way.insert(place);
       return place + " exists, and is not the replica of " + disk.target;
     }
-    // The points of another disk do not outlive its image.
-    for (const auto& [id, source] : std::map(own.claims)) {
-      if (source != place) continue;
-      own.claims.erase(id);
-      std::erase_if(own.journal, [&, lost = id](const SimRecoveryPoint& earlier) {
-        return has_disk_id(earlier.disks->layout, lost);
-      });
-    }
-    if (own.claims.contains(disk.id) && receiver.settings.declaration.received) {
-      images.erase(own.claims.at(disk.id));
+    if (claim != own.claims.end() && receiver.settings.declaration.received && same == nullptr) {
+      rename_image(images, claim->second, place);
     }
     own.claims[disk.id] = place;
     env_.world.backups.image(place);

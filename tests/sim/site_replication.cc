@@ -455,10 +455,14 @@ void SimReplication::begin_receiving(VmId vm, const Receiver& receiver) {
   site_.give_up_points(host_.id, vm);
   disk.journal.clear();
   if (receiver.vm.origin != ReplicaOrigin::handed_over) return;
+  // The declaration may have changed since the handover.
+  const ReplicatedVm& own = receiver.vm.vm;
+  const RunningDevices devices = devices_of(own.xml, own.changes);
+  const std::vector<std::string> sources = sources_in(disks_of(devices));
+  if (std::set(sources.begin(), sources.end()) != receiver.vm.live_disks) return;
   disk.journal.push_back({site_.new_number(), receiver.vm.since, disk.content});
   disk.journal.back().is_final = true;
-  const ReplicatedVm& own = receiver.vm.vm;
-  disk.journal.back().disks = read_disks(own.disks, devices_of(own.xml, own.changes));
+  disk.journal.back().disks = read_disks(own.disks, devices);
 }
 
 void SimReplication::remove_foreign_disks() {
