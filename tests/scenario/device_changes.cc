@@ -83,6 +83,9 @@ std::string Player::check_disks(const Words& condition) const {
     const bool has_data = image != world.backups.disks.end() && !image->second.data.is_empty();
     return has_data == either(word(condition, 2), "data", "empty") ? "" : "that is not so";
   }
+  if (word(condition, 1) == "compared") {
+    return world.backups.compared_starts > 0 ? "" : "no start was compared with a point";
+  }
   const VmId vm = sim::vm_id(vm_number(word(condition, 1)));
   const auto hosts = world.active_on(vm);
   if (hosts.empty()) return "it runs nowhere";

@@ -129,8 +129,10 @@ DiskChoice choose_destinations(const SimPoint& point, const CurrentDisks& curren
   return choice;
 }
 
-// Returns the disks of the guest at the point, with the differences that the plan names (V10).
-auto promised_disks(const SimPoint& point, const InPlacePlan& plan, const SimDiskSources& now) {
+// Returns the disks of the guest at the point, with the differences that the plan names (V10). A
+// disk that the guest lacked at the point also needs the operator's decision.
+auto promised_disks(SimBackupWorld& world, const SimPoint& point, const DiskChoice& choice,
+                    const InPlacePlan& plan, const SimDiskSources& now) {
   const auto is_named = [&](const Notice& difference) {
     return std::ranges::count(plan.differences, difference) != 0;
   };
@@ -144,7 +146,13 @@ auto promised_disks(const SimPoint& point, const InPlacePlan& plan, const SimDis
     disks[place] = data;
   }
   for (const auto& [target, source] : now) {
-    if (is_named(notice::ctl_restore_disk_kept(target, source))) disks[target].reset();
+    const auto is_it = [&kept = world.image(source).data](const auto& disk) {
+      return disk.second.is_same_disk_as(kept);
+    };
+    const bool is_decided = plan.unconfirmed.contains(target) || choice.skip.contains(target) ||
+                            std::ranges::any_of(point.guest, is_it);
+    if (is_decided && is_named(notice::ctl_restore_disk_kept(target, source)))
+      disks[target].reset();
   }
   return disks;
 }
@@ -227,7 +235,7 @@ std::optional<RestoreRequest> restore_in_place(SimCluster& cluster, const SimNod
   }
   world.restores_planned[vm].emplace_back(
       order, SimExpectedDisks{"the restore point " + point,
-                              promised_disks(*saved, *plan, now),
+                              promised_disks(world, *saved, choice, *plan, now),
                               {node.state().config.vms.at(known.name).domain.xml},
                               known.definition.changes});
   ++world.restores_asked[vm];

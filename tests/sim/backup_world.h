@@ -176,6 +176,7 @@ struct SimBackupWorld {
   // What each of these requests would promise, and what the last recovery has promised.
   std::map<VmId, std::vector<std::pair<RestoreOrder, SimExpectedDisks>>> restores_planned;
   std::map<VmId, SimExpectedDisks> expected;  // until the VM next becomes active
+  std::size_t compared_starts = 0;            // with such a promise
   std::uint64_t last_write = 0;
   // The writes that no bitmap has recorded, each with the time of the first point taken after it.
   std::map<std::uint64_t, std::optional<ClusterTime>> bypassed;

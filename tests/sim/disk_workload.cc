@@ -93,7 +93,9 @@ void change_disks(SimCluster& cluster, VmId vm, Prng& prng) {
   const SimDiskSources disks = disks_of(devices);
   if (!disks.empty() && prng.chance(150)) {
     const std::string target = any_target_of(disks, prng);
-    declared.disk_sizes[target] = (1 + prng.below(1000)) << 30;
+    // A mirror has a size of its own, and the rejection would also drop the other changes.
+    if (!disks.at(target).starts_with("/dev/"))
+      declared.disk_sizes[target] = (1 + prng.below(1000)) << 30;
   }
   if (declared.policy.backup && prng.chance(300)) {
     std::set<std::string>& excluded = declared.policy.backup->exclude_disks;

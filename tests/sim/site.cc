@@ -93,6 +93,7 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
   const SimNode& node = cluster_.node(via);
   if (node.running() && node.state().sites.plans.contains(request.plan) && !request.dry_run) {
     const PlanState& plan = node.state().sites.plans.at(request.plan);
+    if (!plan.is_owner()) predictions_.erase(request.plan);
     if (request.kind == SiteOpKind::failover && !plan.is_owner() && node.local().active) {
       const PlanCheck check =
           check_plan(node.state(), request.plan, node.local().replication, node.cluster_time());

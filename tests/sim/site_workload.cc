@@ -570,30 +570,33 @@ void SiteWorkload::rehearse_failover() {
   site.faults().deltas_rejected = fault == 1;
   home_.run_for(between(prng_, 2 * kActivationCheckInterval, seconds(50)));
   for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.pull_cord(number);
-  bool predicted = true;
-  bool is_exact = true;
-  std::string findings;
-  std::vector<ClientId> clients;
+  std::map<std::string, std::pair<ControlReply, ClientId>> failovers;  // each with its check
   for (const std::string& name : plans_) {
     const PlanState* plan = plan_at(site, name);
     if (plan == nullptr || plan->is_owner()) continue;
-    const ControlReply check = cluster.request(NodeId(1), CheckPlan{name});
-    predicted = predicted && check.code == ReplyCode::done;
-    is_exact = is_exact && std::ranges::none_of(check.notices, predicts_other_result);
-    findings += describe_reply(check) + "; ";
-    clients.push_back(site.command(NodeId(1), {name, SiteOpKind::failover, site.peer().name()}));
+    failovers[name].first = cluster.request(NodeId(1), CheckPlan{name});
   }
-  const auto has_replied = [&](ClientId client) { return cluster.reply_to(client) != nullptr; };
-  home_.run_until([&] { return std::ranges::all_of(clients, has_replied); },
-                  predicted ? kOperationLimit : SimTime(3 * kSiteSilence));
-  bool worked = true;
-  for (const ClientId client : clients) {
+  for (auto& [name, failover] : failovers) {
+    failover.second = site.command(NodeId(1), {name, SiteOpKind::failover, site.peer().name()});
+  }
+  const auto has_ended = [&](const auto& failover) {
+    const PlanState* plan = plan_at(site, failover.first);
+    const bool retries = plan != nullptr && plan->operation && !plan->operation->errors.empty();
+    return retries || cluster.reply_to(failover.second.second) != nullptr;
+  };
+  home_.run_until([&] { return std::ranges::all_of(failovers, has_ended); }, 2 * kOperationLimit);
+  for (const auto& [name, failover] : failovers) {
+    const auto& [check, client] = failover;
     const ControlReply* reply = cluster.reply_to(client);
-    worked = worked && reply != nullptr && reply->code == ReplyCode::done;
-    findings += "failover: " + (reply != nullptr ? describe_reply(*reply) : "no end") + "; ";
-  }
-  if (worked != predicted && is_exact && !home_.violated()) {
-    cluster.checkers().fail("V12", "site check has not predicted the failover: " + findings);
+    const bool worked = reply != nullptr && reply->code == ReplyCode::done;
+    if (worked == (check.code == ReplyCode::done) || home_.violated() ||
+        std::ranges::any_of(check.notices, predicts_other_result)) {
+      continue;
+    }
+    cluster.checkers().fail(
+        "V12",
+        fmt::format("site check of {} is {}, but its failover {}", name, describe_reply(check),
+                    reply != nullptr ? "is " + describe_reply(*reply) : "does not end"));
   }
   site.set_storage_full(false);
   site.faults().deltas_rejected = false;
