@@ -101,7 +101,7 @@ class DeltaLog {
   [[nodiscard]] Status append(const DeltaPart& part);
   // Makes the appended parts durable, so that a later writer continues `upload`.
   [[nodiscard]] Status keep_upload(const Upload& upload);
-  // Returns whether keep_upload() was not called for this upload in the last two seconds. It waits
+  // Returns whether keep_upload() was not called for this upload in the last second. It waits
   // for three syncs, and a crash without it only makes the sender repeat the later parts.
   [[nodiscard]] bool is_upload_due() const;
   // Makes the appended parts a delta, and sets the members of `point` that describe them. A delta
