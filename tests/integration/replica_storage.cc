@@ -100,6 +100,27 @@ TEST_CASE("A block device becomes a replica only if it begins with zeros and is 
   CHECK((Bench::read(file) == disk));
 }
 
+TEST_CASE("A block device passes to another disk, unless the minimum age keeps its points") {
+  Bench bench;
+  const std::string file = bench.folder.path + "/device";
+  std::ofstream(file) << std::string(1U << 20, '\0');
+  const LoopDevice device(file);
+  bench.plan.site.allow_paths = {device.path};
+  bench.plan.site.min_point_age = std::chrono::hours(1);
+  bench.kept().vm.xml = "<domain type='qemu'><devices><disk type='block'><source dev='" +
+                        device.path + "'/><target dev='vda'/></disk></devices></domain>";
+  bench.replicate({{"vda", bench.noise(1U << 20)}});
+  bench.targets["other"] = "vda";
+  const std::string disk = bench.noise(1U << 20);
+  CHECK(bench.send({{"other", disk}}).code == DataCode::failed);
+  CHECK(bench.content().newest().disks.contains(test::key_of_disk("vda")));
+  bench.plan.site.allow_point_loss = {"shop"};
+  bench.configure();
+  Bench::await([&] { return bench.send({{"other", disk}}).code == DataCode::ok; });
+  REQUIRE_FALSE(bench.activate().error);
+  CHECK((Bench::read(file) == disk));
+}
+
 TEST_CASE("A block device returns to a point from before it was shrunk and overwritten") {
   Bench bench;
   const std::string file = bench.folder.path + "/device";

@@ -16,6 +16,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
@@ -153,10 +154,14 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
   return findings;
 }
 
-// A recovery leaves out a declared disk that its point lacks, so no node needs that disk.
-ClusterState without_omitted_disks(ClusterState state, const ReplicaObservations& observed) {
+// A recovered VM has the size of its point, and needs no declared disk that the point lacks.
+ClusterState as_recovered(ClusterState state, const ReplicaObservations& observed) {
   for (const auto& [id, latest] : observed) {
     if (!state.vms.contains(id)) continue;
+    const VmDeclaration* declaration = vm_declaration(state, std::as_const(state).vms.at(id));
+    if (declaration != nullptr && latest.size && *latest.size != declaration->domain.size) {
+      state.vms.at(id).size = size_of(state.config, *declaration, *latest.size);
+    }
     const VmState& vm = std::as_const(state).vms.at(id);
     std::set<Digest> needs;
     for (const std::string& key : disks_omitted_by(state, vm, latest)) {
@@ -183,8 +188,7 @@ std::map<std::string, FailoverFindings> failover_findings(const ClusterState& st
                                                           const std::string& site,
                                                           const ReplicaObservations& observed,
                                                           ClusterTime now) {
-  const Forecast outcome =
-      forecast_site_loss(without_omitted_disks(state, observed), site, {}, now);
+  const Forecast outcome = forecast_site_loss(as_recovered(state, observed), site, {}, now);
   std::map<std::string, FailoverFindings> findings;
   for (const auto& [name, plan] : state.sites.plans) {
     if (is_standby_for(plan, site))
@@ -280,7 +284,9 @@ void PlanAuditor::poll_replicas(StepContext& context, const ReplicaObservations&
     for (const Notice& problem : found.problems) write(conditions, is_missing_result(problem));
     for (const auto& [id, error] : found.failing) write(conditions, id);
     for (const auto& [id, member] : plan.vms) {
-      if (observed.contains(id)) write(conditions, observed.at(id).sources);
+      if (!observed.contains(id)) continue;
+      write(conditions, observed.at(id).sources);
+      write(conditions, observed.at(id).size);
     }
     write(conditions, disk_difference(state, {name, SiteOpKind::failover}, observed).has_value());
     write(conditions, std::holds_alternative<Notice>(

@@ -88,8 +88,8 @@ struct KeptPlan {
   std::optional<RepositoryAccess> seed;
   std::map<VmId, KeptVm> vms;  // the only disks that this node may write
   std::uint32_t sharing = 1;   // the number of plans that share `site.journal_size`
-  // What the VMs outside of the plan write, so that no replica may. For a received plan, it has
-  // only the locations that the site allows.
+  // What the VMs outside of the plan write, so that no replica may. It has only the locations that
+  // the site allows, or at the home site those that the plan's VMs have had.
   std::set<std::string> foreign_disks{};
 
   CLUSTERD_FIELDS(s.declaration, s.site, s.generation, s.seed, s.vms, s.sharing, s.foreign_disks);
@@ -213,13 +213,14 @@ struct VmReplication {
   std::optional<ClusterTime> checked{};        // when `checks` last changed
   std::optional<ClusterTime> failing_since{};  // `error` has not been empty since then
   PointDisks disks{};                          // of the newest point; empty for a storage adapter
-  // The next two are known to the receiving node only.
+  // The next three are known to the receiving node only.
   std::set<std::string> sources{};        // of the replicas of `disks`
   std::optional<ClusterTime> complete{};  // the time of the newest point without a missing disk
+  std::optional<Resources> size{};  // of the newest point's RecoveredVm::domain, if it has one
 
   CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
                   s.clock_difference, s.check, s.instants, s.checks, s.obstacle, s.checked,
-                  s.failing_since, s.disks, s.sources, s.complete);
+                  s.failing_since, s.disks, s.sources, s.complete, s.size);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 

@@ -196,8 +196,9 @@ struct ReportPoints {
   std::string plan;
   PlanGeneration generation;
   std::map<VmId, bool> has_point;
+  std::map<VmId, std::set<std::string>> sources{};  // as in VmReplication, where they are known
 
-  CLUSTERD_FIELDS(s.plan, s.generation, s.has_point);
+  CLUSTERD_FIELDS(s.plan, s.generation, s.has_point, s.sources);
 };
 
 // Log entry: a task of the open operation has ended.

@@ -22,7 +22,7 @@ struct DiskPosition {
 };
 
 struct PackedDisk {
-  std::string target;
+  std::string id;  // as in DiskSizes
   std::uint64_t size = 0;
   std::string export_name{};  // these two are as in block::SourceDisk
   std::vector<int> sockets{};
@@ -31,7 +31,7 @@ struct PackedDisk {
   std::string bitmap{};
   HashPage replica{};
 
-  CLUSTERD_FIELDS(s.target, s.size, s.export_name, s.sockets, s.bitmap, s.replica);
+  CLUSTERD_FIELDS(s.id, s.size, s.export_name, s.sockets, s.bitmap, s.replica);
 };
 
 // Blocks that should equal those of the replica, except where the disk's bitmap marks them. They

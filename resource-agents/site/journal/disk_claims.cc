@@ -67,7 +67,8 @@ Status DiskClaims::provide(const std::string& id, const ReplicaDisk& disk,
                            std::uint64_t size) const {
   const auto occupant = occupant_of(journal_.content(), disk.identity.location);
   if (occupant && *occupant != id) {
-    if (Status moved = move_aside(*occupant); !moved) return moved;
+    const bool is_file = disk.destination(true).is_file();
+    if (Status freed = is_file ? move_aside(*occupant) : give_up(*occupant); !freed) return freed;
   }
   const ReplicaRecord record = journal_.record();
   DiskClaim claim = disk.identity;
@@ -214,6 +215,29 @@ Status DiskClaims::move_aside(const std::string& id) const {
   if (!linked || !linked.value()) return linked ? occupied : linked.error();
   set_path(disk, aside);
   return assign(id, disk.identity);
+}
+
+// A device or an RBD image cannot be moved aside, and its points expire only after newer ones have
+// arrived. Always fails, because the journal must first begin again without the disk.
+Status DiskClaims::give_up(const std::string& id) const {
+  const DiskClaim claim = journal_.record().claims.at(id);
+  const bool is_replicated = journal_.read([&](const DeltaLog& log) {
+    const PointRecord& newest = log.content().newest();
+    return newest.time && newest.disks.contains(id) && !log.newest_files().is_local;
+  });
+  const Error occupied = occupied_location(claim.location, id);
+  if (!plan_.declaration.received || (claim.is_precious && !is_replicated)) {
+    return Error{occupied.message + ". Map the new disk to another location"};
+  }
+  if (forbids_point_loss(plan_.site, plan_name_)) {
+    return Error{occupied.message + ". To give up its points, add the plan to allow_point_loss"};
+  }
+  journal_.suspend();
+  const Status saved = journal_.change_record([&](ReplicaRecord& next) {
+    add_spare(next, claim);
+    next.claims.erase(id);
+  });
+  return saved ? Error{claim.location + " has become another disk, which is copied again"} : saved;
 }
 
 Status DiskClaims::copy(const std::string& id, const ReplicaDisk& from,

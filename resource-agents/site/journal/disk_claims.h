@@ -19,7 +19,11 @@ class DiskClaims {
  public:
   // `job` must outlive the object.
   explicit DiskClaims(const ReplicaJob& job)
-      : context_(job.context), plan_(job.plan), journal_(job.journal), path_(job.journal_path()) {}
+      : context_(job.context),
+        plan_(job.plan),
+        plan_name_(job.plan_name),
+        journal_(job.journal),
+        path_(job.journal_path()) {}
 
   // Creates or reuses `disk` for the disk `id`, whose content is not needed, and claims it. Fails
   // if the location has foreign data, or the content of another disk that cannot be moved aside.
@@ -44,12 +48,14 @@ class DiskClaims {
   [[nodiscard]] Status assign(const std::string& id, const DiskClaim& claim) const;
   [[nodiscard]] Status move(const std::string& id, const ReplicaDisk& to) const;
   [[nodiscard]] Status move_aside(const std::string& id) const;
+  [[nodiscard]] Status give_up(const std::string& id) const;
   [[nodiscard]] Status copy(const std::string& id, const ReplicaDisk& from,
                             const ReplicaDisk& to) const;
   [[nodiscard]] Status remove_spare_files() const;
 
   const block::JobContext& context_;
   const KeptPlan& plan_;
+  const std::string& plan_name_;
   const SharedJournal& journal_;
   const std::string path_;  // of the journal
 };

@@ -9,6 +9,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
+#include "clusterd/domain/domain.h"
 #include "clusterd/domain/recovered_domain.h"
 #include "clusterd/domain/standby.h"
 #include "clusterd/os/wall_clock.h"
@@ -235,6 +236,10 @@ Result<ReplicaDisks> VmReplica::prepare(const ReplicaJob& job, const Orders& now
   const std::lock_guard lock(mutex_);
   if (journal_.prepared != now.definition) check_at_ = Clock::time_point();
   disks_ = disks.value();
+  if (journal_.prepared != now.definition && journal_.log) {
+    const std::string& xml = journal_.log->newest_files().standby;
+    report_.size = xml.empty() ? std::nullopt : std::optional(domain::read(xml).facts.size);
+  }
   if (journal_.has_failed) return Error{"the journal has failed"};
   journal_.prepared = now.definition;
   return disks;
@@ -648,10 +653,11 @@ Status VmReplica::commit(const PutPart& part, PointFiles files) {
   point.received = now;
   point.is_shared = is_shared;
   point.layout = part.manifest.layout;
-  const bool may_move =
-      point.layout != newest.layout || files.domain != journal_.log->newest_files().domain;
+  const PointFiles& former = journal_.log->newest_files();
+  const bool is_same_vm = point.layout == newest.layout && files.domain == former.domain &&
+                          files.standby == former.standby;
   const Status committed = journal_.log->commit(std::move(point), std::move(files));
-  if (!committed || !may_move) return committed;
+  if (!committed || is_same_vm) return committed;
   std::unique_lock lock(control_);
   ++orders_.definition;
   lock.unlock();
@@ -728,6 +734,7 @@ void VmReplica::publish() {
       report.check = content.newest().check;
       report.instants = reported_instants(content, plan->kept);
       report.disks = content.newest().layout;
+      report.size = report_.size;
       if (const auto number = content.newest_complete()) report.complete = content.at(*number).time;
       for (const auto& [id, claim] : content.record.claims) {
         if (report.newest && content.newest().disks.contains(id)) {

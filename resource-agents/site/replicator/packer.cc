@@ -61,11 +61,11 @@ class Packer {
   using BlockHandler = std::function<Result<bool>(std::uint64_t, bool)>;
 
   Status connect(const PackedDisk& disk) {
-    block::SourceDisk described{disk.target, disk.export_name, disk.sockets, {}};
+    block::SourceDisk described{disk.id, disk.export_name, disk.sockets, {}};
     if (!disk.bitmap.empty()) described.bitmaps[""] = disk.bitmap;
     auto source = NbdSource::connect(described, kSourceTimeout, helper::cancelled);
     if (!source) return source.error();
-    if (source.value().size() != disk.size) return Error{disk.target + " has changed its size"};
+    if (source.value().size() != disk.size) return Error{disk.id + " has changed its size"};
     sources_.push_back(std::move(source).value());
     return ok_status();
   }

@@ -218,7 +218,7 @@ Result<bool> DeltaSender::renew_point(Round& round) {
   if (round.slice) {
     ReadOrder order;
     order.pack = {{}, end_of(manifest.disks), end_of(manifest.disks), round_limit_};
-    for (const auto& [target, size] : manifest.disks) order.pack.disks.push_back({target, size});
+    for (const auto& [id, size] : manifest.disks) order.pack.disks.push_back({id, size});
     order.pack.slice = std::move(round.slice);
     Spool spool(source_, std::move(order));
     const auto part = spool.outcome() ? spool.next() : spool.outcome().error();
@@ -269,12 +269,11 @@ std::optional<DeltaSender::Bookmark> DeltaSender::usable_bookmark(const SourceSt
 }
 
 // The new end of a grown device need not be zeros, and no bitmap has recorded its content.
-bool DeltaSender::is_tracked(const SourceState& state, const std::string& target) const {
-  const auto known = replica_->disks.find(target);
+bool DeltaSender::is_tracked(const SourceState& state, const std::string& id) const {
+  const auto known = replica_->disks.find(id);
   const auto number = static_cast<std::size_t>(std::distance(replica_->disks.begin(), known));
-  return known != replica_->disks.end() && known->second == state.sizes.at(target) &&
-         state.bitmaps.at(target).contains(base_bitmap()) &&
-         bitmap_covers_disk(replica_->base, number);
+  return known != replica_->disks.end() && known->second == state.sizes.at(id) &&
+         state.bitmaps.at(id).contains(base_bitmap()) && bitmap_covers_disk(replica_->base, number);
 }
 
 // Continues the unfinished delta if that is possible, and else begins a new one.
@@ -331,9 +330,9 @@ Result<ReadOrder> DeltaSender::plan_read(Round& round, const SourceState& state)
                         bookmark.previous, bookmark.pass};
   order.with_firmware =
       !confirmed_ || confirmed_->point != replica_->base || confirmed_->stamp != state.stamp;
-  for (const auto& [target, size] : state.sizes) {
-    PackedDisk& disk = order.pack.disks.emplace_back(PackedDisk{target, size});
-    const bool tracked = !bookmark.compares && is_tracked(state, target);
+  for (const auto& [id, size] : state.sizes) {
+    PackedDisk& disk = order.pack.disks.emplace_back(PackedDisk{id, size});
+    const bool tracked = !bookmark.compares && is_tracked(state, id);
     disk.bitmap = !bookmark.previous.empty() ? bookmark.previous : tracked ? base : "";
   }
   if (const Status added = add_hashes(order.pack); !added) return added.error();
@@ -353,17 +352,16 @@ Status DeltaSender::add_hashes(PackRequest& pack) {
     PackedDisk& disk = pack.disks[number];
     const HashRange range{number == pack.begin.disk ? pack.begin.offset / kDeltaBlock : 0,
                           block_count(disk.size), kLongestHashTime};
-    if (!disk.bitmap.empty() || !replica_->disks.contains(disk.target) ||
-        range.first >= range.end) {
+    if (!disk.bitmap.empty() || !replica_->disks.contains(disk.id) || range.first >= range.end) {
       continue;
     }
-    HashPage& page = cached[disk.target];
+    HashPage& page = cached[disk.id];
     if (range.first < page.first || range.first >= page.end) {
-      auto reply = fetch_hashes({disk.target, range, random_name()}, {});
+      auto reply = fetch_hashes({disk.id, range, random_name()}, {});
       if (!reply) return reply.error();
       page = std::move(reply).value().page;
     }
-    disk.replica = hash_pages_[disk.target] = std::move(page);
+    disk.replica = hash_pages_[disk.id] = std::move(page);
     if (disk.replica.end < range.end) {
       pack.end = {number, disk.replica.end * kDeltaBlock};
       break;

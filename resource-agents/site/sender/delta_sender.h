@@ -130,7 +130,7 @@ class DeltaSender {
   [[nodiscard]] bool is_current(const SourceState& state) const;
   [[nodiscard]] std::string base_bitmap() const;
   [[nodiscard]] std::optional<Bookmark> usable_bookmark(const SourceState& state) const;
-  [[nodiscard]] bool is_tracked(const SourceState& state, const std::string& target) const;
+  [[nodiscard]] bool is_tracked(const SourceState& state, const std::string& id) const;
   void place_round(Round& round, const SourceState& state);
   [[nodiscard]] Result<ReadOrder> plan_read(Round& round, const SourceState& state);
   [[nodiscard]] Status add_hashes(PackRequest& request);

@@ -159,7 +159,7 @@ class DomainSource : public VmSource {
   [[nodiscard]] std::size_t position_of(const PackRequest& request,
                                         const std::string& target) const {
     const auto disk =
-        std::ranges::find(request.disks, to_string(disks_.at(target).id), &PackedDisk::target);
+        std::ranges::find(request.disks, to_string(disks_.at(target).id), &PackedDisk::id);
     return static_cast<std::size_t>(disk - request.disks.begin());
   }
 

@@ -122,14 +122,15 @@ void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason) {
   demand_durable(state);
 }
 
-void note_replaced_disks(ClusterState& state, const VmId& id) {
+void note_replaced_disks(ClusterState& state, const VmId& id,
+                         const std::set<std::string>* written) {
   if (overlay_blocker(state, id)) abandon_merge(state, id, notice::restore_disks_replaced());
   const auto vm = state.vms.find(id);
   const DomainFacts* domain = vm == state.vms.end() ? nullptr : effective_domain(state, vm->second);
   if (domain == nullptr) return;
   vm->second.definition.missed.clear();
   ++vm->second.disks.lineage;
-  forget_partial_disks(state, exclusive_disks(domain->devices));
+  forget_partial_disks(state, written != nullptr ? *written : exclusive_disks(domain->devices));
 }
 
 void note_surviving_guest(ClusterState& state, const VmId& id) {

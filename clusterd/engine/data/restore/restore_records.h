@@ -31,7 +31,9 @@ void abandon_merge(ClusterState& state, const VmId& id, const Notice& reason);
 // Call this when replication takes over the disks of a VM that has no holder. No restore of their
 // former content continues, they no longer count as partly restored, and a disk that an
 // earlier run has missed (R31) no longer blocks a start.
-void note_replaced_disks(ClusterState& state, const VmId& id);
+// If only the disks `written` are replaced, any other one that was partly written stays so.
+void note_replaced_disks(ClusterState& state, const VmId& id,
+                         const std::set<std::string>* written = nullptr);
 
 // Is called if the guest runs after a restore job has ended. A job writes only after it has ended
 // the guest, so a guest that was running before the job proves that the disks are untouched.

@@ -62,6 +62,13 @@ std::set<std::string> foreign_disks(const ClusterState& state, const RecoveryPla
   for (const auto& [name, other] : state.config.recovery_plans) {
     disks.insert(other.files.begin(), other.files.end());
   }
+  std::set<std::string_view> known;
+  for (const std::string& name : plan.vms) {
+    for (const KnownDisk& disk :
+         state.vms.at(state.config.vms.at(name).domain.uuid).disks.known.disks) {
+      known.insert(without_servers(disk.source));
+    }
+  }
   for (const auto& [id, vm] : state.vms) {
     if (plan.vms.contains(vm.name) && !vm.tombstone) continue;
     std::set<std::string> sources = vm.definition.disks;
@@ -70,7 +77,8 @@ std::set<std::string> foreign_disks(const ClusterState& state, const RecoveryPla
     }
     for (const std::string& source : sources) {
       const std::string location(without_servers(source));
-      if (plan.received ? allows_path(site, location) : !location.empty()) disks.insert(location);
+      if (plan.received ? allows_path(site, location) : known.contains(location))
+        disks.insert(location);
     }
   }
   return disks;

@@ -211,7 +211,8 @@ std::optional<Notice> on(ApplyContext& entry, const ReportPoints& body) {
       const bool written = is_first && member->second.disks == DiskRole::replica;
       if (!written || !entry.state.vms.contains(id)) continue;
       adopt_storage(entry.state, id, entry.sender);
-      if (entry.state.vms.at(id).holders.empty()) note_replaced_disks(entry.state, id);
+      const auto* sources = body.sources.contains(id) ? &body.sources.at(id) : nullptr;
+      if (entry.state.vms.at(id).holders.empty()) note_replaced_disks(entry.state, id, sources);
     }
   }
   demand_durable(entry.state);

@@ -214,6 +214,7 @@ void ReplicationExecutor::report_points(StepContext& context) {
     report.plan = assigned.plan;
     report.generation = plan.generation;
     report.has_point[id] = observed.newest.has_value();
+    if (!observed.sources.empty()) report.sources[id] = observed.sources;
   }
   for (auto& [name, report] : reports) context.propose(std::move(report));
 }

@@ -188,7 +188,8 @@ void begin_reprotect(ClusterState& state, PlanState& plan, const SiteCommand& re
               plan.generation,
               state.time,
               member.live_disks};
-    note_replaced_disks(state, id);
+    const std::set<std::string> none;  // only the first point shows which disks are overwritten
+    note_replaced_disks(state, id, &none);
   }
   open_operation(state, request.plan, request.kind, SitePhase::resyncing);
 }
