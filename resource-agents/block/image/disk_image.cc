@@ -102,7 +102,8 @@ std::vector<WritableDisk> writable_disks(const std::string& xml) {
     const std::string device = disk.attribute("device").as_string("disk");
     if ((device != "disk" && device != "lun") || disk.child("readonly")) continue;
     found.push_back({xml_value(disk.child("target"), "dev"), !disk.child("shareable").empty(),
-                     device == "lun" || xml_value(disk, "type") == "vhostuser"});
+                     device == "lun" || xml_value(disk, "type") == "vhostuser",
+                     !disk.child("transient").empty()});
   }
   return found;
 }

@@ -22,6 +22,7 @@ struct WritableDisk {
   std::string target;
   bool shared = false;       // other VMs may write to it
   bool passthrough = false;  // the guest's commands bypass QEMU's block layer
+  bool transient = false;    // the guest's writes are discarded when it stops
 };
 
 // Returns the disks of a domain's XML that the guest can write to; none if the XML is invalid.

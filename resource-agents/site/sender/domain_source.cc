@@ -60,6 +60,10 @@ using SentDisks = std::map<std::string, KnownDisk>;  // by target
 Result<SentDisks> replicated_disks(const KnownDisks& known, const std::string& xml) {
   SentDisks disks = block::identified_disks(known, xml);
   for (const block::WritableDisk& disk : block::writable_disks(xml)) {
+    if (disk.transient) {
+      disks.erase(disk.target);
+      continue;
+    }
     const std::string& source = disks.at(disk.target).source;
     if (disk.passthrough || disk.shared || source.empty()) {
       return Error{"the disk " + disk.target +

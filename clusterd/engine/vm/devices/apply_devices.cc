@@ -353,7 +353,7 @@ void record_recovered_disks(ClusterState& state, const VmId& id, const Recovered
   const DomainFacts& next = effective_domain(vm, *declaration);
   for (const auto& [key, disk] : before) {
     if (!disk.written || writes_disk(next.signatures, disk.source)) continue;
-    record(state, EventKind::site, std::nullopt, id,
+    record(state, EventKind::alarm, std::nullopt, id,
            notice::plan_vm_disk_omitted(vm.name, disk.source));
   }
   vm.definition.disks = exclusive_disks(next.devices);
