@@ -205,7 +205,8 @@ TEST_CASE("formats: the manifest of a released restore point is read") {
 
 TEST_CASE("formats: a released journal is read") {
   const TemporaryFolder written;
-  const site::DeltaPart part{{{.disk = 0, .offset = 0, .length = 65536, .zeros = true}}, "", "sum"};
+  const site::DeltaPart part{
+      {{.disk = 0, .offset = 0, .length = 65536, .zeros = true}}, {}, Digest(7)};
   const site::PointFiles files{{{FirmwareKind::tpm2, "packed"}}, "<domain/>"};
   site::ReplicaRecord record;
   record.term = 3;
