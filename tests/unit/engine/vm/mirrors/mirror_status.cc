@@ -291,6 +291,11 @@ TEST_CASE_METHOD(MirrorStatusBench, "mirror status: resync ends the alarm about 
     end_verification(false, 4096);
   }
   CHECK(alarms() == "differing");
+  CHECK_FALSE(raises(notice::alarm_vms_unprotected));
+  make_stale(mirror(), n2, now());
+  CHECK(condition() == "differing");
+  CHECK(alarms() == "degraded differing");
+  CHECK(raises(notice::alarm_vms_unprotected));
   discard_second_copy();
   CHECK(alarms().empty());
 }
