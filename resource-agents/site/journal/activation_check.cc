@@ -75,7 +75,8 @@ Result<bool> is_room_doubtful(const ReplicaJob& job, const ReplicaDisks& disks,
     const DiskRoom room = estimate_room(image, pending, means.sharing);
     if (is_final && room == DiskRoom::lacking) {
       return Error{fmt::format(
-          "the file system of {} has too little room for the unapplied deltas of {}. Add space",
+          "the file system of {} has too little room for the unapplied deltas of {}. Add space, or "
+          "fail over to an earlier --point",
           path, format_size(pending))};
     }
     is_doubtful = is_doubtful || room != DiskRoom::ample;

@@ -1,8 +1,12 @@
 #include "resource-agents/site/journal/replica_activation.h"
 
+#include <sys/statvfs.h>
+
+#include <cerrno>
 #include <filesystem>
 #include <set>
 
+#include "clusterd/os/file.h"
 #include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/image/restored_devices.h"
 #include "resource-agents/libvirt/files/tpm_state.h"
@@ -47,6 +51,17 @@ Result<DeviceChanges> adapt_devices(const ReplicaJob& job, const PointDisks& lay
   return changes;
 }
 
+// Unlike measure_space(), this counts the blocks that only root may use.
+Status check_firmware_room(std::filesystem::path path, std::uint64_t bytes) {
+  struct statvfs space {};
+  for (path = path.parent_path(); ::statvfs(path.c_str(), &space) != 0; path = path.parent_path()) {
+    if (errno != ENOENT || !path.has_relative_path())
+      return system_error("cannot examine " + path.string(), errno);
+  }
+  if (space.f_blocks == 0 || space.f_bfree * space.f_frsize >= bytes) return ok_status();
+  return Error{"the file system of " + path.string() + " is full"};
+}
+
 struct PointFirmware {
   block::FirmwareContents contents;
   FirmwarePaths paths;
@@ -67,6 +82,7 @@ Result<PointFirmware> find_point_firmware(const ReplicaJob& job, const PackedFir
     Status usable =
         is_guarded ? check_allowed(job.context.session, job.plan.site, path, create) : ok_status();
     if (usable) usable = block::check_writable(std::filesystem::path(path).parent_path());
+    if (usable) usable = check_firmware_room(path, content.value().size());
     if (!usable) return usable.error();
     found.contents[kind] = content.value();
     found.paths[kind] = path;

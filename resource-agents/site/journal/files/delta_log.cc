@@ -252,6 +252,14 @@ Status DeltaLog::probe() {
     if (!trailer) return trailer.error();
     if (!trailer.value()) return Error{delta_path(path_, number) + " is missing or damaged"};
   }
+  // A failover returns to the newest shared instant by default.
+  const std::set<ClusterTime> instants = content_.instants(1);
+  const auto instant = instants.empty() ? std::nullopt : content_.select(*instants.begin());
+  for (std::uint64_t number = content_.record.applied; instant && number > *instant; --number) {
+    const auto trailer = read_undo_trailer(path_, number);
+    if (!trailer) return trailer.error();
+    if (!trailer.value()) return Error{undo_path(path_, number) + " is missing or damaged"};
+  }
   return write_record(content_.record);
 }
 
