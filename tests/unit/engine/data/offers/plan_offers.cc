@@ -10,6 +10,7 @@
 #include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
+#include "clusterd/notices/site_operations.h"
 #include "clusterd/runtime/sanitize.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
