@@ -158,10 +158,10 @@ TEST_CASE_METHOD(Bench, "A staged file replaces the disk only when it is install
 TEST_CASE_METHOD(Bench, "The lock of another program is found without opening the image") {
   REQUIRE(prepare("qcow2", true, kSize));
   const block::Destination disk = destination("qcow2", true);
-  CHECK(backup::check_unlocked(disk));
+  CHECK(block::check_unlocked(disk));
   const auto user = block::DiskServer::start(context, disk.image, {});
   REQUIRE(user);
-  CHECK(!backup::check_unlocked(disk));
+  CHECK(!block::check_unlocked(disk));
 }
 
 TEST_CASE_METHOD(Bench, "An existing image is not emptied for data that does not fit") {
