@@ -14,6 +14,7 @@
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/reserve.h"
+#include "clusterd/runtime/read_requests.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/mirrors.h"
 #include "tests/sim/tasks.h"
@@ -355,6 +356,11 @@ const ControlReply* SimCluster::reply_to(ClientId client) const {
 }
 
 ControlReply SimCluster::request(NodeId id, ControlRequest what, SimTime limit) {
+  // As in the daemon, a query does not pass through the controller.
+  if (std::holds_alternative<CheckPlan>(what) && node(id).process() != 0) {
+    ReserveWatch reserve;
+    return serve_query(what, node(id).state(), node(id).local(), node(id).cluster_time(), reserve);
+  }
   const ClientId client = send(id, std::move(what));
   run_until([&] { return reply_to(client) != nullptr; }, limit);
   if (const ControlReply* reply = reply_to(client)) return *reply;
