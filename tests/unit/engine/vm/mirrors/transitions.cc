@@ -420,6 +420,7 @@ TEST_CASE("A mirror stays with an overlay whose backing file the domain XML omit
 
 TEST_CASE("A difference is recorded although the link fails before the verification reports it") {
   Mirrored bench;
+  bench.must(CancelTaskEntry{bench.mirror().verification.value().task});  // of the adoption
   MirrorFacts facts = primary();
   const bool verifies = GENERATE(false, true);
   if (verifies) facts.link = MirrorLink::verifying;
