@@ -11,6 +11,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/engine/whatif/site_forecast.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_operations.h"
@@ -574,7 +575,10 @@ void SiteWorkload::rehearse_failover() {
   for (const std::string& name : plans_) {
     const PlanState* plan = plan_at(site, name);
     if (plan == nullptr || plan->is_owner()) continue;
-    failovers[name].first = cluster.request(NodeId(1), CheckPlan{name});
+    const SimNode& via = cluster.node(1);
+    PlanCheck check = check_plan(via.state(), name, via.local().replication, via.cluster_time());
+    failovers[name].first = {check.passed ? ReplyCode::done : ReplyCode::rejected,
+                             std::move(check.findings)};
   }
   for (auto& [name, failover] : failovers) {
     failover.second = site.command(NodeId(1), {name, SiteOpKind::failover, site.peer().name()});

@@ -110,7 +110,7 @@ TEST_CASE("checkers: S1 counts a frozen host's VM, but not a dead host's") {
   CHECK(bench.rule() == "S1");
 }
 
-TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start from the old disk") {
+TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start with other disks") {
   Bench bench;
   SimHost& host = bench.host(1);
   bench.view.local.hypervisor_up = true;
@@ -124,7 +124,16 @@ TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start from the
     CHECK(bench.rule() == "R31");
   } else {
     bench.env.world.domain_gone(host, vm_id(1));
-    CHECK(bench.start_on(2, 1) == "R31");
+    SimLatestDevices& latest = bench.env.world.latest_devices[vm_id(1)];
+    if (GENERATE(false, true)) {
+      latest.successors["/san/base"] = "/san/overlay";
+    } else {
+      latest.ejected["disk/vdb"] = "/san/data";
+    }
+    DispatchStart start = bench.start(1);
+    start.xml = "<!--disk/vda=/san/base-->";
+    bench.checkers.on_start(bench.host(2), start);
+    CHECK(bench.rule() == "R31");
   }
 }
 
