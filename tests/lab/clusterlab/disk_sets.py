@@ -15,7 +15,7 @@ import os
 import time
 from xml.etree import ElementTree
 
-from . import backups, view
+from . import backups, notices, view
 from .disk_changes import DEADLINE, MIB, VM, DiskChanges, require_equal
 from .scenario import expect
 from .sites import PLAN
@@ -74,7 +74,8 @@ def require_same_disks(what, found, wanted):
 
 
 class DiskSets(DiskChanges):
-    """`folder` is a directory for images on which libvirt allows a migration."""
+    """`folder` is a directory from shared_mount(), for the qcow2 images. QEMU cannot open a raw
+    image of an odd size there, so those are local files, with which libvirt refuses a migration."""
 
     devices = "<controller type='scsi' index='0' model='virtio-scsi'/>"
 
@@ -147,8 +148,8 @@ class DiskSets(DiskChanges):
         """Returns the path of an image with data. Its size is rarely a multiple of 4 KiB, and half
         of the images begin with zeros."""
         number, size = next(self._numbers), MIB + 512 * self.random.randrange(1, 2048)
-        path = (f"{folder or self.data_folder}/data-{number}."
-                + self.random.choice(("qcow2", "raw")))
+        path = self.random.choice((f"{folder or self.data_folder}/data-{number}.qcow2",
+                                   f"{folder or self.folder}/data-{number}.raw"))
         start = self.random.choice((0, 65536))
         run(["qemu-img", "create", "-f", image_format(path), path, size])
         run(["qemu-io", "-f", image_format(path), "-c", f"write -P {number % 255 + 1} {start} 8k",
@@ -156,7 +157,7 @@ class DiskSets(DiskChanges):
         return path
 
     def _images(self):
-        return sorted(glob.glob(f"{self.data_folder}/data-*"))
+        return sorted(glob.glob(f"{self.data_folder}/data-*") + glob.glob(f"{self.folder}/data-*"))
 
     def _free_target(self, targets):
         """Returns one of `targets` that neither the declaration nor the guest uses."""
@@ -173,6 +174,8 @@ class DiskSets(DiskChanges):
 
     def _declare_disks(self, declared, *options):
         """Declares these disks beside the current vda."""
+        self.ejected = {target for target in self.ejected
+                        if declared.get(target) == self.declared[target]}
         self.declared = declared
         self.excluded &= set(declared.values())
         root = ElementTree.fromstring(self.home.ctl("n1", "vm", "export", VM, "--json")["xml"])
@@ -198,6 +201,8 @@ class DiskSets(DiskChanges):
                    and (target in attached) != (target in self.declared)
                    and self.declared.get(target) not in attached.values()
                    and attached.get(target) not in self.declared.values()]
+            if notices.has(view.vms(self.home, "n1")[VM], "live_waits_for_device"):
+                due = [target for target in due if target not in attached]
             return not due and is_idle() and attached == self._attached()
         wait_until(is_settled, DEADLINE, "the live changes have been made", 0.2)
 
@@ -217,6 +222,15 @@ class DiskSets(DiskChanges):
                f"the guest has started with {self._attached()}, not with {self.declared}")
 
     # --- Steps that change the set of disks ---
+
+    def migrate(self):
+        paths = [*self.declared.values(), *self._attached().values()]
+        if "raw" in map(image_format, paths):
+            self._apply({target: path for target, path in self.declared.items()
+                         if image_format(path) == "qcow2"})
+            self.restart()
+            self.verify()
+        super().migrate()
 
     def write_disks(self):
         self._write_every_disk()
@@ -293,7 +307,7 @@ class DiskSets(DiskChanges):
 
     def restore_copy(self):
         point = self.random.choice(self.restore_points[-8:])
-        folder = f"{self.data_folder}/{COPY}-{next(self._numbers)}"
+        folder = f"{self.folder}/{COPY}-{next(self._numbers)}"
         os.mkdir(folder)
         reply = self._restore(point, "--as", COPY, *(
             word for target in point.disks for word in ("--disk", f"{target}={folder}/{target}")))
@@ -328,7 +342,8 @@ class DiskSets(DiskChanges):
                                  else "ctl_restore_disk_omitted", target=target),
                        f"the restore names the difference at {target}: {reply}")
         for target, path in self.declared.items():
-            expect(path in point.paths.values() or reply.has("ctl_restore_disk_kept", target=target),
+            expect(path in point.paths.values()
+                   or reply.has("ctl_restore_disk_kept", target=target),
                    f"the restore names the further disk {target}: {reply}")
         contents = before | restored
         require_same_disks("the restored guest", self._guest_disks(), {
@@ -402,7 +417,7 @@ class DiskSets(DiskChanges):
             node.run(["umount", "--lazy", folder])
 
     def _would_work(self):
-        """Returns the verdict of `site check` on the present state of the recovery site."""
+        """Returns whether `site check` passes in the present state of the recovery site."""
         replies = []
 
         def is_failing():
@@ -489,7 +504,10 @@ class DiskSets(DiskChanges):
         self.restore_points.append(point)
         self._require_recovery_points(moment, disks["vda"])
         newest = self.sites.plan(self.recovery)["vms"][0]
-        expect({disk["target"]: disk["size"] for disk in newest["disks"]}
+        expect({disk["target"]: disk["size"] for disk in newest["disks"]
+                if disk["state"] == "stored"}
                == {target: len(content) for target, content in disks.items()},
                f"the recovery point has the disks {sorted(disks)}: {newest}")
+        expect(not self.ejected or notices.has(newest, "alarm_replica_incomplete"),
+               f"a point that lacks an ejected disk raises an alarm: {newest}")
         return result["full_read"] is None

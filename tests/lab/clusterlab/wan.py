@@ -48,7 +48,8 @@ class Wan:
 
     def limit(self, kilobits):
         """Limits each direction to this many kbit/s. With 0, it removes an earlier limit."""
-        queue = ["tbf", "rate", f"{kilobits}kbit", "burst", "64kb", "latency", "100ms"]
+        burst = "64kb" if kilobits >= 1000 else "4kb"  # a longer queue would delay for seconds
+        queue = ["tbf", "rate", f"{kilobits}kbit", "burst", burst, "latency", "100ms"]
         for topology in self._ends.values():
             run(["tc", "-n", topology.switch_namespace, "qdisc", "replace" if kilobits else "del",
                  "dev", INTERFACE, "root", *(queue if kilobits else ())])
