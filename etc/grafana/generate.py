@@ -29,7 +29,7 @@ BACKUP_STATES = {"ok": GOOD, "pending": INFO, "off": "gray", "unknown": "gray", 
 TEST_STATES = {state: colour for state, colour in BACKUP_STATES.items()
                if state not in ("no_policy", "lost")}
 REPLICA_STATES = {"ok": GOOD, "switching": INFO, "copying": INFO, "unknown": "gray", "late": WARN,
-                  "missing": BAD, "diverged": SEVERE}
+                  "failing": BAD, "missing": BAD, "diverged": SEVERE}
 MIRROR_STATES = {"healthy": GOOD, "preparing": INFO, "unknown": "gray", "resyncing": WARN,
                  "differing": WARN, "degraded": BAD, "conflict": BAD, "suspended": SEVERE,
                  "unavailable": SEVERE}
