@@ -146,7 +146,7 @@ void attach_known_disks(const ClusterState& state, VmState& vm) {
 std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before) {
   std::vector<std::string> no_longer_excluded;
   KnownDisks& known = vm.disks.known;
-  // A late report concerns the last run of a VM that may have been declared anew since.
+  // A late report concerns the last run of a VM that may have been declared again since.
   for (KnownDisk& disk : known.disks) {
     const auto target = target_writing(before, disk.source);
     disk.attached = target.has_value();
