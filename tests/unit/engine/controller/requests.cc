@@ -18,7 +18,7 @@ const NodeCommand kDrain{"n2", NodeCommandKind::drain, false, true};
 // A running VM can be deleted only while its node is absent.
 void delete_web(ControllerBench& bench) {
   bench.form({n1, n3});
-  bench.apply({.deletions = {{ConfigSection::vms, "web"}}});
+  bench.apply({.deletions = {{ConfigSection::vms, "web"}}, .confirmed_removals = {"vms.web"}});
   bench.form({n1, n2, n3});
 }
 

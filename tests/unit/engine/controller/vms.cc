@@ -190,7 +190,7 @@ TEST_CASE_METHOD(WatchedGuest, "controller: a deleted VM is no longer watched") 
   post(n2, DomainChanged{kWeb});
   post(n2, DomainQueried{kWeb, last<QueryDomain>(n2).query_id, std::nullopt});
   multicast(n2, ReportVm{kWeb, web().generation, DomainState::absent, StopCause::guest_shutdown});
-  apply({.deletions = {{ConfigSection::vms, "web"}}});
+  apply({.deletions = {{ConfigSection::vms, "web"}}, .confirmed_removals = {"vms.web"}});
   REQUIRE(state(n2).vms.empty());
   nodes[n2].busy = false;
   nodes[n2].effects.clear();
