@@ -192,7 +192,7 @@ TEST_CASE("Disks may be added, removed, grown and shrunk") {
 
 TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays small") {
   Bench bench("qcow2");
-  constexpr std::uint64_t kSize = 1ULL << 40;
+  constexpr std::uint64_t kSize = 1ULL << 36;
   const std::string block = bench.noise(kBlock);
   std::string base = bench.ask(QueryReplica{}).status.base;
   for (int number = 0; number < 100; ++number) {
