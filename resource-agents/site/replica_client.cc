@@ -33,7 +33,7 @@ Duration BandwidthLimit::charge(std::uint64_t bytes, Time now) {
 }
 
 Result<DataReply> ReplicaClient::exchange(const DataRequest& request) {
-  return exchange(request, [] {});
+  return exchange(request, {});
 }
 
 std::future<Result<DataReply>> ReplicaClient::begin_exchange(DataRequest request) {
@@ -69,7 +69,10 @@ Result<DataReply> ReplicaClient::exchange(const DataRequest& request, const OnSe
   std::unique_ptr<Client> client = std::move(idle_.back());
   idle_.pop_back();
   lock.unlock();
-  auto reply = find_and_post(*client, request, on_sent);
+  auto reply = on_sent ? post(*client, options_.peer.declaration.addresses.at(address_),
+                              encode_without_copy(request), on_sent)
+                       : find_and_post(*client, request);
+  if (on_sent && !(reply && reply.value().code == DataCode::ok)) has_failed_ = true;
   lock.lock();
   // The other connections have probably failed too, or are not needed after the end of a delta.
   if (!reply || reply.value().status.upload.empty()) idle_.clear();
@@ -77,8 +80,7 @@ Result<DataReply> ReplicaClient::exchange(const DataRequest& request, const OnSe
   return reply;
 }
 
-Result<DataReply> ReplicaClient::find_and_post(Client& client, const DataRequest& request,
-                                               const OnSent& on_sent) {
+Result<DataReply> ReplicaClient::find_and_post(Client& client, const DataRequest& request) {
   const std::vector<std::string>& addresses = options_.peer.declaration.addresses;
   const EncodedRequest body = encode_without_copy(request);
   const EncodedRequest query =
@@ -88,14 +90,13 @@ Result<DataReply> ReplicaClient::find_and_post(Client& client, const DataRequest
   };
   std::optional<Error> problem;
   const std::size_t first = address_;
+  const bool is_in_doubt = has_failed_.exchange(false);
   for (std::size_t tried = 0; tried < addresses.size() && options_.pause(Duration(0)); ++tried) {
     const std::string& address = addresses[(first + tried) % addresses.size()];
     // A part is too large to be sent to a node that may not want it.
-    auto reply =
-        tried == 0 ? post(client, address, body, on_sent) : post(client, address, query, [] {});
-    if (is_receiving(reply) && tried > 0 && body.head != query.head) {
-      reply = post(client, address, body, on_sent);
-    }
+    const bool asks = (tried > 0 || is_in_doubt) && body.head != query.head;
+    auto reply = post(client, address, asks ? query : body, {});
+    if (asks && is_receiving(reply)) reply = post(client, address, body, {});
     if (is_receiving(reply)) return reply;
     if (!reply && !problem) problem = reply.error();
     address_ = (first + tried + 1) % addresses.size();
@@ -114,8 +115,8 @@ Result<DataReply> ReplicaClient::post(Client& client, const std::string& address
     options_.count(bytes);
     const bool goes_on =
         options_.pause(options_.limit->charge(bytes, std::chrono::steady_clock::now()));
-    if (sent == size) on_sent();
-    return goes_on;
+    if (on_sent && sent == size) on_sent();
+    return goes_on && !(on_sent && sent < size && has_failed_);
   };
   const ClientResult result = client.send(address, {.path = kDataPath,
                                                     .body = body.head,

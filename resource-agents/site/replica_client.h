@@ -53,20 +53,21 @@ class ReplicaClient {
   [[nodiscard]] Result<DataReply> exchange(const DataRequest& request);
   // Like exchange(), but returns when the request has been passed to the kernel, so that the next
   // one can follow on another connection. The requests of one caller then do not compete for a slow
-  // link. The result must be destroyed before this object, and waits for the reply then.
+  // link. It tries only one address. Unless the reply is `ok`, the later requests are abandoned
+  // until exchange() is called. The result must be destroyed before this object, and then waits.
   [[nodiscard]] std::future<Result<DataReply>> begin_exchange(DataRequest request);
 
  private:
-  using OnSent = std::function<void()>;
+  using OnSent = std::function<void()>;  // is empty except for begin_exchange()
 
   [[nodiscard]] Result<DataReply> exchange(const DataRequest& request, const OnSent& on_sent);
-  [[nodiscard]] Result<DataReply> find_and_post(Client& client, const DataRequest& request,
-                                                const OnSent& on_sent);
+  [[nodiscard]] Result<DataReply> find_and_post(Client& client, const DataRequest& request);
   [[nodiscard]] Result<DataReply> post(Client& client, const std::string& address,
                                        const EncodedRequest& body, const OnSent& on_sent);
 
   const Options options_;
   std::atomic<std::size_t> address_{0};
+  std::atomic<bool> has_failed_{false};        // a begin_exchange() since the last exchange()
   std::mutex mutex_;                           // guards `idle_`
   std::vector<std::unique_ptr<Client>> idle_;  // the last one was used last
 };
