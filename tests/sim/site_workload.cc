@@ -580,6 +580,7 @@ void SiteWorkload::rehearse_failover() {
     failovers[name].first = {check.passed ? ReplyCode::done : ReplyCode::rejected,
                              std::move(check.findings)};
   }
+  home_.run_for(seconds(1));  // a message in flight would void the confirmation (P5)
   for (auto& [name, failover] : failovers) {
     failover.second = site.command(NodeId(1), {name, SiteOpKind::failover, site.peer().name()});
   }

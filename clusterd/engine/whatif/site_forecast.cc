@@ -183,12 +183,28 @@ ClusterState as_recovered(ClusterState state, const ReplicaObservations& observe
   return state;
 }
 
+// A forecast counts a VM as unplaced if its only node has a condition. The real start uses that
+// node (R36), and succeeds unless the condition concerns something that the VM needs.
+ClusterState without_harmless_conditions(ClusterState state) {
+  for (auto& [id, node] : state.nodes) {
+    const NodeConditions all = std::exchange(node.conditions, {});
+    for (const auto& [key, condition] : all) {
+      using enum ConditionKind;
+      if (key.kind == guest_network || key.kind == storage || key.kind == libvirt) {
+        node.conditions.emplace(key, condition);
+      }
+    }
+  }
+  return state;
+}
+
 // The plans of one site compete for capacity, so they share one forecast.
 std::map<std::string, FailoverFindings> failover_findings(const ClusterState& state,
                                                           const std::string& site,
                                                           const ReplicaObservations& observed,
                                                           ClusterTime now) {
-  const Forecast outcome = forecast_site_loss(as_recovered(state, observed), site, {}, now);
+  const Forecast outcome =
+      forecast_site_loss(without_harmless_conditions(as_recovered(state, observed)), site, {}, now);
   std::map<std::string, FailoverFindings> findings;
   for (const auto& [name, plan] : state.sites.plans) {
     if (is_standby_for(plan, site))
