@@ -250,7 +250,7 @@ TEST_CASE("A part that overtakes the one before it waits for it") {
   PutPart put{{"next", "p3", bench.time, {{"vda", 8 * kBlock}}}, 0, PartBuilder().take()};
   REQUIRE(bench.ask(put).code == DataCode::ok);
   put.index = 2;
-  const std::string early = encode_data_request({"shop", 0, bench.vm, put});
+  const std::string early = encode_data_request({"shop", 0, bench.vm, bench.described(put)});
   auto reply = std::async(std::launch::async, [&] { return bench.node->serve("north", early); });
   CHECK((reply.wait_for(Duration(50)) == std::future_status::timeout));
   put.index = 1;
