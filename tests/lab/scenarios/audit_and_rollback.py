@@ -131,7 +131,7 @@ def failed_write_is_reported(scenario, cluster):
     wait_until(alarmed, DEADLINE, "the alarm is raised", 0.5)
     node.run(["sh", "-c", f"rmdir {file} && mv {file}.aside {file}"])
     wait_until(lambda: not alarmed(), DEADLINE, "the alarm ends", 0.5)
-    expect(cluster.ctl("n2", "config", "diff", "6", "7", "--json")["changes"], "version 7 is kept")
+    expect(cluster.ctl("n2", "config", "diff", "8", "9", "--json")["changes"], "version 9 is kept")
 
 
 def records_need_no_quorum(scenario, cluster):
