@@ -167,13 +167,15 @@ class DiskChanges:
     def write(self):
         self._virsh(self._as_guest(self._request()))
 
-    def snapshot(self, device=False):
+    def snapshot(self, device=False, others=()):
+        """`others` are the targets of further disks, which get no overlay."""
         if len(self.chain) == MAX_CHAIN:
             self.commit()
         image = Image(self.folder, device=device)
         self._between_writes(
             f"snapshot-create-as {VM} --disk-only --no-metadata --diskspec"
-            f" vda,stype={'block' if device else 'file'},file={image.path}")
+            f" vda,stype={'block' if device else 'file'},file={image.path}"
+            + "".join(f" --diskspec {target},snapshot=no" for target in others))
         self.chain.append(image)
 
     def commit(self):

@@ -223,14 +223,24 @@ class DiskSets(DiskChanges):
 
     # --- Steps that change the set of disks ---
 
-    def migrate(self):
+    def _remove_raw_disks(self):
         paths = [*self.declared.values(), *self._attached().values()]
         if "raw" in map(image_format, paths):
             self._apply({target: path for target, path in self.declared.items()
                          if image_format(path) == "qcow2"})
             self.restart()
             self.verify()
+
+    def migrate(self):
+        self._remove_raw_disks()
         super().migrate()
+
+    def revert(self):
+        self._remove_raw_disks()  # they cannot have internal snapshots
+        super().revert()
+
+    def snapshot(self, device=False, others=()):
+        super().snapshot(device, others=self._attached())
 
     def write_disks(self):
         self._write_every_disk()
