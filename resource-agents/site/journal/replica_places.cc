@@ -29,6 +29,19 @@ Result<ReplicaDisk> mapped_place(const ReplicaJob& job, const std::string& xml,
   return Error{standby.problems.empty() ? "it is invalid" : render(standby.problems.front())};
 }
 
+// A snapshot at this site has put an overlay on the file to which the other site's disk is mapped.
+bool has_backing_file(const ReplicaJob& job, const DiskClaim& claim, const std::string& path) {
+  if (claim.location == path) return false;
+  const auto disk = DiskClaims(job).open(claim);
+  if (!disk) return false;
+  for (const nlohmann::json* layer = &disk.value().image.options;
+       layer->contains("backing") && layer->at("backing").contains("file");) {
+    layer = &layer->at("backing");
+    if (layer->at("file").value("filename", "") == path) return true;
+  }
+  return false;
+}
+
 // Returns the disk that is declared under the target of `disk`, if the point does not have that one
 // too, and if it has no data.
 std::optional<ReplicaDisk> unused_place(const ReplicaJob& job, const DeclaredVm& declared,
@@ -97,10 +110,14 @@ Result<ReplicaDisk> find_place(const ReplicaJob& job, const std::string& id,
   if (place && is_foreign_disk(job.plan, place.value().identity)) {
     place = Error{place.value().identity.location + " belongs to another VM"};
   }
-  if (place) return place;
   const ReplicaRecord record = job.journal.record();
-  if (const auto claim = record.claims.find(id);
-      claim != record.claims.end() &&
+  const auto claim = record.claims.find(id);
+  if (place && claim != record.claims.end() &&
+      has_backing_file(job, claim->second, place.value().identity.location)) {
+    place = Error{place.value().identity.location + " is a backing file of the replica"};
+  }
+  if (place) return place;
+  if (claim != record.claims.end() &&
       (is_home || allows_path(job.plan.site, claim->second.location))) {
     return DiskClaims(job).open(claim->second);
   }
