@@ -137,8 +137,10 @@ TEST_CASE("canonical property: a damaged message is rejected or is another valid
 }
 
 TEST_CASE("canonical property: states survive a round trip, and damage is detected") {
+  // A new member shifts the draws, so further seeds are used until enough states were valid.
+  constexpr std::uint64_t kSeeds = 150, kMostSeeds = 400, kValidStates = 50;
   std::uint64_t valid = 0;
-  for (std::uint64_t seed = 1; seed <= 150; ++seed) {
+  for (std::uint64_t seed = 1; seed <= (valid < kValidStates ? kMostSeeds : kSeeds); ++seed) {
     CAPTURE(seed);
     Prng prng(seed);
     auto state = RandomValue(prng, seed % 3 == 0 ? 5 : 0).make<ClusterState>();
@@ -175,7 +177,7 @@ TEST_CASE("canonical property: states survive a round trip, and damage is detect
       }
     }
   }
-  CHECK(valid >= 50);
+  CHECK(valid >= kValidStates);
 }
 
 }  // namespace canonical_test
