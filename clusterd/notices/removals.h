@@ -14,6 +14,9 @@ CLUSTERD_NOTICE(removal_fencing_level, (node, devices), "the fencing of {node} b
 CLUSTERD_NOTICE(removal_fencing_setting, (key), "the fencing that `{key}` provides");
 CLUSTERD_NOTICE(removal_fence_target, (device),
                 "the present agent or options of the fence device {device}");
+CLUSTERD_NOTICE(removal_resource, (vm, resource), "the resource {resource} of {vm}");
+CLUSTERD_NOTICE(removal_resource_target, (resource),
+                "the present agent or parameters of the resource {resource}");
 CLUSTERD_NOTICE(removal_heartbeats, (storage), "the heartbeats on {storage}");
 CLUSTERD_NOTICE(removal_reserve_failures, (before, after),
                 "the reserve for {before:% host failure|% host failures}, of which {after} would "

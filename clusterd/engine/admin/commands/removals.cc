@@ -49,9 +49,16 @@ class VmRemovals {
       add_policy("preemptible", notice::removal_guarantee(name_));
     }
     compare_health(was.health, is.health);
+    for (const std::string& resource : was.resources) {
+      if (std::ranges::count(is.resources, resource) != 0) continue;
+      add_policy("resources." + resource, notice::removal_resource(name_, resource));
+    }
     if (was.backup.repository.empty()) return;
     if (is.backup.repository.empty()) {
       return add_policy("backup", notice::removal_backups(name_, was.backup.repository));
+    }
+    if (is.backup.repository != was.backup.repository) {
+      add_policy("backup.repository", notice::removal_backups(name_, was.backup.repository));
     }
     for (const auto& [key, period] :
          {std::pair("backup.every", &BackupPolicy::every),
@@ -64,7 +71,7 @@ class VmRemovals {
       add_policy("backup.keep", notice::removal_points(name_, "backup.keep"));
     }
     const std::string copy = copy_target(before, was.backup);
-    if (!copy.empty() && copy_target(after, is.backup).empty()) {
+    if (!copy.empty() && copy_target(after, is.backup) != copy) {
       add_policy("backup.copy_to", notice::removal_backups(name_, copy));
     }
     compare_exclusions(was.backup.exclude_disks, is.backup.exclude_disks);
@@ -301,7 +308,8 @@ class RemovalFinder {
     compare_schedule(path, name, "instant_every", was.instant_every, is.instant_every);
     if (is.history < was.history) add(path + ".history", notice::removal_points(name, "history"));
     for (Text vm : was.vms) {
-      if (!is.vms.contains(vm)) add(path + ".vms." + vm, notice::removal_replication(vm, was.site));
+      if (is.vms.contains(vm) && is.site == was.site) continue;
+      add(path + ".vms." + vm, notice::removal_replication(vm, was.site));
     }
   }
   void compare(Text path, Text name, const Repository& was, const Repository& is) {
@@ -328,8 +336,12 @@ class RemovalFinder {
     if (was.agent == is.agent && std::ranges::includes(is.options, was.options)) return;
     add(path + ".options", notice::removal_fence_target(name));
   }
+  // With an earlier device, the paths of the VMs lead to outdated disks.
+  void compare(Text path, Text name, const OcfResource& was, const OcfResource& is) {
+    if (was.agent == is.agent && std::ranges::includes(is.parameters, was.parameters)) return;
+    add(path + ".parameters", notice::removal_resource_target(name));
+  }
   void compare(Text, Text, const VmPolicy&, const VmPolicy&) {}  // compared with each of its VMs
-  void compare(Text, Text, const OcfResource&, const OcfResource&) {}
 
   const Configuration& before_;
   const Configuration& after_;

@@ -97,6 +97,20 @@ TEST_CASE_METHOD(Change, "removals: so do retention, guards, schedules and fence
                            "mirrors.m.verify_every"});
 }
 
+TEST_CASE_METHOD(Change, "removals: so do a resource, and the move of backups or replicas") {
+  before.vms["a"].policy.resources = std::vector<std::string>{"volume", "mount"};
+  after.vms["a"].policy.resources = std::vector<std::string>{"mount"};
+  before.resources["mount"].parameters = {{"device", "/dev/new"}};
+  after.resources["mount"].parameters = {{"device", "/dev/old"}};
+  before.vms["a"].policy.backup->copy_to = "far";
+  after.vms["a"].policy.backup->copy_to = "near";
+  after.vms["a"].policy.backup->repository = "attic";
+  after.recovery_plans["shop"].site = "west";
+  CHECK(removed() == Names{"vms.a.resources.volume", "resources.mount.parameters",
+                           "vms.a.backup.copy_to", "vms.a.backup.repository",
+                           "recovery_plans.shop.vms.a"});
+}
+
 TEST_CASE_METHOD(Change, "removals: the VMs of a profile share one confirmation") {
   before.profiles["gold"] = std::exchange(before.vms["a"].policy, {});
   before.vms["a"].profile = "gold";
