@@ -245,10 +245,40 @@ void switch_disk(xml_node declared, const xml_node& running) {
   }
 }
 
+// Changes the settings of `added` for which libvirt would reject its domain. They come from an
+// earlier declaration, or from the other site. `replaced` is about to be removed.
+void fit_into_domain(xml_node added, const xml_node& replaced) {
+  const xml_node devices = added.parent();
+  const xml_node domain = devices.parent();
+  const auto is_taken = [&](const char* child, const char* name) {
+    const std::string value = attribute_of(added.child(child), name);
+    return !value.empty() && !devices
+                                  .find_child([&](const xml_node& other) {
+                                    return other != added && other != replaced &&
+                                           attribute_of(other.child(child), name) == value;
+                                  })
+                                  .empty();
+  };
+  if (is_taken("alias", "name")) added.remove_child("alias");
+  if (domain.child("os").child("boot")) added.remove_child("boot");
+  while (is_taken("boot", "order")) {
+    pugi::xml_attribute order = added.child("boot").attribute("order");
+    order = order.as_uint() + 1;
+  }
+  const std::string thread = attribute_of(added.child("driver"), "iothread");
+  const xml_node listed = domain.child("iothreadids");
+  const bool has_thread =
+      listed.child("iothread")
+          ? !listed.find_child_by_attribute("iothread", "id", thread.c_str()).empty()
+          : parse_whole(thread).value_or(0) <= domain.child("iothreads").text().as_uint();
+  if (!has_thread) added.child("driver").remove_attribute("iothread");
+}
+
 // A later declaration may have given the device's address to another one.
 void add_device(xml_node devices, const xml_node& device, const xml_node& before) {
   xml_node added =
       before ? devices.insert_copy_before(device, before) : devices.append_copy(device);
+  fit_into_domain(added, before);
   const auto address_of = [](const xml_node& element) {
     const xml_node address = element.child("address");
     std::string text = attribute_of(address, "type") + attribute_of(element.child("target"), "bus");

@@ -111,6 +111,28 @@ TEST_CASE("running devices: a switched disk has its chain and format, and its de
   CHECK_FALSE(has(pulled, "//backingStore/source"));
 }
 
+TEST_CASE("running devices: an added disk loses the settings that the declaration contradicts") {
+  const std::string taken = "<boot order='1'/><alias name='ua-data'/>";
+  const std::string drive =
+      "<disk type='file' device='cdrom'><target dev='hdc'/><readonly/>" + taken + "</disk>";
+  const DeviceChanges changes{
+      {"disk/sda",
+       devices_of(domain_with("<disk type='file'><source file='/new'/><target dev='sda' "
+                              "bus='scsi'/>" +
+                              taken +
+                              "</disk><controller type='scsi' index='0' model='virtio-scsi'>"
+                              "<driver iothread='2'/></controller>"))
+           .at("disk/sda")}};
+  std::string xml = domain::apply_changes(domain_with(drive), changes).value();
+  CHECK(has(xml, "//disk[target/@dev='sda' and boot/@order='2' and not(alias)]"));
+  CHECK(has(xml, "//controller[@model='virtio-scsi' and not(driver/@iothread)]"));
+  std::string declared = domain_with("", "<iothreads>2</iothreads>");
+  declared.insert(declared.find("</os>"), "<boot dev='hd'/>");
+  xml = domain::apply_changes(declared, changes).value();
+  CHECK(has(xml, "//disk[alias and not(boot)]"));
+  CHECK(has(xml, "//controller/driver[@iothread='2']"));
+}
+
 TEST_CASE("running devices: attached devices are added without what belongs to one run") {
   const std::string slot = "<address type='pci' bus='0x00' slot='0x05' function='0x0'/>";
   const std::string live = domain_with(
