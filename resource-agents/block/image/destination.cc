@@ -87,7 +87,7 @@ Status write_zeros(const JobContext& context, const DiskImage& image, std::uint6
 // An unallocated cluster would show the data of a backing chain that is declared later, and the
 // guest sees the whole of a larger device (V10).
 Status hide_other_data(const JobContext& context, const Destination& disk, std::uint64_t size) {
-  if (disk.image.format == "qcow2" && !disk.is_overlay) {
+  if (disk.image.format == "qcow2" && disk.hides_chain) {
     DiskImage alone = disk.image;
     alone.options["backing"] = nullptr;
     // A flush for each table would take ten times as long. The image has no data yet.
@@ -115,7 +115,7 @@ Destination Destination::as_new_file(const std::string& path) const {
 Destination Destination::as_overlay(const std::string& path) const {
   Destination overlay = as_new_file(path);
   nlohmann::json& options = overlay.image.options;
-  overlay.is_overlay = true;
+  overlay.hides_chain = false;
   overlay.image.format = "qcow2";
   options = {{"driver", "qcow2"}, {"file", options.at("file")}, {"backing", image.options}};
   if (const std::string id = image.passphrase_id(); !id.empty()) {

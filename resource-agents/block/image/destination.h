@@ -21,7 +21,8 @@ struct Destination {
   // It is neither shared, nor passed through, nor a raw LUKS disk outside a file, whose size
   // depends on whether the restore can keep its header.
   bool takes_overlay = false;
-  bool is_overlay = false;  // it comes from as_overlay()
+  // A declaration may later put a backing chain below the image, whose data must not show.
+  bool hides_chain = true;
 
   [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
   // Returns a new file with the format and the encryption of this disk.
@@ -50,7 +51,7 @@ enum class PreparedDisk : std::uint8_t { kept, resized, created };
 [[nodiscard]] std::uint64_t table_bytes(const Destination& disk, std::uint64_t size);
 
 // Creates an empty image. Fails if an RBD image exists. A device, or a file with `overwrite`, is
-// overwritten unless it is locked. Except for an overlay, a qcow2 image reads as zeros above any
+// overwritten unless it is locked. With `hides_chain`, a qcow2 image reads as zeros above any
 // backing chain. A raw device keeps its first `size` bytes, and reads as zeros after them.
 [[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
                                   std::uint64_t size);

@@ -17,10 +17,11 @@ namespace clusterd::site {
 struct ReplicaDisk {
   block::DiskImage image;
   DiskClaim identity;
-  bool is_own = false;  // the home site declares it with this id, so it needs no claim
+  bool is_own = false;      // the home site declares it with this id, so it needs no claim
+  bool hides_chain = true;  // as in block::Destination
 
   [[nodiscard]] block::Destination destination(bool overwrite) const {
-    return {image, "", overwrite};
+    return {.image = image, .xml = "", .overwrite = overwrite, .hides_chain = hides_chain};
   }
   [[nodiscard]] bool lists_backing_chain() const {
     return image.options.contains("backing") && !image.options.at("backing").is_null();

@@ -18,13 +18,30 @@
 namespace clusterd::site {
 namespace {
 
+// Marking the zeros of a large image is expensive, and no chain can belong to a disk without one.
+Result<ReplicaDisk> hiding_chain_if(bool has_chain, Result<ReplicaDisk> place) {
+  if (!place) return place;
+  ReplicaDisk disk = std::move(place).value();
+  disk.hides_chain = has_chain;
+  return disk;
+}
+
+// The standby domain has no chain, but an operator may declare the home site's XML in its place.
+bool lists_chain(const std::string& xml, const std::string& target) {
+  const Signatures devices = domain::read(xml).facts.signatures;
+  const DeviceSignature* disk = find_device(devices, std::string(kDiskKey) + target);
+  return disk == nullptr ||
+         (disk->details.contains("backing1") && !disk->details.at("backing1").empty());
+}
+
 Result<ReplicaDisk> mapped_place(const ReplicaJob& job, const std::string& xml,
                                  const std::string& target) {
   const domain::StandbyDomain standby =
       domain::standby_domain(job.vm.vm.name, xml, job.plan.declaration, job.plan.site);
   const auto disks = block::writable_disks(standby.xml);
   if (std::ranges::find(disks, target, &block::WritableDisk::target) != disks.end()) {
-    return find_replica_disk(job.context.session, job.plan, standby.xml, target);
+    return hiding_chain_if(lists_chain(xml, target),
+                           find_replica_disk(job.context.session, job.plan, standby.xml, target));
   }
   return Error{standby.problems.empty() ? "it is invalid" : render(standby.problems.front())};
 }
@@ -69,8 +86,8 @@ Result<ReplicaDisk> place_beside(const ReplicaJob& job, const DeclaredVm& declar
             .replace_filename(fmt::format("{}-{}-{}.qcow2", job.vm.vm.name, to_string(disk.id),
                                           job.vm.term.value));
     const std::string image = domain::new_image(block::isolate_disk(declared.xml, target), path);
-    return find_replica_disk(job.context.session, job.plan, image,
-                             block::writable_disks(image).front().target);
+    return hiding_chain_if(false, find_replica_disk(job.context.session, job.plan, image,
+                                                    block::writable_disks(image).front().target));
   }
   return Error{"the VM has no image file beside which it could be created"};
 }

@@ -192,7 +192,7 @@ TEST_CASE("Disks may be added, removed, grown and shrunk") {
 
 TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays small") {
   Bench bench("qcow2");
-  constexpr std::uint64_t kSize = 1ULL << 36;
+  constexpr std::uint64_t kSize = 1ULL << 40;
   const std::string block = bench.noise(kBlock);
   std::string base = bench.ask(QueryReplica{}).status.base;
   for (int number = 0; number < 100; ++number) {
@@ -209,7 +209,21 @@ TEST_CASE("A long journal of a huge sparse disk is applied, and the image stays 
         }) == 100);
   CHECK(page.end == kSize / kBlock);
   REQUIRE_FALSE(bench.activate().error);
-  CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock + kSize / 8000);  // with its tables
+  CHECK(fs::file_size(bench.path("vda")) < 120 * kBlock);
+}
+
+TEST_CASE("The replica of a linked clone marks its zeros") {
+  Bench bench("qcow2");
+  constexpr std::uint64_t kSize = 1ULL << 34;
+  std::string& xml = bench.running.emplace(bench.kept().vm.xml);
+  xml.insert(xml.find("<target"),
+             "<backingStore type='file'><format type='raw'/><source file='/template'/>"
+             "</backingStore>");
+  const std::string base = bench.ask(QueryReplica{}).status.base;
+  const DeltaManifest manifest{"p", base, bench.time, {{"vda", kSize}}};
+  PartBuilder builder;
+  REQUIRE(bench.ask(PutPart{manifest, 0, builder.take(), true}).code == DataCode::ok);
+  CHECK(fs::file_size(bench.path("vda")) >= kSize / 8192);  // 8 bytes for each 64 KiB
 }
 
 TEST_CASE("Hashes show the real disk together with deltas that change parts of its blocks") {
