@@ -59,6 +59,17 @@ bool has_backing_file(const ReplicaJob& job, const DiskClaim& claim, const std::
   return false;
 }
 
+// A device or an RBD image cannot be moved aside. The points of its occupant expire only while
+// newer ones arrive, so a disk that has a replica elsewhere must not wait for it.
+bool is_occupied_device(const ReplicaJob& job, const ReplicaRecord& record, const std::string& id,
+                        const ReplicaDisk& place) {
+  if (place.destination(true).is_file() || !job.journal.has_content(id)) return false;
+  return std::ranges::any_of(record.claims, [&](const auto& other) {
+    return other.first != id && other.second.location == place.identity.location &&
+           job.journal.has_content(other.first);
+  });
+}
+
 // Returns the disk that is declared under the target of `disk`, if the point does not have that one
 // too, and if it has no data.
 std::optional<ReplicaDisk> unused_place(const ReplicaJob& job, const DeclaredVm& declared,
@@ -132,6 +143,9 @@ Result<ReplicaDisk> find_place(const ReplicaJob& job, const std::string& id,
   if (place && claim != record.claims.end() &&
       has_backing_file(job, claim->second, place.value().identity.location)) {
     place = Error{place.value().identity.location + " is a backing file of the replica"};
+  }
+  if (place && is_occupied_device(job, record, id, place.value())) {
+    place = Error{place.value().identity.location + " is the replica of another disk"};
   }
   if (place) return place;
   if (claim != record.claims.end() &&
