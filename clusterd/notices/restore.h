@@ -33,6 +33,9 @@ CLUSTERD_NOTICE(restore_disks_accepted, (vm),
 CLUSTERD_NOTICE(restore_chain_dropped, (vm, disk),
                 "The restored disk {disk} of {vm} has all of its data, and no longer uses a "
                 "backing file");
+CLUSTERD_NOTICE(restore_disk_larger, (target, size),
+                "The restored disk {target} has the {size} of its device, which is more than at "
+                "the point. The rest reads as zeros");
 CLUSTERD_NOTICE(restore_medium_ejected, (vm, medium),
                 "{medium} is missing, so the restored VM {vm} starts with an empty drive");
 
@@ -123,6 +126,9 @@ CLUSTERD_NOTICE(ctl_restore_disk_omitted, (target),
                 "The restored VM lacks the disk that was {target} at the point");
 CLUSTERD_NOTICE(ctl_restore_disk_retargeted, (target, now),
                 "The disk that was {target} at the point is now attached as {now}");
+CLUSTERD_NOTICE(ctl_restore_device_size, (source, size),
+                "If {source} is a raw disk of more than {size}, the guest sees a larger disk than "
+                "at the point, and the rest is overwritten with zeros");
 CLUSTERD_NOTICE(ctl_restore_read_only_differs, (target),
                 "The read-only disk {target} was added, removed or replaced since the point");
 CLUSTERD_NOTICE(ctl_restore_point_incomplete, (vm, point, disks),

@@ -129,6 +129,10 @@ CLUSTERD_NOTICE(plan_vm_disk_omitted, (vm, source),
 CLUSTERD_NOTICE(plan_vm_disk_added, (vm, device, source),
                 "{vm} starts with {source} as {device}, which the guest had at the recovery point "
                 "but which is not declared. See: clusterctl vm export {vm}");
+CLUSTERD_NOTICE(plan_vm_disk_larger, (vm, target, size),
+                "The disk {target} of {vm} has the {size} of its device, which is more than at the "
+                "recovery point. The rest reads as zeros. A device of the other site needs that "
+                "size too");
 CLUSTERD_NOTICE(plan_vm_declaration_kept, (vm, reason),
                 "{vm} has the disks of its recovery point, but keeps its declaration, because the "
                 "domain of that point cannot be declared here: {reason}");

@@ -70,6 +70,7 @@ class RestoreJob {
     result.bytes_read = restored_.bytes_read;
     result.bytes_written = restored_.bytes_written;
     if (!failed) result.devices = adapt_devices();
+    if (!failed) result.larger_disks = larger_disks_;
     return result;
   }
 
@@ -144,7 +145,9 @@ class RestoreJob {
         const std::string directory = std::filesystem::path(disk.image.path).parent_path();
         if (Failed failed = check(block::provide_directory(directory))) return failed;
       }
-      if (Failed failed = check(block::check_destination(disk, size_of(disk)))) return failed;
+      const auto size = block::check_destination(disk, size_of(disk));
+      if (!size) return check(size);
+      if (size.value() > size_of(disk)) larger_disks_[disk.image.target] = size.value();
       if (task_.order.instant && !disk.takes_overlay) {
         return failed_job(BackupError::disk_failed,
                           fmt::format("the disk {} is shareable, passed through, or a raw LUKS "
@@ -463,6 +466,7 @@ class RestoreJob {
   std::string guest_xml_;              // when the job began; empty if the guest was not active
   std::set<std::string> rolled_back_;  // the targets whose images and backing chains are kept
   std::list<StagedDisk> staged_;
+  LargerDisks larger_disks_;
   bool touched_ = false;
   mover::Serve serve_;
   mover::PointContent point_;

@@ -80,8 +80,19 @@ std::variant<NextStart, ControlReply> fetch_next_start(const Options& options,
   return NextStart{xml.value(), exported.disks};
 }
 
+// Only the node that writes a device knows its size, and the result of the restore names it.
+std::vector<Notice> with_device_sizes(std::vector<Notice> notices, const RestoreOrder& order,
+                                      const mover::Manifest& manifest) {
+  for (const auto& [target, disk] : order.disks) {
+    const mover::ManifestDisk* saved = manifest.find_disk(disk.from.empty() ? target : disk.from);
+    if (saved == nullptr || !disk.source.starts_with("/dev/")) continue;
+    notices.push_back(notice::ctl_restore_device_size(disk.source, Bytes{saved->size}));
+  }
+  return notices;
+}
+
 ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
-                            std::vector<Notice> notices = {}) {
+                            std::vector<Notice> notices) {
   for (const auto& [target, disk] : order.disks) {
     notices.push_back(notice::ctl_restore_would_write(target, disk.source));
   }
@@ -194,11 +205,12 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   if (order.keep_firmware && domain.firmware_state) {
     kept.push_back(notice::ctl_restore_keeps_firmware(vm));
   }
-  if (arguments.dry_run) return describe_order(vm, order, kept);
+  const std::vector<Notice> shown = with_device_sizes(kept, order, content.manifest);
+  if (arguments.dry_run) return describe_order(vm, order, shown);
   // --overwrite is given in advance, and so cannot confirm a disk that the operator has not seen.
   const bool confirmed = arguments.overwrite
                              ? plan.unconfirmed.empty()
-                             : confirm_overwrite(options, vm, content.point, order, domain, kept);
+                             : confirm_overwrite(options, vm, content.point, order, domain, shown);
   if (!confirmed) {
     ControlReply refused{ReplyCode::rejected};
     if (!arguments.overwrite) refused.notices.push_back(notice::ctl_restore_not_confirmed(vm));
@@ -303,7 +315,7 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
   if (auto refused = review_declaration(options, vm, stopped, arguments.dry_run)) return *refused;
   if (arguments.dry_run) {
     describe_new_vm(options, vm, details);
-    return describe_order(vm.name, order, vm.omissions);
+    return describe_order(vm.name, order, with_device_sizes(vm.omissions, order, content.manifest));
   }
   ControlReply reply = swap_declaration(options, vm, nullptr, &stopped, hold);
   if (reply.code != ReplyCode::done) return reply;

@@ -195,11 +195,12 @@ struct BackupResult {
   std::optional<DiskDifference> difference{};  // backup: its point has the disks' true content
   RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
   PointDisks disks{};                          // backup: those of its point
+  LargerDisks larger_disks{};                  // restore; it is not kept in the job's outcome
 
   CLUSTERD_FIELDS(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced,
                   s.frozen_for, s.full_read, s.points_removed, s.healthy_after, s.checks,
                   s.untouched, s.devices, s.remaining, s.copied, s.parent, s.bytes_compared,
-                  s.difference, s.scan, s.disks);
+                  s.difference, s.scan, s.disks, s.larger_disks);
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
 

@@ -15,6 +15,7 @@
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/data/replica_check.h"
+#include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site.h"
 #include "clusterd/model/vm/change_record.h"
 
@@ -169,8 +170,9 @@ struct RecoveredVm {
   // declaration. nullopt: the declaration stays, and the disks become recorded changes of it.
   std::optional<DomainFacts> domain{};
   CompressedText xml{};
+  LargerDisks larger_disks{};
 
-  CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml);
+  CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml, s.larger_disks);
 };
 
 struct ReplicationTaskEnded {

@@ -29,6 +29,9 @@ inline constexpr std::size_t kRestoresLimit =
 // Ends the path of every overlay of an instant restore. Such a disk is never recorded (R31).
 inline constexpr std::string_view kOverlaySuffix = ".clusterd-overlay";
 
+// The sizes in bytes, by target, of the raw devices that are larger than the disks of their point.
+using LargerDisks = std::map<std::string, std::uint64_t>;
+
 struct RestoreDestination {
   std::string source;      // DeviceSignature::source of the VM's disk, as the operator saw it
   bool overwrite = false;  // otherwise the restore creates the disk, and fails if it exists (D8)
@@ -72,9 +75,11 @@ struct VmRestore {
   // cleared by that start, by a failure and by `vm stop`.
   bool starts_vm = false;
   OpId task = {};  // the restore, or the latest further attempt to merge the overlays
+  LargerDisks larger_disks{};
 
   CLUSTERD_FIELDS(s.order, s.since, s.waiting, s.marked, s.was_partial, s.failure, s.overlay_node,
-                  s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task);
+                  s.boot, s.attempts, s.next_try, s.found_guest, s.starts_vm, s.task,
+                  s.larger_disks);
   friend bool operator==(const VmRestore&, const VmRestore&) = default;
 };
 

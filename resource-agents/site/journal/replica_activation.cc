@@ -51,6 +51,19 @@ Result<DeviceChanges> adapt_devices(const ReplicaJob& job, const PointDisks& lay
   return changes;
 }
 
+Result<LargerDisks> find_larger_disks(const PointDisks& layout, const ReplicaDisks& disks) {
+  LargerDisks larger;
+  for (const PointDisk& disk : layout) {
+    if (disk.state != PointDiskState::stored) continue;
+    const block::Destination replica = disks.at(to_string(disk.id)).destination(true);
+    if (replica.is_file()) continue;
+    const auto size = block::check_destination(replica, disk.size);
+    if (!size) return size.error();
+    if (size.value() > disk.size) larger[disk.target] = size.value();
+  }
+  return larger;
+}
+
 // Unlike measure_space(), this counts the blocks that only root may use.
 Status check_firmware_room(std::filesystem::path path, std::uint64_t bytes) {
   struct statvfs space {};
@@ -126,7 +139,10 @@ Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job, ReplicaWrit
   const ReplicaRecord record = job.journal.record();
   const auto point = recovered_point(job.vm, record.base.layout, record.files, writer.disks());
   if (!point) return point.error();
-  const auto& [vm, xml] = point.value();
+  auto [vm, xml] = point.value();
+  const auto larger = find_larger_disks(record.base.layout, writer.disks());
+  if (!larger) return larger.error();
+  vm.larger_disks = larger.value();
   provide_log_directories(job, xml);
   const auto firmware = install_point_firmware(job, record.files.firmware, xml);
   if (!firmware) return firmware.error().in("cannot install the firmware state");

@@ -108,7 +108,10 @@ def body(scenario):
     lab.declare(hda=odd, hdb=device, sdc=third)
     expect(lab.restore("--overwrite").rejected("ctl_restore_other_disk", target="hdb"),
            "the device is another disk")
-    backups.require(lab.cluster, "n1", "restore", VM, "--overwrite", "--disk", f"hdb={device}")
+    reply = lab.restore("--dry-run", "--disk", f"hdb={device}")
+    expect(reply.has("ctl_restore_device_size"), f"{reply}")
+    reply = lab.restore("--overwrite", "--disk", f"hdb={device}")
+    expect(reply.returncode == 0 and reply.has("restore_disk_larger"), f"{reply}")
     expect(lab.seen() == {**saved, "hdb": saved["hdb"] + bytes(2 * MIB)}, "no former data is left")
 
     lab.step("a point without an ejected disk is reported, displaces nothing, and is no default")

@@ -252,6 +252,7 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
     state.backups.vms.at(*task.vm).regular_at = job->run->since;
   }
   result.devices.clear();
+  result.larger_disks.clear();
   const BackupOutcome outcome = close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {
     if (body.result.error == BackupError::repository_damaged) {
@@ -259,6 +260,7 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
                     find_restore(state, *task.vm)->order.disks.size());
     }
     record_restored_devices(state, *task.vm, node, body.result.devices);
+    record_larger_disks(state, *task.vm, node, body.result.larger_disks);
     std::optional<Notice> failure = body.reason;
     if (result.error && !failure) failure = describe_outcome(state, outcome).front();
     Task* restore = find_open_task(state, {find_restore(state, *task.vm)->task});

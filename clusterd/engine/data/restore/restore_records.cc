@@ -35,8 +35,13 @@ void unmark_disks(ClusterState& state, VmRestore& restore) {
 void record_restore_result(ClusterState& state, const VmId& id, EventKind kind,
                            std::optional<NodeId> node, Notice result) {
   const bool succeeded = kind == EventKind::restore_completed;
-  report_result(state, {state.vms.at(id).disks.restore->task},
-                succeeded ? TaskOutcome::succeeded : TaskOutcome::failed, {result});
+  const VmRestore& restore = *state.vms.at(id).disks.restore;
+  std::vector<Notice> notices{result};
+  for (const auto& [target, size] : restore.larger_disks) {
+    if (succeeded) notices.push_back(notice::restore_disk_larger(target, Bytes{size}));
+  }
+  report_result(state, {restore.task}, succeeded ? TaskOutcome::succeeded : TaskOutcome::failed,
+                std::move(notices));
   record(state, kind, node, id, std::move(result));
 }
 
@@ -57,6 +62,16 @@ void record_damage(ClusterState& state, const std::string& repository, const std
   const FoundDamage before = found->second.damage.value_or(FoundDamage{point});
   found->second.damage = FoundDamage{before.point == point ? point : "",
                                      std::max(before.disks, static_cast<std::uint32_t>(disks))};
+}
+
+void record_larger_disks(ClusterState& state, const VmId& id, NodeId node,
+                         const LargerDisks& disks) {
+  for (const auto& [target, size] : disks) {
+    VmRestore& restore = *state.vms.at(id).disks.restore;
+    if (!restore.order.disks.contains(target)) continue;
+    restore.larger_disks[target] = size;
+    record(state, EventKind::backup, node, id, notice::restore_disk_larger(target, Bytes{size}));
+  }
 }
 
 void forget_partial_disks(ClusterState& state, const std::set<std::string>& disks) {

@@ -39,4 +39,9 @@ void note_replaced_disks(ClusterState& state, const VmId& id,
 // the guest, so a guest that was running before the job proves that the disks are untouched.
 void note_surviving_guest(ClusterState& state, const VmId& id);
 
+// Names `disks` in the history, and later in the result of the VM's restore. Ignores a disk that
+// the restore does not write.
+void record_larger_disks(ClusterState& state, const VmId& id, NodeId node,
+                         const LargerDisks& disks);
+
 }  // namespace clusterd

@@ -356,6 +356,11 @@ void record_recovered_disks(ClusterState& state, const VmId& id, const Recovered
     record(state, EventKind::alarm, std::nullopt, id,
            notice::plan_vm_disk_omitted(vm.name, disk.source));
   }
+  for (const auto& [target, size] : recovered.larger_disks) {
+    if (!recovered.disks.contains(std::string(kDiskKey) + target)) continue;
+    record(state, EventKind::alarm, std::nullopt, id,
+           notice::plan_vm_disk_larger(vm.name, target, Bytes{size}));
+  }
   vm.definition.disks = exclusive_disks(next.devices);
   for (const auto& [source, disk] : recovered.ids) {
     const KnownDisk* former = find_disk(vm.disks.known, disk);

@@ -332,6 +332,17 @@ TEST_CASE_METHOD(RestoreCluster, "restore: the next start has the devices that t
   CHECK(newest_task(state()).job.value().result.devices.empty());
 }
 
+TEST_CASE_METHOD(RestoreCluster, "restore: the reply names a device that is larger than its disk") {
+  begin();
+  BackupResult result;
+  result.larger_disks = {{"vdb", 4096}, {"vdz", 512}};
+  end_job(result);
+  REQUIRE_FALSE(report());
+  const std::vector<Notice> notices = newest_task(state()).result.value().notices;
+  REQUIRE(notices.size() == 2);
+  CHECK(notices[1] == notice::restore_disk_larger("vdb", Bytes{4096}));
+}
+
 TEST_CASE_METHOD(RestoreCluster, "restore: the point of a failed restore cannot be deleted (D8)") {
   const std::string point = order.point = "00000000000000aa";
   const bool in_place = GENERATE(true, false);
