@@ -252,12 +252,10 @@ void fit_into_domain(xml_node added, const xml_node& replaced) {
   const xml_node domain = devices.parent();
   const auto is_taken = [&](const char* child, const char* name) {
     const std::string value = attribute_of(added.child(child), name);
-    return !value.empty() && !devices
-                                  .find_child([&](const xml_node& other) {
-                                    return other != added && other != replaced &&
-                                           attribute_of(other.child(child), name) == value;
-                                  })
-                                  .empty();
+    const xml_node user = devices.find_child([&](const xml_node& other) {
+      return other != added && other != replaced && attribute_of(other.child(child), name) == value;
+    });
+    return !value.empty() && !user.empty();
   };
   if (is_taken("alias", "name")) added.remove_child("alias");
   if (domain.child("os").child("boot")) added.remove_child("boot");
