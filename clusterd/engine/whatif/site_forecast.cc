@@ -1,6 +1,7 @@
 #include "clusterd/engine/whatif/site_forecast.h"
 
 #include <algorithm>
+#include <iterator>
 #include <map>
 #include <set>
 #include <utility>
@@ -15,6 +16,7 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/plans.h"
@@ -84,14 +86,26 @@ bool is_missing_result(const Notice& problem) {
          problem == notice::plan_check_not_current;
 }
 
+// Such a problem raises the plan's alarm, but a failover would start every VM nevertheless.
+bool is_only_warning(const Notice& problem) {
+  return problem == notice::plan_label_missing || problem == notice::plan_definition_refused ||
+         problem == notice::plan_not_received;
+}
+
 bool is_standby_for(const PlanState& plan, const std::string& site) {
   return plan.site == site && !plan.is_owner();
 }
 
 // A node whose checks are inconclusive would be tried. That is a problem only if a check hangs.
-void add_doubts(const ClusterState& after, const VmState& vm, FailoverFindings& findings) {
+void add_doubts(const ClusterState& state, const ClusterState& after, const VmState& vm,
+                FailoverFindings& findings) {
   const auto host = active_on(vm);
   if (!host) return;
+  if (const auto key = network_condition(state, vm, host->node)) {
+    const Notice reason = describe(*key, state.nodes.at(host->node).conditions.at(*key));
+    findings.doubts.push_back(
+        notice::plan_vm_unready(vm.name, node_name(state, host->node), reason));
+  }
   for (const Notice& reason : describe_problems(after, vm, host->node)) {
     auto& list = reason == notice::need_check_timeout ? findings.problems : findings.doubts;
     list.push_back(notice::plan_vm_unready(vm.name, node_name(after, host->node), reason));
@@ -132,7 +146,9 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
     if (by_storage && domain.firmware_state) {
       problems.push_back(notice::plan_firmware_not_replicated(vm));
     }
-    if (auto missing = missing_domain_label(state.config, vm)) problems.push_back(*missing);
+    // One is enough. A shortened list of them would end with a notice that counts as a failure.
+    const auto missing = missing_domain_label(state.config, vm);
+    if (missing && std::ranges::none_of(problems, is_only_warning)) problems.push_back(*missing);
     const VmState& known = state.vms.at(domain.uuid);
     if (plan.received && known.commanded.value_or(known.declared) != known.declared &&
         known.declared == DesiredState::running) {
@@ -141,12 +157,11 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
     if (const auto why = unplaced.find(domain.uuid); why != unplaced.end()) {
       problems.push_back(notice::plan_vm_unplaced(vm, describe(outcome.after, *why->second)));
     } else {
-      add_doubts(outcome.after, outcome.after.vms.at(domain.uuid), findings);
+      add_doubts(state, outcome.after, outcome.after.vms.at(domain.uuid), findings);
     }
   }
-  if (auto rejection =
-          problems.empty() ? failover_rejection(state, name, observed) : std::nullopt) {
-    problems.push_back(std::move(*rejection));
+  if (std::ranges::all_of(problems, is_only_warning)) {
+    if (auto rejection = failover_rejection(state, name, observed)) problems.push_back(*rejection);
   }
   // These must not displace others from a shortened list.
   std::stable_partition(problems.begin(), problems.end(),
@@ -183,19 +198,17 @@ ClusterState as_recovered(ClusterState state, const ReplicaObservations& observe
   return state;
 }
 
-// A forecast counts a VM as unplaced if its only node has a condition. The real start uses that
-// node (R36), and succeeds unless the condition concerns something that the VM needs.
-ClusterState without_harmless_conditions(ClusterState state) {
+// A forecast counts a VM as unplaced if all of its nodes have conditions, but the real start uses
+// such a node (R36). A lost storage or libvirt excludes a node also without its condition.
+Forecast forecast_starts(ClusterState state, const std::string& site, ClusterTime now) {
+  Forecast outcome = forecast_site_loss(state, site, {}, now);
+  if (outcome.unplaced.empty()) return outcome;
+  bool had_conditions = false;
   for (auto& [id, node] : state.nodes) {
-    const NodeConditions all = std::exchange(node.conditions, {});
-    for (const auto& [key, condition] : all) {
-      using enum ConditionKind;
-      if (key.kind == guest_network || key.kind == storage || key.kind == libvirt) {
-        node.conditions.emplace(key, condition);
-      }
-    }
+    if (!std::exchange(node.conditions, {}).empty()) had_conditions = true;
   }
-  return state;
+  if (had_conditions) outcome = forecast_site_loss(state, site, {}, now);
+  return outcome;
 }
 
 // The plans of one site compete for capacity, so they share one forecast.
@@ -203,14 +216,29 @@ std::map<std::string, FailoverFindings> failover_findings(const ClusterState& st
                                                           const std::string& site,
                                                           const ReplicaObservations& observed,
                                                           ClusterTime now) {
-  const Forecast outcome =
-      forecast_site_loss(without_harmless_conditions(as_recovered(state, observed)), site, {}, now);
+  const Forecast outcome = forecast_starts(as_recovered(state, observed), site, now);
   std::map<std::string, FailoverFindings> findings;
   for (const auto& [name, plan] : state.sites.plans) {
     if (is_standby_for(plan, site))
       findings[name] = findings_of_plan(state, name, outcome, observed, now);
   }
   return findings;
+}
+
+// Returns the problems of a failover that the standby has reported to this site, the owner.
+std::vector<Notice> reported_problems(const ClusterState& state, const std::string& name) {
+  const OfferStatus* reported = standby_status(state, name);
+  const PlanView* view = peer_view(state, name);
+  const PlanState& plan = state.sites.plans.at(name);
+  // A refusal takes the place of the result, and an earlier result lacks a VM that was added since.
+  const bool is_outdated =
+      plan.home && reported != nullptr && reported->offer != offer_digest(state, name) &&
+      std::ranges::any_of(
+          plan.vms, [&](const auto& member) { return peer_member(view, member.first) == nullptr; });
+  if (reported == nullptr || (plan.home && !reported->accepted) || is_outdated) {
+    return {notice::plan_not_checked()};
+  }
+  return reported->problems;
 }
 
 }  // namespace
@@ -254,21 +282,23 @@ PlanCheck check_plan(const ClusterState& state, const std::string& plan,
     if (problems.empty()) problems.push_back(notice::plan_not_declared(plan));
     return {false, problems};
   }
+  // A failover takes each domain from its point, and so does not need the current definition.
+  std::erase_if(problems, [](const Notice& problem) {
+    return !(problem == notice::plan_definition_refused || problem == notice::plan_not_received);
+  });
   FailoverFindings current;
   if (!known->is_owner()) {
-    if (status != nullptr && status->accepted) problems.clear();  // the older result
     current = failover_findings(state, known->site, observed, now).at(plan);
     problems.insert(problems.end(), current.problems.begin(), current.problems.end());
     if (auto absent = receiving_node_blocker(state, *known)) problems.push_back(*absent);
   } else {
-    if (!known->home) {
-      const OfferStatus* reported = standby_status(state, plan);
-      problems = reported != nullptr ? reported->problems : std::vector{notice::plan_not_checked()};
-    }
+    for (Notice& problem : reported_problems(state, plan)) problems.push_back(std::move(problem));
     if (!site_reachable(state, known->site)) {
       problems.push_back(notice::plan_check_not_current(known->site));
     }
   }
+  std::ranges::copy_if(problems, std::back_inserter(current.doubts), is_only_warning);
+  std::erase_if(problems, is_only_warning);
   const std::string& standby = known->is_owner() ? known->site : state.name;
   Notice result = notice::plan_check_failed(plan, standby);
   if (std::ranges::all_of(problems, is_missing_result)) {
@@ -338,7 +368,7 @@ void PlanAuditor::reconcile(StepContext& context, const ReplicaObservations& obs
     if (since == unchecked_since_.end() || context.now() < since->second + kFirstCheckGrace) {
       const bool awaits_check = std::erase_if(status.problems, is_missing_result) != 0;
       if (awaits_check) audited_ = {};
-      if (awaits_check && status.problems.empty()) return;
+      if (awaits_check && std::ranges::all_of(status.problems, is_only_warning)) return;
     }
     limit_notices(status.problems);
     const OfferStatus* logged = standby_status(state, report.plan);

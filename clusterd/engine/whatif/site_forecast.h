@@ -26,7 +26,8 @@ struct PlanCheck {
 
 // Predicts `site failover` without a choice of the point (V12). The standby computes the result
 // now, with the checks of its receiving node in `observed`. The owner returns the standby's last
-// report. The check does not pass if a result is missing or old.
+// report. The check does not pass if a result is missing or old. A problem that keeps no VM from
+// starting, such as a refused definition, is listed among the doubts.
 [[nodiscard]] PlanCheck check_plan(const ClusterState& state, const std::string& plan,
                                    const std::map<VmId, VmReplication>& observed, ClusterTime now);
 

@@ -11,6 +11,7 @@
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/site_operations.h"
+#include "clusterd/notices/standby_rules.h"
 #include "clusterd/runtime/sanitize.h"
 #include "tests/support/catch.h"
 #include "tests/support/component_bench.h"
@@ -360,6 +361,44 @@ TEST_CASE_METHOD(TwoSites, "plan check: an inconclusive check is shown, but is n
   receive();
   VmReadiness& readiness = cluster.vm_state("db").readiness;
   readiness.needs = Digest(1);
+  const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
+  CHECK(check.passed);
+  CHECK(check.findings.at(1) == notice::plan_vm_unready);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a refused definition is a warning") {
+  receive();
+  ChangeConfiguration change = home.change();
+  change.upsert.recovery_plans["shop"] = {.site = "south", .vms = {"db"}};
+  home.must(change);
+  ApplyOffer entry = offer();
+  entry.offer.problems = {notice::offer_bridge_not_allowed("db", "br0")};
+  refusal(entry);
+  reply();
+  const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
+  CHECK(check.passed);
+  CHECK(check.findings.at(1) == notice::plan_definition_refused);
+  CHECK(plan_problems(state(), "shop").at(0) == notice::plan_definition_refused);
+  const PlanCheck at_home = check_plan(home.state(), "shop", {}, cluster_now());
+  CHECK(at_home.findings.front() == notice::plan_check_unknown);
+  CHECK(at_home.findings.back() == notice::plan_definition_refused);
+  observed.at(kDb).obstacle = "no space";
+  CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a missing label of a failure domain is a warning") {
+  receive();
+  cluster.state().config.vms["db"].policy.placement.emplace().anti_affinity_by = "rack";
+  const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
+  CHECK(check.passed);
+  CHECK(check.findings.at(1) == notice::plan_label_missing);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan check: a network condition of the only node is a warning") {
+  receive();
+  cluster.state().config.vms["db"].domain.needs = {Need{NeedKind::bridge, "br0"}};
+  for (const NodeId node : {n2, n3}) cluster.state().nodes.at(node).maintenance = true;
+  cluster.state().nodes.at(n1).conditions[{ConditionKind::guest_network, "br0"}] = {};
   const PlanCheck check = check_plan(state(), "shop", observed, cluster_now());
   CHECK(check.passed);
   CHECK(check.findings.at(1) == notice::plan_vm_unready);
