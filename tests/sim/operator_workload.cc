@@ -69,27 +69,36 @@ void OperatorWorkload::give_any_command(SimCluster& cluster) {
   }
 }
 
+// The lost site returns after the failover, perhaps without a link.
+void OperatorWorkload::fail_over_from(SimSite& lost) {
+  const SimNode* best = lost.peer().cluster().authority();
+  if (best == nullptr) return;
+  std::vector<std::string> plans;
+  for (const auto& [name, plan] : best->state().sites.plans) plans.push_back(name);
+  set_site_power(lost.cluster(), false);
+  for (const std::string& plan : plans) {
+    if (!prng_.chance(800)) continue;
+    SiteCommand request{plan, SiteOpKind::failover, lost.name()};
+    request.wait = false;
+    request.force = request.newest = true;
+    lost.peer().command(best->id(), request);
+  }
+  cluster_.run_for(3 * kSiteSilence);
+  lost.faults().cut = lost.peer().faults().cut = prng_.chance(700);
+  set_site_power(lost.cluster(), true);
+}
+
 // Leaves the plans at home, at the other site or on their way, perhaps without the sites knowing.
 void OperatorWorkload::move_plans() {
   SimSite& from = *sites_.both().at(prng_.below(2));
-  const bool disaster = prng_.chance(400);
+  if (prng_.chance(400)) return fail_over_from(from);
   std::vector<std::string> plans;
   for (const auto& [name, plan] : cluster_.authority()->state().sites.plans) plans.push_back(name);
-  if (disaster) set_site_power(from.cluster(), false);
   for (const std::string& plan : plans) {
     if (!prng_.chance(800)) continue;
-    SiteCommand request{.plan = plan, .wait = false, .force = true};
-    if (disaster) {
-      request.kind = SiteOpKind::failover;
-      request.confirm_down = from.name();
-      request.newest = true;
-    }
-    (disaster ? from.peer() : sites_.home()).command(NodeId(1), request);
+    sites_.home().command(NodeId(1), {.plan = plan, .wait = false, .force = true});
   }
-  if (!disaster) return cluster_.run_for(between(prng_, SimTime(0), std::chrono::seconds(20)));
-  cluster_.run_for(3 * kSiteSilence);
-  from.faults().cut = from.peer().faults().cut = prng_.chance(700);
-  set_site_power(from.cluster(), true);
+  cluster_.run_for(between(prng_, SimTime(0), std::chrono::seconds(20)));
 }
 
 void OperatorWorkload::administer(SimSite& site, const Saved& saved) {
@@ -142,8 +151,11 @@ void OperatorWorkload::conclude() {
     saved.push_back({state.config, state.sites.credentials.at(site->peer().name())});
   }
   move_plans();
+  const std::int64_t loss =
+      prng_.chance(600) ? prng_.between(8, 20) : -1;  // the step at which a site is lost
   for (int step = 0; step < 30 && !cluster_.violated(); ++step) {
     const std::size_t chosen = prng_.below(2);
+    if (step == loss) fail_over_from(*sites_.both().at(chosen));
     administer(*sites_.both().at(chosen), saved.at(chosen));
     for (int command = 0; command < 4; ++command) {
       cluster_.run_for(between(prng_, SimTime(0), std::chrono::seconds(2)));

@@ -17,8 +17,8 @@ class OperatorWorkload final : public Actor {
   void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   void quiet() override { quiet_ = true; }
   // At the home site, moves the plans and then dissolves them in a random order of steps. Operators
-  // give all their commands at both sites meanwhile. No administrator releases a hold, and none
-  // fails over after the first step, because neither confirmation would be true.
+  // give all their commands at both sites meanwhile, and one site may be lost between two
+  // steps. No administrator releases a hold, because that confirmation would not be true.
   void conclude() override;
 
  private:
@@ -28,6 +28,7 @@ class OperatorWorkload final : public Actor {
     SiteCredentials credentials;
   };
 
+  void fail_over_from(SimSite& lost);
   void move_plans();
   void administer(SimSite& site, const Saved& saved);
   void give_any_command(SimCluster& cluster);

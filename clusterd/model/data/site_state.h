@@ -132,9 +132,12 @@ struct PeerState {
   ClusterTime quiet_since;       // no node outside `in_contact` can have had contact later (P5)
   std::uint64_t contacts = 0;    // counts the logged contacts (P5)
   DisplayText error;             // why a node cannot reach it
+  // The VMs of the plans that this site has dissolved as their owner. The other site may still have
+  // those plans, and can then fail over while this site is down (D1).
+  std::set<VmId> former_members;
 
   CLUSTERD_FIELDS(s.life, s.question, s.view, s.in_contact, s.last_contact, s.quiet_since,
-                  s.contacts, s.error);
+                  s.contacts, s.error, s.former_members);
   friend bool operator==(const PeerState&, const PeerState&) = default;
 };
 

@@ -202,6 +202,7 @@ void update_sites_for_view(ClusterState& state, bool restarted) {
     ++peer.contacts;
   }
   if (restarted) take_clearance(state);
+  if (restarted) hold_former_members(state);
 }
 
 std::optional<Notice> on(ApplyContext& entry, const ReportSiteContact& body) {

@@ -49,15 +49,19 @@ void hold_departed(ClusterState& state, const VmId& id, VmState& vm) {
   place_hold(state, id, vm, NodeId(), HoldCause::left_plan);
 }
 
+// Returns whether the guest runs on a host that is known to be up.
+bool runs_in_view(const ClusterState& state, const VmId& id) {
+  const auto vm = state.vms.find(id);
+  const auto host = vm == state.vms.end() ? std::nullopt : active_on(vm->second);
+  return host && in_view(state, *host);
+}
+
 // Returns whether the other site may run the member, or may have newer data of it (D1). That site
 // cannot have failed over while the guest ran here, but a holder on a lost node does not show this.
 bool may_run_at_other_site(const ClusterState& state, const PlanState& plan, const VmId& id,
                            const PlanMember& member) {
   if (member.disks != DiskRole::live || !plan.is_owner()) return true;
-  if (plan.cleared) return false;
-  const auto vm = state.vms.find(id);
-  const auto host = vm == state.vms.end() ? std::nullopt : active_on(vm->second);
-  return !host || !in_view(state, *host);
+  return !plan.cleared && !runs_in_view(state, id);
 }
 
 void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
@@ -66,6 +70,9 @@ void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
   const auto found = state.vms.find(id);
   const bool deleted = found == state.vms.end() || found->second.tombstone;
   if (departs && deleted) note_departure(state, id);
+  const auto peer = state.sites.peers.find(plan.site);
+  const bool is_unilateral = plan.shared && plan.is_owner() && !is_paired(state, plan.site);
+  if (is_unilateral && peer != state.sites.peers.end()) peer->second.former_members.insert(id);
   if (found == state.vms.end()) return;
   VmState& vm = found->second;
   if (departs && !deleted) hold_departed(state, id, vm);
@@ -77,6 +84,32 @@ void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
   }
   vm.restraints.plan = PlanGate::open;
   vm.disks.tracking_ended = true;
+}
+
+// Returns whether the site has answered that it has the VM in no plan that this site has dissolved.
+bool cannot_fail_over(const ClusterState& state, const PeerState& peer, const VmId& id) {
+  if (!is_answered(peer)) return false;
+  return std::ranges::all_of(peer.view->plans, [&](const auto& theirs) {
+    const PlanState* own = plan_state(state, theirs.first);
+    return !theirs.second.vms.contains(id) || (own != nullptr && own->vms.contains(id));
+  });
+}
+
+void follow_former_members(ClusterState& state, PeerState& peer) {
+  std::erase_if(peer.former_members, [&](const VmId& id) {
+    if (cannot_fail_over(state, peer, id)) return true;
+    if (state.vms.contains(id) && !std::as_const(state).vms.at(id).tombstone) return false;
+    note_departure(state, id);
+    return true;
+  });
+}
+
+// Returns whether a site may have a plan of which this site is, or was, the owner.
+bool may_fail_over(const ClusterState& state, const std::string& site) {
+  return !state.sites.peers.at(site).former_members.empty() ||
+         std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
+           return plan.second.site == site && plan.second.shared && plan.second.is_owner();
+         });
 }
 
 // While the VMs are away from home, or on their way, the sites could not agree on a change. A VM
@@ -145,6 +178,7 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
 }
 
 void follow_departures(ClusterState& state) {
+  for (auto& [site, peer] : state.sites.peers) follow_former_members(state, peer);
   std::vector<VmId> held;
   for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) {
     if (vm.hold && vm.hold->cause == HoldCause::left_plan) held.push_back(id);
@@ -178,8 +212,24 @@ void follow_departures(ClusterState& state) {
   });
 }
 
+void hold_former_members(ClusterState& state) {
+  for (const auto& [site, peer] : state.sites.peers) {
+    for (const VmId& id : peer.former_members) {
+      if (!state.vms.contains(id) || runs_in_view(state, id) || is_away(state, id)) continue;
+      VmState& vm = state.vms.at(id);
+      // Another hold already needs the confirmation that the VM runs nowhere else.
+      if (!vm.hold && !vm.tombstone) place_hold(state, id, vm, NodeId(), HoldCause::left_plan);
+    }
+  }
+}
+
 std::vector<Finding> check_plan_changes(const ClusterState& state, const Configuration& next) {
   std::vector<Finding> findings;
+  for (const auto& [site, peer] : state.sites.peers) {
+    if (next.sites.contains(site) || !may_fail_over(state, site)) continue;
+    findings.push_back(
+        {"sites." + site, notice::config_site_may_fail_over(site), Severity::warning});
+  }
   for (const auto& [name, plan] : state.sites.plans) {
     const std::string path = "recovery_plans." + name;
     const auto after = next.recovery_plans.find(name);

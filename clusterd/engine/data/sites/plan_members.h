@@ -18,6 +18,9 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
 // Keeps what has left a plan from running at both sites: a held VM that is deleted is held again
 // when it is declared. Call it after remove_undeclared_members().
 void follow_departures(ClusterState& state);
+// Call it at a cold start. Holds the VMs in PeerState::former_members, because the other site may
+// have failed over meanwhile. A guest that has kept running proves that this site was not down.
+void hold_former_members(ClusterState& state);
 
 // Returns the errors of a configuration change that follow from the ownership of plans.
 [[nodiscard]] std::vector<Finding> check_plan_changes(const ClusterState& state,

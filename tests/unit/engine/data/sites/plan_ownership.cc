@@ -239,6 +239,36 @@ TEST_CASE_METHOD(TwoSites,
   CHECK(south.vm_state("web").hold);
 }
 
+TEST_CASE_METHOD(TwoSites, "plan ownership: a cold start holds the VMs of a dissolved plan") {
+  const auto credentials = north.state().sites.credentials;
+  dissolve(north);
+  SECTION("the other site may have failed over") {
+    north.power_cycle();
+    CHECK(north.deliver(VmCommandEntry{north.web, VmCommandKind::start}).rejection ==
+          notice::vm_held);
+    north.must(VmCommandEntry{north.web, VmCommandKind::release});
+    CHECK(should_run(north.vm_state("web")));
+  }
+  SECTION("the guest has kept running") {
+    north.cold_start();
+    CHECK_FALSE(north.vm_state("web").hold);
+  }
+  SECTION("the other site has answered that it has no such plan") {
+    south.state().sites.plans.clear();
+    south.state().config.recovery_plans.clear();
+    north.state().sites.credentials = credentials;
+    exchange();
+    north.power_cycle();
+    CHECK_FALSE(north.vm_state("web").hold);
+  }
+  SECTION("an administrator deletes the site") {
+    Configuration next = north.state().config;
+    next.sites.clear();
+    CHECK(check_plan_changes(north.state(), next).at(0).notice ==
+          notice::config_site_may_fail_over);
+  }
+}
+
 TEST_CASE_METHOD(TwoSites, "plan ownership: a deleted VM is held again when it is declared") {
   dissolve(south);
   ChangeConfiguration again;
