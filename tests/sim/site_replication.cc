@@ -25,6 +25,7 @@ std::set<ClusterTime> instants_in(const SimSiteDisk& disk) {
   std::set<ClusterTime> instants;
   for (const SimRecoveryPoint& point : disk.journal) {
     if (point.is_shared) instants.insert(point.time);
+    if (instants.size() > kJournalPoints) instants.erase(instants.begin());
   }
   return instants;
 }
@@ -59,6 +60,8 @@ site::JournalContent content_of(const SimSiteDisk& disk, std::uint64_t applied) 
     point.time = disk.journal[number].time;
     point.is_shared = disk.journal[number].is_shared;
     point.is_final = disk.journal[number].is_final;
+    point.received = disk.journal[number].received;
+    point.layout = disk.journal[number].disks->layout;
   }
   return content;
 }
@@ -115,11 +118,16 @@ bool is_complete_point(const SimRecoveryPoint& point) {
   return missing_targets(point.disks->layout).empty();
 }
 
-// The newest complete point does not expire.
-void expire_point(std::deque<SimRecoveryPoint>& journal) {
-  const bool stays = is_complete_point(journal.front()) &&
-                     std::none_of(journal.begin() + 1, journal.end(), is_complete_point);
-  journal.erase(journal.begin() + (stays ? 1 : 0));
+// Removes the points beyond the journal's size, as far as the real rule allows. A real journal has
+// room for far more points, so this one grows while it must keep its last complete point.
+void expire_points(SimSiteDisk& disk, const KeptPlan& plan, ClusterTime now, Checkers& checkers) {
+  if (disk.journal.size() <= kJournalPoints) return;
+  const bool had_complete = std::ranges::any_of(disk.journal, is_complete_point);
+  std::uint64_t count = site::oldest_to_keep(content_of(disk, 0), plan, now, true);
+  for (; count > 0 && disk.journal.size() > kJournalPoints; --count) disk.journal.pop_front();
+  if (had_complete && std::ranges::none_of(disk.journal, is_complete_point)) {
+    checkers.fail("V11", "the last complete point of a journal has expired");
+  }
 }
 
 }  // namespace
@@ -491,8 +499,9 @@ void SimReplication::receive(const Delta& delta) {
   const Receiver& kept = receiver->second;
   SimRecoveryPoint point = delta.point;
   point.received = site_.cluster().node(host_.id).wall_clock();
-  if (disk.journal.size() == kJournalPoints && kept.settings.site.min_point_age > Duration(0) &&
-      disk.journal[1].received + kept.settings.site.min_point_age > point.received) {
+  const Duration min_age = kept.settings.site.min_point_age;
+  if (disk.journal.size() >= kJournalPoints && min_age > Duration(0) &&
+      site::is_too_young(content_of(disk, 0), 0, min_age, point.received)) {
     return;
   }
   if (site_.faults().deltas_rejected) return report_journal(delta.vm, "the delta is rejected");
@@ -512,7 +521,7 @@ void SimReplication::receive(const Delta& delta) {
   if (kept.has_instants()) date_point(point, delta.instant, disk);
   site_.repair_replica(delta.vm, delta.point.check, delta.repairs);
   site_.add_point(delta.vm, point);
-  if (disk.journal.size() > kJournalPoints) expire_point(disk.journal);
+  expire_points(disk, kept.settings, point.received, site_.cluster().checkers());
   SimSite& peer = site_.peer();
   SimSiteDisk& source = peer.disk(delta.vm);
   if (source.content == delta.point.content) source.expendable = true;

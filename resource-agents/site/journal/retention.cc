@@ -6,7 +6,6 @@
 namespace clusterd::site {
 namespace {
 
-constexpr Duration kShortestExpiry{10'000};  // of the points that are removed together
 // Deltas are applied in batches, because each batch starts several programs. A failover to the
 // newest point applies at most one batch.
 constexpr Duration kBatchSpan{30'000};
@@ -18,35 +17,6 @@ constexpr std::uint64_t kMaxBatchBytes = 32U << 20;
 constexpr Duration kDiscardPausePerMebibyte{100};
 
 }  // namespace
-
-bool is_too_young(const JournalContent& content, std::uint64_t number, Duration min_age,
-                  ClusterTime now) {
-  if (min_age == Duration(0) || !content.at(number).time) return false;
-  return number == content.last() || content.at(number + 1).received + min_age > now;
-}
-
-std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan, ClusterTime now,
-                             bool shrinks) {
-  const std::uint64_t first = content.first();
-  const std::uint64_t last = content.last();
-  if (first >= last) return first;
-  std::uint64_t wanted = first + (shrinks ? (last - first + 1) / 2 : 0);
-  // Nothing precedes the first point, so applying it costs no history.
-  while (wanted < last && !content.at(wanted).time) ++wanted;
-  const Duration history = plan.declaration.history;
-  // The history ends at the newest point, so it does not run out after the other site is lost.
-  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
-  if (content.at(first + 1).time < horizon + -std::max(history / 4, kShortestExpiry)) {
-    while (wanted < last && content.at(wanted + 1).time <= horizon) ++wanted;
-  }
-  const Duration min_age = plan.site.min_point_age;
-  // Without pressure, the points that have reached the minimum age are also removed together.
-  if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
-  if (wanted > first) wanted = std::min(wanted, content.newest_complete().value_or(last));
-  std::uint64_t oldest = first;
-  while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
-  return oldest;
-}
 
 std::uint64_t end_of_batch(const JournalContent& content, bool is_urgent) {
   const std::uint64_t applied = content.record.applied;

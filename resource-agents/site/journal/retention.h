@@ -1,4 +1,4 @@
-// Which points a journal keeps, and when its deltas are applied. These functions do no I/O.
+// When the deltas of a journal are applied or discarded. These functions do no I/O.
 #pragma once
 
 #include <chrono>
@@ -10,17 +10,6 @@
 #include "resource-agents/site/journal/rules/journal_content.h"
 
 namespace clusterd::site {
-
-// Returns whether the point `number` was superseded less than `min_age` before `now`, or not at
-// all. Only this site's clock counts, so the other site cannot shorten that time (V8).
-[[nodiscard]] bool is_too_young(const JournalContent& content, std::uint64_t number,
-                                Duration min_age, ClusterTime now);
-
-// Returns the number of the oldest point that the journal should keep, which is at least
-// JournalContent::first(). With `shrinks`, the older half of the history gives way. A point that is
-// too young never does, nor does the newest complete one (V11).
-[[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
-                                           ClusterTime now, bool shrinks);
 
 // Returns the last delta of the batch that should now be applied with undo deltas, or
 // `record.applied` if none is due. With `is_urgent`, a batch of any age is due.

@@ -1,4 +1,5 @@
-// Whether a journal fits the cluster state and the VM's disks, and which point an activation uses.
+// Whether a journal fits the cluster state and the VM's disks, which points it keeps, and which of
+// them an activation uses.
 #pragma once
 
 #include <cstdint>
@@ -34,6 +35,17 @@ using PlacedDisks = std::map<std::string, DiskClaim>;  // where the disks of a p
 // Precondition: the newest point has none of them.
 [[nodiscard]] std::uint64_t first_point_without(const JournalContent& content,
                                                 const std::set<std::string>& lost);
+
+// Returns whether the point `number` was superseded less than `min_age` before `now`, or not at
+// all. Only this site's clock counts, so the other site cannot shorten that time (V8).
+[[nodiscard]] bool is_too_young(const JournalContent& content, std::uint64_t number,
+                                Duration min_age, ClusterTime now);
+
+// Returns the number of the oldest point that the journal should keep, which is at least
+// JournalContent::first(). With `shrinks`, the older half of the history gives way. A point that is
+// too young never does, nor does the newest complete one (V11).
+[[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
+                                           ClusterTime now, bool shrinks);
 
 // Returns the number of the point that the activation `task` gives to the VM. Fails if there is no
 // such point, or if a switchover would lose writes. Activated disks keep their point.

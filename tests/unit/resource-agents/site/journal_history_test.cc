@@ -3,6 +3,7 @@
 
 #include "resource-agents/site/journal/replica_disks.h"
 #include "resource-agents/site/journal/retention.h"
+#include "resource-agents/site/journal/rules/journal_rules.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
