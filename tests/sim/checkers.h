@@ -121,10 +121,11 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   // R31: a change of devices is recorded within two seconds. Defined in devices.cc.
   void on_reconfigure(const SimHost& host, const DispatchReconfiguration& request) override;
   void on_devices_changed(const SimHost& host, VmId vm) override;
-  // V10, V11, and R31: no start uses an outdated disk or omits an ejected one. Defined in
-  // disk_checkers.cc.
+  // V10, V11, and R31: no start uses an outdated disk or omits an ejected or a switched one.
+  // Defined in disk_checkers.cc.
   void on_disk_removed(const SimHost& host, VmId vm, const std::string& key) override;
   void check_recovered_disks(const SimHost& host, const DispatchStart& request);
+  void follow_declared_disks(const ClusterState& state);
   // D2 to D8, and J1: jobs respect their limits. Defined in backup_checkers.cc.
   void on_backup_job(const SimHost& host, const RunBackupJob& request) override;
   void on_freeze(const SimHost& host, VmId vm) override;
@@ -159,7 +160,6 @@ class Checkers final : public WorldObserver, public DispatchObserver {
   void check_disks_current(const SimHost& host, const DispatchStart& request);
   void check_disks_of_point(const SimJob& job);
   void check_displacement(const RunBackupJob& prune, VmId vm, const std::string& point);
-  void follow_declared_disks(const ClusterState& state);
   void check_job_limits(const SimHost& host, const RunBackupJob& request,
                         const RepositoryAccess& repository);
   void check_capture_cancelled(const SimHost& host, VmId vm, const char* action);

@@ -29,6 +29,7 @@ bool is_mirror_device(const std::string& source) {
 void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::string& key,
                    const std::string& before, const std::string& after) {
   latest.successors.erase(after);
+  latest.switched.erase(key);
   if (after.empty()) {
     latest.detached[key] = before;
     std::erase_if(latest.successors, [&](const auto& left) { return left.second == before; });
@@ -43,6 +44,7 @@ void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::
       if (successor == before) successor = after;
     }
     latest.successors[before] = after;
+    latest.switched[key] = {after};
   } else if (is_new && latest.detached.contains(key)) {
     // A daemon that has missed the removal cannot distinguish this from a switch.
     disk.data.origins.merge(std::set(images.image(latest.detached.at(key)).data.origins));

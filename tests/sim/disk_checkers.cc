@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <iterator>
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/definition.h"
@@ -28,6 +29,21 @@ bool was_just_forced(const ClusterState& state, VmId vm) {
     if (event.vm == vm && event.notice == notice::vm_devices_discarded) return true;
   }
   return false;
+}
+
+// Forgets each switch after which an operator has declared its place or its image anew.
+void follow_switches(SimLatestDevices& latest, const DomainFacts* domain) {
+  if (domain == nullptr) return latest.switched.clear();
+  for (auto one = latest.switched.begin(); one != latest.switched.end();) {
+    SimSwitchedDisk& disk = one->second;
+    const DeviceSignature* declared = find_device(domain->signatures, one->first);
+    const std::string source = declared != nullptr ? declared->source : "";
+    if (!disk.declared) disk.declared = source;
+    const bool is_declared = std::ranges::any_of(domain->signatures, [&](const auto& device) {
+      return device.second.source == disk.source;
+    });
+    one = is_declared || *disk.declared != source ? latest.switched.erase(one) : std::next(one);
+  }
 }
 
 // Returns how the disks `found` differ from the expected ones, or an empty string.
@@ -68,9 +84,13 @@ void Checkers::follow_declared_disks(const ClusterState& state) {
            was_just_forced(state, vm.first);
   });
   for (auto& [vm, latest] : env_.world.latest_devices) {
-    if (latest.ejected.empty() && latest.successors.empty()) continue;
+    if (latest.ejected.empty() && latest.successors.empty() && latest.switched.empty()) continue;
     const DomainFacts* domain = declared_domain(state, vm);
-    if (was_just_forced(state, vm)) latest.successors.clear();
+    if (was_just_forced(state, vm)) {
+      latest.successors.clear();
+      latest.switched.clear();
+    }
+    follow_switches(latest, domain);
     std::erase_if(latest.ejected, [&](const auto& disk) {
       const auto* declared = domain ? find_device(domain->signatures, disk.first) : nullptr;
       return declared == nullptr || declared->source != disk.second;
@@ -92,20 +112,28 @@ void Checkers::check_disks_current(const SimHost& host, const DispatchStart& req
   for (const auto& [key, source] : latest.ejected) {
     if (!forgot && !devices.contains(key)) fail("R31", subject + " without the ejected " + key);
   }
+  const auto is_excused = [&](const std::string& key, const std::string& current) {
+    const SimHost& last = env_.world.host(latest.host.node);
+    if (last.powered && last.boot == latest.host.boot && !is_dead(state, latest.host) && !forgot) {
+      return false;
+    }
+    const auto newest = std::find_if(state.history.rbegin(), state.history.rend(), [&](auto& one) {
+      return one.second.vm == request.vm && one.second.notice == notice::vm_device_changed;
+    });
+    return newest == state.history.rend() ||
+           newest->second.notice != notice::vm_device_changed(request.name, key, current);
+  };
   std::set<std::string> sources;
   for (const auto& [target, source] : disks_of(devices)) {
     if (!sources.insert(source).second) fail("R31", subject + " with " + source + " twice");
     if (!latest.successors.contains(source)) continue;
     const std::string& current = latest.successors.at(source);
-    const SimHost& last = env_.world.host(latest.host.node);
-    const bool lost =
-        !last.powered || last.boot != latest.host.boot || is_dead(state, latest.host) || forgot;
-    const Notice change = notice::vm_device_changed(request.name, disk_key(target), current);
-    const auto newest = std::find_if(state.history.rbegin(), state.history.rend(), [&](auto& one) {
-      return one.second.vm == request.vm && one.second.notice == notice::vm_device_changed;
-    });
-    if (lost && (newest == state.history.rend() || newest->second.notice != change)) continue;
+    if (is_excused(disk_key(target), current)) continue;
     fail("R31", subject + " from " + source + ", but its data is on " + current);
+  }
+  for (const auto& [key, disk] : latest.switched) {
+    if (sources.contains(disk.source) || is_excused(key, disk.source)) continue;
+    fail("R31", subject + " without " + disk.source + ", to which its " + key + " was switched");
   }
 }
 

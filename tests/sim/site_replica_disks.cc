@@ -127,6 +127,7 @@ void SimReplication::recover_disks(VmId vm, const Receiver& receiver, const SimP
   env_.world.backups.expected[vm] = std::move(expected);
   SimLatestDevices& latest = env_.world.latest_devices[vm];
   latest.successors.clear();
+  latest.switched.clear();
   latest.ejected.clear();
 }
 

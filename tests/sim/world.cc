@@ -26,6 +26,8 @@ void SimWorld::domain_active(SimHost& host, VmId vm, SimDomain domain) {
   std::erase_if(latest.successors, [&](const auto& left) {
     return has_disk(domain.devices, left.first) || !has_disk(domain.devices, left.second);
   });
+  std::erase_if(latest.switched,
+                [&](const auto& disk) { return !has_disk(domain.devices, disk.second.source); });
   std::erase_if(latest.ejected,
                 [&](const auto& disk) { return domain.devices.contains(disk.first); });
   backups.expected.erase(vm);

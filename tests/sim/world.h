@@ -143,6 +143,13 @@ struct SimOutsideCopy {
   bool running = true;  // it counts as an active copy (S1)
 };
 
+// The image to which the running guest's disk was switched.
+struct SimSwitchedDisk {
+  std::string source;
+  // What was declared in its place, or "" for nothing. It is set when the next entry is applied.
+  std::optional<std::string> declared{};
+};
+
 // The devices with which a VM runs or last ran.
 struct SimLatestDevices {
   RunningDevices devices;
@@ -153,6 +160,7 @@ struct SimLatestDevices {
   // By key: the declared source of each disk that the guest has ejected, while that is declared.
   std::map<std::string, std::string> ejected{};
   std::map<std::string, std::string> detached{};  // by key: the last disk that was removed there
+  std::map<std::string, SimSwitchedDisk> switched{};  // by key, until that disk is declared anew
 };
 
 class SimWorld {

@@ -137,6 +137,24 @@ TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start with oth
   }
 }
 
+TEST_CASE("checkers: R31 catches a start that omits a switched disk, unless it was declared anew") {
+  Bench bench;
+  ClusterState applied;
+  applied.vms[vm_id(1)].name = "vm1";
+  const auto declare = [&](const std::string& source) {
+    DomainFacts& domain = applied.config.vms["vm1"].domain;
+    domain.signatures["disk/vda"].source = source;
+    bench.checkers.follow_declared_disks(applied);
+  };
+  SimLatestDevices& latest = bench.env.world.latest_devices[vm_id(1)];
+  latest.host = {NodeId(1), bench.host(1).boot};
+  latest.switched["disk/vda"] = {"/san/overlay"};
+  declare("/san/base");
+  const bool is_replaced = GENERATE(false, true);
+  declare(is_replaced ? "/san/other" : "/san/base");
+  CHECK(bench.start_on(2, 1) == (is_replaced ? "" : "R31"));
+}
+
 TEST_CASE("checkers: R34 catches the blocklisting of a running QEMU") {
   Bench bench;
   SimDisks disks(bench.env, bench.host(2), bench.checkers);
