@@ -15,7 +15,6 @@
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_operations.h"
-#include "clusterd/notices/standby_rules.h"
 #include "tests/sim/backup_workload.h"
 #include "tests/sim/describe.h"
 #include "tests/sim/devices.h"
@@ -95,10 +94,16 @@ bool has_pending_disks(const SimSite& owner, const std::string& plan) {
   return false;
 }
 
-// With such a finding, a failover succeeds, but does not give the VMs what was declared.
-bool predicts_other_result(const Notice& finding) {
-  return finding == notice::plan_definition_refused || finding == notice::plan_label_missing ||
-         finding == notice::plan_vm_commanded_off;
+// Returns whether a VM that its home site wants to run has stayed off because of an earlier command
+// at the recovery site. The failover then reports success, but has not worked.
+bool has_left_vm_off(SimCluster& cluster, const std::string& name) {
+  const ClusterState& state = cluster.node(1).state();
+  const PlanState& plan = state.sites.plans.at(name);
+  return !plan.home && std::ranges::any_of(plan.vms, [&](const auto& member) {
+    const VmState& vm = state.vms.at(member.first);
+    return vm.declared == DesiredState::running && vm.commanded && vm.commanded != vm.declared &&
+           cluster.env().world.active_on(member.first).empty();
+  });
 }
 
 }  // namespace
@@ -566,9 +571,15 @@ void SiteWorkload::rehearse_failover() {
   SimSite& site = any->is_owner() ? sites_.recovery() : sites_.home();
   SimCluster& cluster = site.cluster();
   SimCluster& lost = site.peer().cluster();
-  const std::uint64_t fault = prng_.below(4);
+  const std::uint64_t fault = prng_.below(5);
   site.set_storage_full(fault == 0);
   site.faults().deltas_rejected = fault == 1;
+  site.peer().faults().deltas_lag = fault == 2;
+  const PlanState* standby = plan_at(site, any_plan(prng_));
+  if (fault == 3 && standby != nullptr && !standby->is_owner() && !standby->vms.empty()) {
+    const std::string vm = name_of(standby->vms.begin()->first);
+    cluster.send(NodeId(1), VmCommand{vm, VmCommandKind::stop, false});
+  }
   home_.run_for(between(prng_, 2 * kActivationCheckInterval, seconds(50)));
   for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.pull_cord(number);
   std::map<std::string, std::pair<ControlReply, ClientId>> failovers;  // each with its check
@@ -593,18 +604,16 @@ void SiteWorkload::rehearse_failover() {
   for (const auto& [name, failover] : failovers) {
     const auto& [check, client] = failover;
     const ControlReply* reply = cluster.reply_to(client);
-    const bool worked = reply != nullptr && reply->code == ReplyCode::done;
-    if (worked == (check.code == ReplyCode::done) || home_.violated() ||
-        std::ranges::any_of(check.notices, predicts_other_result)) {
-      continue;
-    }
+    const bool worked =
+        reply != nullptr && reply->code == ReplyCode::done && !has_left_vm_off(cluster, name);
+    if (worked == (check.code == ReplyCode::done) || home_.violated()) continue;
     cluster.checkers().fail(
         "V12",
         fmt::format("site check of {} is {}, but its failover {}", name, describe_reply(check),
                     reply != nullptr ? "is " + describe_reply(*reply) : "does not end"));
   }
   site.set_storage_full(false);
-  site.faults().deltas_rejected = false;
+  site.faults().deltas_rejected = site.peer().faults().deltas_lag = false;
   for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.power_back(number);
   settled_rounds_ = 0;
   last_remedy_ = home_.now();
