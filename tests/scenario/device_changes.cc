@@ -84,7 +84,7 @@ std::string Player::check_disks(const Words& condition) const {
     return has_data == either(word(condition, 2), "data", "empty") ? "" : "that is not so";
   }
   if (word(condition, 1) == "compared") {
-    return world.backups.compared_starts > 0 ? "" : "no start was compared with a point";
+    return world.backups.compared_starts.empty() ? "no start was compared with a point" : "";
   }
   const VmId vm = sim::vm_id(vm_number(word(condition, 1)));
   const auto hosts = world.active_on(vm);

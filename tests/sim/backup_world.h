@@ -82,6 +82,12 @@ struct SimPoint {
   bool lacks_disk = false;
 };
 
+// The kinds of recovery after which V10 compares the disks.
+enum class SimRecovery : std::uint8_t { restore, failover, lagging_failover, switchover, failback };
+inline constexpr std::array kSimRecoveryNames{
+    "a restore", "a failover", "a failover with a lagging transfer", "a switchover", "a failback"};
+using SimRecoveryCounts = std::map<SimRecovery, std::size_t>;
+
 // The disks with which a VM must next start, because it has been recovered (V10).
 struct SimExpectedDisks {
   std::string point;  // a description
@@ -91,6 +97,7 @@ struct SimExpectedDisks {
   // restore begins, has asked for other disks.
   std::set<Digest> declared;
   std::optional<DeviceChanges> changes{};  // of a restore
+  SimRecovery kind = SimRecovery::restore;
 };
 
 struct SimRepository {
@@ -176,7 +183,7 @@ struct SimBackupWorld {
   // What each of these requests would promise, and what the last recovery has promised.
   std::map<VmId, std::vector<std::pair<RestoreOrder, SimExpectedDisks>>> restores_planned;
   std::map<VmId, SimExpectedDisks> expected;  // until the VM next becomes active
-  std::size_t compared_starts = 0;            // with such a promise
+  SimRecoveryCounts compared_starts;          // with such a promise
   std::uint64_t last_write = 0;
   // The writes that no bitmap has recorded, each with the time of the first point taken after it.
   std::map<std::uint64_t, std::optional<ClusterTime>> bypassed;

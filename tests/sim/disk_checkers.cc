@@ -145,7 +145,7 @@ void Checkers::check_recovered_disks(const SimHost& host, const DispatchStart& r
   const SimExpectedDisks& expected = found->second;
   if (view.state->untrusted_since != ClusterTime{}) return;  // R10
   if (expected.changes && *expected.changes != request.changes) return;
-  ++images.compared_starts;
+  ++images.compared_starts[expected.kind];
   const std::string difference = first_difference(
       expected, images.read(devices_of(request.xml, request.changes), request.instant));
   if (difference.empty()) return;

@@ -113,6 +113,19 @@ bool report_pairs(const Job& job, const WorkloadPairs& pairs) {
   return missing.empty();
 }
 
+// Prints how many starts V10 has compared with their points, and returns whether there was one
+// after each kind of recovery, if the job requires that.
+bool report_comparisons(const Job& job, SimRecoveryCounts counts) {
+  bool has_all = true;
+  for (std::size_t kind = 0; kind < kSimRecoveryNames.size(); ++kind) {
+    const std::size_t count = counts[static_cast<SimRecovery>(kind)];
+    has_all = has_all && count != 0;
+    if (!job.requires_pairs && (!job.prints_pairs || job.seeds == 1)) continue;
+    fmt::print("starts that V10 has compared after {}: {}\n", kSimRecoveryNames.at(kind), count);
+  }
+  return has_all || !job.requires_pairs;
+}
+
 int run_all(const Job& job, ReplayCommand& recordings) {
   const double begin = cpu_time();
   double simulated = 0;
@@ -121,6 +134,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   int worst = kClean;
   Slowest slowest;
   WorkloadPairs pairs(workload_names());
+  SimRecoveryCounts compared;
   RunOptions run = job.run;
   for (; run.seed < job.run.seed + job.seeds; ++run.seed) {
     *fmt::format_to_n(reproduce_line, sizeof(reproduce_line) - 1, "{}\n", reproduce(run)).out = 0;
@@ -131,6 +145,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
     steps += runs * result.steps;
     slowest.update(run.seed, result);
     pairs.add(result.workloads);
+    for (const auto& [kind, count] : result.compared_starts) compared[kind] += count;
     fingerprint = fingerprint * 31 + result.fingerprint;
     if (runs == 2 && run_seed(run).fingerprint != result.fingerprint) {
       fmt::print("seed {} runs differently the second time\n{}\n", run.seed, reproduce(run));
@@ -145,6 +160,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   }
   const double cpu = cpu_time() - begin;
   const bool has_pairs = report_pairs(job, pairs);
+  const bool has_comparisons = report_comparisons(job, compared);
   fmt::print(
       "{} seeds {}, {:.0f} simulated seconds in {:.1f} s of processor time: {:.0f} per second, "
       "{:.0f} events per second, fingerprint {:016x}\n",
@@ -152,7 +168,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
       static_cast<double>(steps) / cpu, fingerprint);
   slowest.print();
   fmt::print("{}", recordings.summary());
-  return worst == kClean && !has_pairs ? kMissingPair : worst;
+  return worst == kClean && !(has_pairs && has_comparisons) ? kMissingPair : worst;
 }
 
 // Measures the simulator's speed with 5 nodes and 20 VMs, without faults and with every kind.
@@ -212,7 +228,7 @@ int main(int argc, char** argv) {
   app.add_flag("--keep-going", job.keep_going, "Print one line for each failing seed and continue");
   app.add_flag("--shrink", job.shrink, "Omit faults and commands while the violation remains");
   app.add_flag("--require-pairs", job.requires_pairs,
-               "Fail unless every pair of workloads was active in some seed");
+               "Fail unless some seed had each pair of workloads and each kind of recovery");
   app.add_flag("--throughput", throughput, "Measure the simulator's speed with 5 nodes and 20 VMs");
   app.add_flag("--echo", run.echo, "Print the trace while running");
   std::string pairs;

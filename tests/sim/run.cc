@@ -243,6 +243,9 @@ class RandomRun {
     for (SiteRun& site : sites_) {
       const std::string& name = site.cluster.options().name;
       result_.faults += pair_ ? name + ": " + site.fault_kinds + "; " : site.fault_kinds;
+      for (const auto& [kind, count] : site.cluster.env().world.backups.compared_starts) {
+        result_.compared_starts[kind] += count;
+      }
       collect_recordings(site.cluster, &site.cluster == &home_ ? "" : name + "-", result_);
     }
   }

@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/sim/backup_world.h"
 #include "tests/sim/checkers.h"
 #include "tests/sim/schedule.h"
 
@@ -46,6 +47,7 @@ struct RunResult {
   std::string trace;                             // empty unless trace_lines is set
   std::string situation;                         // the state of all nodes and VMs after a violation
   std::vector<std::set<std::string>> workloads;  // those that were active, for each site
+  SimRecoveryCounts compared_starts;             // by V10, at all sites
   std::map<std::string, std::vector<std::string>> recordings;  // segments by node, if recorded
 };
 

@@ -73,6 +73,7 @@ struct SimSiteDisk {
   std::map<DiskId, std::string> claims{};  // the images that the journal may write
   std::set<std::string> in_the_way{};      // other images, at which a replica would be created
   RecoveredVm recovered{};                 // by the last activation
+  bool delta_lags = false;                 // the last delta from these disks has made no progress
 };
 
 // Probabilities in thousandths.

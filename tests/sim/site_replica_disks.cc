@@ -105,7 +105,8 @@ void SimReplication::write_disks(VmId vm, const Receiver& receiver, const SimPoi
   }
 }
 
-void SimReplication::recover_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point) {
+void SimReplication::recover_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point,
+                                   bool planned) {
   write_disks(vm, receiver, point);
   SimSiteDisk& own = site_.disk(vm);
   RecoveredVm& recovered = own.recovered = {};
@@ -118,6 +119,13 @@ void SimReplication::recover_disks(VmId vm, const Receiver& receiver, const SimP
   const ReplicatedVm& standby = receiver.vm.vm;
   SimExpectedDisks expected{
       "a recovery point", {point.guest.begin(), point.guest.end()}, {digest_of(standby.xml)}};
+  if (planned) {
+    const bool is_home = !receiver.settings.declaration.received;
+    expected.kind = is_home ? SimRecovery::failback : SimRecovery::switchover;
+  } else {
+    const bool lags = site_.peer().disk(vm).delta_lags;
+    expected.kind = lags ? SimRecovery::lagging_failover : SimRecovery::failover;
+  }
   const auto& vms = site_.cluster().node(host_.id).state().config.vms;
   if (receiver.settings.declaration.received && vms.contains(standby.name)) {
     DomainFacts& domain = recovered.domain.emplace(vms.at(standby.name).domain);

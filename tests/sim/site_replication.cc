@@ -358,6 +358,7 @@ void SimReplication::accept(const AcceptRead& request) {
 }
 
 void SimReplication::transmit(const Delta& delta) {
+  site_.disk(delta.vm).delta_lags = site_.faults().deltas_lag;
   if (site_.faults().deltas_lag) {
     return in_daemon(std::chrono::seconds(1), [this, delta] {
       if (sender_in(delta.vm, delta.point.id) != nullptr) transmit(delta);
@@ -606,7 +607,7 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
     disk.expendable = true;
     disk.activated = true;
     disk.writer.reset();
-    recover_disks(request.vm, receiver->second, *point->disks);
+    recover_disks(request.vm, receiver->second, *point->disks, request.planned);
   }
   post_(ReplicationTaskEnded{
       .task = request.task, .point = point->time, .recovered = disk.recovered});

@@ -113,7 +113,7 @@ class SimReplication final : public Replication {
   [[nodiscard]] std::optional<std::string> place_disks(VmId vm, const Receiver& receiver,
                                                        const SimPointDisks& point);
   void write_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point);
-  void recover_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point);
+  void recover_disks(VmId vm, const Receiver& receiver, const SimPointDisks& point, bool planned);
 
   SimSite& site_;
   SimEnv& env_;
