@@ -318,9 +318,10 @@ void BackupWorkload::lose_points(Prng& prng) {
   const bool is_vault = prng.chance(600);
   const char* name = is_vault ? kVault : kOffsite;
   const VmId vm = any_vm(prng);
-  const std::vector<SimPoint> points = world_.repositories[name].points[vm];
+  std::vector<std::string> points;
+  for (const SimPoint& point : world_.repositories[name].points[vm]) points.push_back(point.id);
   for (std::size_t i = is_vault ? 1 : 0; i < points.size(); ++i) {
-    if (prng.chance(500)) lose_point(cluster_, name, vm, points[i].id);
+    if (prng.chance(500)) lose_point(cluster_, name, vm, points[i]);
   }
 }
 
