@@ -65,6 +65,10 @@ VmDeclaration relevant(VmDeclaration vm) {
   vm.policy = relevant(vm.policy);
   vm.domain.xml = Digest{};
   vm.domain.devices.clear();
+  // Of the writable disks, only mirrors restrict the placement, and they are compared separately.
+  for (const auto& [key, device] : Signatures(vm.domain.signatures)) {
+    if (device.written) vm.domain.signatures.erase(key);
+  }
   vm.domain.settings.clear();
   vm.disk_sizes.clear();
   return vm;

@@ -300,6 +300,7 @@ TEST_CASE("admission: changes that cannot affect the reserve are not checked") {
   after.cluster.description = after.nodes["n1"].description = "text";
   after.vms["vm1"].policy.description = "text";
   after.vms["vm1"].policy.labels.emplace()["env"] = "prod";
+  after.vms["vm1"].domain.signatures["disk/vdb"] = {.source = "/san/data", .written = true};
   CHECK_FALSE(find_reserve_change(before, after));
   after.vms["vm1"].policy.priority = 7;
   CHECK(find_reserve_change(before, after) == "vms.vm1");
