@@ -17,7 +17,9 @@ CLUSTERD_NOTICE(backup_failing, (kind, vm, repository, cause, detail, failures, 
                 "({cause}){detail:?: %}{advice:?. %}");
 CLUSTERD_NOTICE(alarm_backup_incomplete, (kind, vm, repository, cause, disks),
                 "The newest {kind} of {vm} in {repository} is {cause}: the guest lacked declared "
-                "disks ({disks})");
+                "disks ({disks}). If `clusterctl vm diff {vm}` shows them as pending, restart the "
+                "VM. Otherwise attach them again, or remove them from the declaration. At a "
+                "recovery site, `clusterctl apply --force {vm}` accepts their loss");
 CLUSTERD_NOTICE(alarm_repository_damaged, (repository), "The repository {repository} is damaged");
 CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
                 "The backups of {vm} may not be usable. {reason}");

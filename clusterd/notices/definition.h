@@ -15,6 +15,10 @@ CLUSTERD_NOTICE(vm_device_detached, (vm, device), "{vm}: {device} was detached")
 CLUSTERD_NOTICE(vm_exclusion_ended, (vm, target),
                 "{vm}: {target} is backed up until its new source is declared, because it may "
                 "contain other data than the excluded disk");
+CLUSTERD_NOTICE(vm_switch_unproven, (vm, target, source),
+                "{vm}: {source} counts as another disk than the former {target}, because no block "
+                "job was observed. If it is a copy, restore earlier points with --disk "
+                "{target}={source}");
 CLUSTERD_NOTICE(vm_devices_discarded, (vm),
                 "{vm}: the next start uses the declared XML without any recorded changes");
 
@@ -63,6 +67,10 @@ CLUSTERD_NOTICE(config_exclusion_left_behind, (disk, from, to),
 CLUSTERD_NOTICE(config_size_of_other_disk, (disk, from, to),
                 "the disk {disk} moves from {from} to {to}, and will be enlarged to the size that "
                 "was declared for the previous {to}");
+CLUSTERD_NOTICE(config_disk_replaced, (target, source, former),
+                "{source} counts as another disk than {former}, unless it was only renamed. Its "
+                "first backup and its replication read all of it. If it is a copy, restore earlier "
+                "points with --disk {target}={source}");
 CLUSTERD_NOTICE(config_forced_vm_missing, (vm),
                 "--force names {vm}, but the applied files do not declare that VM");
 

@@ -136,8 +136,8 @@ CLUSTERD_NOTICE(ctl_restore_point_incomplete, (vm, point, disks),
                 "({disks}). Choose a point from `clusterctl backup list {vm}`, and pass its id");
 CLUSTERD_NOTICE(ctl_restore_other_disk, (vm, target, source, original),
                 "The disk {target} of {vm} is {source}, but the point was taken from {original}. "
-                "To overwrite {source}, add --disk {target}={source}. To keep it, add --skip "
-                "{target}");
+                "If you have moved or copied the disk there, add --disk {target}={source}, which "
+                "overwrites it. If it has other data that must stay, add --skip {target}");
 CLUSTERD_NOTICE(ctl_restore_unknown_target, (target), "The point has no disk {target}");
 CLUSTERD_NOTICE(ctl_restore_no_disk, (), "No disk is left to restore");
 CLUSTERD_NOTICE(ctl_restore_invalid_disk, (value),

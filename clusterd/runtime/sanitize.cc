@@ -191,7 +191,8 @@ void sanitize(ReplicationTaskEnded& event) {
     return !validate(Message{{}, Incarnation(1), {}, report});
   };
   if (!event.recovered || is_valid()) return;
-  event.recovered = RecoveredVm{event.recovered->disks, event.recovered->ids};
+  event.recovered->domain.reset();
+  event.recovered->xml = CompressedText();
   if (!is_valid()) event = {event.task, "the recovery point describes an invalid disk", {}};
 }
 

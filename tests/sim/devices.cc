@@ -30,6 +30,7 @@ void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::
                    const std::string& before, const std::string& after) {
   latest.successors.erase(after);
   latest.switched.erase(key);
+  latest.block_jobs.erase(key);
   if (after.empty()) {
     latest.detached[key] = before;
     std::erase_if(latest.successors, [&](const auto& left) { return left.second == before; });
@@ -45,8 +46,9 @@ void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::
     }
     latest.successors[before] = after;
     latest.switched[key] = {after};
+    latest.block_jobs.insert(key);
   } else if (is_new && latest.detached.contains(key)) {
-    // A daemon that has missed the removal cannot distinguish this from a switch.
+    // If a switch follows before the removal is in the log, the id of the removed disk passes on.
     disk.data.origins.merge(std::set(images.image(latest.detached.at(key)).data.origins));
   }
 }
@@ -273,6 +275,11 @@ SimDomain SimHypervisor::with_devices(SimDomain domain, VmId vm, const DispatchS
 
 std::optional<ObservedDevices> SimHypervisor::observe_devices(VmId vm) const {
   const bool kept = host_.kept_devices.contains(vm);
+  const auto with_switches = [&](ObservedDevices devices) {
+    const auto latest = env_.world.latest_devices.find(vm);
+    if (latest != env_.world.latest_devices.end()) devices.block_jobs = latest->second.block_jobs;
+    return devices;
+  };
   if (const auto domain = host_.domains.find(vm); domain != host_.domains.end()) {
     const SimDomain& guest = domain->second;
     if (guest.devices.empty() || guest.state == DomainState::unknown) return std::nullopt;
@@ -282,11 +289,11 @@ std::optional<ObservedDevices> SimHypervisor::observe_devices(VmId vm) const {
       std::string& source = device.signature.source;
       if (env_.world.backups.image(source).overlay) source += kOverlaySuffix;
     }
-    return seen;
+    return with_switches(std::move(seen));
   }
   if (host_.incoming.contains(vm)) return std::nullopt;
-  if (host_.final_devices.contains(vm)) return host_.final_devices.at(vm);
-  if (kept) return ObservedDevices{host_.kept_devices.at(vm), true};
+  if (host_.final_devices.contains(vm)) return with_switches(host_.final_devices.at(vm));
+  if (kept) return with_switches({host_.kept_devices.at(vm), true});
   return std::nullopt;
 }
 

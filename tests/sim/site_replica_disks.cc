@@ -111,6 +111,7 @@ void SimReplication::recover_disks(VmId vm, const Receiver& receiver, const SimP
   SimSiteDisk& own = site_.disk(vm);
   RecoveredVm& recovered = own.recovered = {};
   for (const PointDisk& disk : point.layout) {
+    if (disk.state == PointDiskState::missing) recovered.missing.push_back(disk);
     if (disk.state != PointDiskState::stored) continue;
     const std::string& source = own.claims.at(disk.id);
     recovered.disks[disk_key(disk.target)] = simulated_device(disk_key(disk.target), source);

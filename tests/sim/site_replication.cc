@@ -122,10 +122,16 @@ bool is_complete_point(const SimRecoveryPoint& point) {
 // room for far more points, so this one grows while it must keep its last complete point.
 void expire_points(SimSiteDisk& disk, const KeptPlan& plan, ClusterTime now, Checkers& checkers) {
   if (disk.journal.size() <= kJournalPoints) return;
-  const bool had_complete = std::ranges::any_of(disk.journal, is_complete_point);
+  const auto complete = std::find_if(disk.journal.rbegin(), disk.journal.rend(), is_complete_point);
+  const auto is_only_there = [&](const PointDisk& one) {
+    return one.state == PointDiskState::missing &&
+           std::ranges::count(complete->disks->layout, one.id, &PointDisk::id) != 0;
+  };
+  const bool must_stay = complete != disk.journal.rend() &&
+                         std::ranges::any_of(disk.journal.back().disks->layout, is_only_there);
   std::uint64_t count = site::oldest_to_keep(content_of(disk, 0), plan, now, true);
   for (; count > 0 && disk.journal.size() > kJournalPoints; --count) disk.journal.pop_front();
-  if (had_complete && std::ranges::none_of(disk.journal, is_complete_point)) {
+  if (must_stay && std::ranges::none_of(disk.journal, is_complete_point)) {
     checkers.fail("V11", "the last complete point of a journal has expired");
   }
 }

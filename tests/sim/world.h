@@ -161,6 +161,9 @@ struct SimLatestDevices {
   std::map<std::string, std::string> ejected{};
   std::map<std::string, std::string> detached{};  // by key: the last disk that was removed there
   std::map<std::string, SimSwitchedDisk> switched{};  // by key, until that disk is declared anew
+  // The keys whose last change was a switch. Simulated disks have no backing chains, so this also
+  // stands for that evidence, which outlasts a daemon.
+  std::set<std::string> block_jobs{};
 };
 
 class SimWorld {

@@ -171,8 +171,9 @@ struct RecoveredVm {
   std::optional<DomainFacts> domain{};
   CompressedText xml{};
   LargerDisks larger_disks{};
+  PointDisks missing{};  // the declared disks that the guest lacked
 
-  CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml, s.larger_disks);
+  CLUSTERD_FIELDS(s.disks, s.ids, s.domain, s.xml, s.larger_disks, s.missing);
 };
 
 struct ReplicationTaskEnded {

@@ -40,8 +40,11 @@ struct ObservedDevices {
   RunningDevices devices;
   bool saved = false;                // the node's disk has a copy of the devices of this VM
   std::optional<OpId> started_by{};  // from the domain's metadata
+  // The keys of the disks on which this daemon has seen a block job that can change their source,
+  // with no removal of a device since.
+  std::set<std::string> block_jobs{};
 
-  CLUSTERD_FIELDS(s.devices, s.saved, s.started_by);
+  CLUSTERD_FIELDS(s.devices, s.saved, s.started_by, s.block_jobs);
   friend bool operator==(const ObservedDevices&, const ObservedDevices&) = default;
 };
 
@@ -104,8 +107,11 @@ struct ReportDevices {
   Generation generation;  // the VM's when the libvirt query began (R7)
   DeviceChanges changes;
   bool late = false;  // they were saved before the sender lost the VM by a failure or a reboot
+  // The keys in `changes` of the writable disks for which the sender has seen no block job. A new
+  // source there may be an image that was attached after the removal of the disk.
+  std::set<std::string> unexplained{};
 
-  CLUSTERD_FIELDS(s.vm, s.generation, s.changes, s.late);
+  CLUSTERD_FIELDS(s.vm, s.generation, s.changes, s.late, s.unexplained);
 };
 
 // The payload of the reply to ExportDomain.

@@ -34,15 +34,18 @@ struct KnownDisk {
   // The guest has it. After a stop, that is true of its last run or of its next start.
   bool attached = false;
   // A point that lacks it is incomplete. That includes a declared disk that the guest has ejected,
-  // but no disk whose addition or removal is pending.
+  // or that a recorded change omits or replaces, but no disk whose addition or removal is pending.
   bool expected = false;
   bool excluded = false;  // from backups
   // The VM has been without it, and no check has shown since that `source` is still the same file.
   bool was_removed = false;
   bool recovered = false;  // a restore or an activation has written it, so it counts as declared
+  // It was missing from the point that this recovery site has activated. It stays `expected`,
+  // although only the home site declares it, until the VM has a disk under its target.
+  bool awaited = false;
 
   CLUSTERD_FIELDS(s.id, s.source, s.target, s.attached, s.expected, s.excluded, s.was_removed,
-                  s.recovered);
+                  s.recovered, s.awaited);
   friend bool operator==(const KnownDisk&, const KnownDisk&) = default;
 };
 

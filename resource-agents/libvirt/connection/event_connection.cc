@@ -65,6 +65,18 @@ void on_io_error(virConnectPtr, virDomainPtr domain, const char*, const char* al
   report_io_error(handlers_of(opaque), id_of(domain), alias, action);
 }
 
+// READY precedes the pivot, whereas COMPLETED can arrive after a query has found the new source.
+void on_block_job(virConnectPtr, virDomainPtr domain, const char* target, int type, int status,
+                  void* opaque) {
+  if (target == nullptr || type == VIR_DOMAIN_BLOCK_JOB_TYPE_BACKUP) return;
+  if (status != VIR_DOMAIN_BLOCK_JOB_READY && status != VIR_DOMAIN_BLOCK_JOB_COMPLETED) return;
+  handlers_of(opaque).block_job(id_of(domain), target);
+}
+
+void on_device_removed(virConnectPtr, virDomainPtr domain, const char*, void* opaque) {
+  handlers_of(opaque).device_removed(id_of(domain));
+}
+
 // libvirt stores all callbacks as one function type, and casts them back by the event ID.
 template <class Function>
 virConnectDomainEventGenericCallback generic(Function* function) {
@@ -191,13 +203,15 @@ void EventConnection::serve(const std::shared_ptr<State>& state, virConnectPtr c
   // callback follows serve(). In-process drivers never call a free callback, so none is passed.
   const bool has_close =
       virConnectRegisterCloseCallback(connection, on_close, state.get(), nullptr) == 0;
-  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 6> wanted{{
+  const std::array<std::pair<int, virConnectDomainEventGenericCallback>, 8> wanted{{
       {VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic(on_lifecycle)},  // I/O errors show as SUSPENDED
       {VIR_DOMAIN_EVENT_ID_AGENT_LIFECYCLE, generic(on_agent)},
       {VIR_DOMAIN_EVENT_ID_REBOOT, generic(on_reboot)},
       {VIR_DOMAIN_EVENT_ID_WATCHDOG, generic(on_watchdog)},
       {VIR_DOMAIN_EVENT_ID_IO_ERROR, generic(on_io_error)},
       {VIR_DOMAIN_EVENT_ID_MIGRATION_ITERATION, generic(on_iteration)},
+      {VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic(on_block_job)},
+      {VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic(on_device_removed)},
   }};
   std::vector<int> callbacks;
   for (const auto& [id, callback] : wanted) {

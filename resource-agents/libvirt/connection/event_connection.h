@@ -28,6 +28,9 @@ struct EventHandlers {
   std::function<void(VmId vm, const std::string& reason)> rebooted;
   // A request to the disk `alias` has failed. `alias` is empty if QEMU has paused the guest.
   std::function<void(VmId vm, const std::string& alias)> io_error;
+  // A block job that can change the source of the disk `target` is ready or has completed.
+  std::function<void(VmId vm, const std::string& target)> block_job;
+  std::function<void(VmId vm)> device_removed;
 };
 
 // The thread that runs libvirt's default event loop.

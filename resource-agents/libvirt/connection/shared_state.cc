@@ -1,5 +1,7 @@
 #include "resource-agents/libvirt/connection/shared_state.h"
 
+#include "clusterd/model/config/devices.h"
+
 namespace clusterd::libvirt {
 
 StopWaiter::Sequence StopWaiter::sequence() const {
@@ -86,6 +88,26 @@ bool AgentCache::has_replied(VmId vm, int domain_id) const {
   const std::lock_guard lock(mutex_);
   const auto found = replied_.find(vm);
   return found != replied_.end() && found->second == domain_id;
+}
+
+void BlockJobCache::record(VmId vm, const std::string& target) {
+  const std::lock_guard lock(mutex_);
+  keys_[vm].insert(std::string(kDiskKey) + target);
+}
+
+void BlockJobCache::forget(VmId vm) {
+  const std::lock_guard lock(mutex_);
+  keys_.erase(vm);
+}
+
+void BlockJobCache::forget_all() {
+  const std::lock_guard lock(mutex_);
+  keys_.clear();
+}
+
+void BlockJobCache::add_to(VmId vm, std::optional<ObservedDevices>& devices) const {
+  const std::lock_guard lock(mutex_);
+  if (devices && keys_.contains(vm)) devices->block_jobs = keys_.at(vm);
 }
 
 }  // namespace clusterd::libvirt

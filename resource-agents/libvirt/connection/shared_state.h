@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -64,6 +65,23 @@ class AgentCache {
   mutable std::mutex mutex_;
   std::map<VmId, int> replied_;
   std::set<VmId> pinging_;
+};
+
+// Records ObservedDevices::block_jobs. A domain's XML is the same after a block copy as after the
+// removal of a disk and the attachment of another one, so only events distinguish them.
+class BlockJobCache {
+ public:
+  void record(VmId vm, const std::string& target);
+  // Call this when the domain has started or has lost a device.
+  void forget(VmId vm);
+  // Call this when events may be missed.
+  void forget_all();
+  // Does nothing without `devices`. Call it after they were read.
+  void add_to(VmId vm, std::optional<ObservedDevices>& devices) const;
+
+ private:
+  mutable std::mutex mutex_;
+  std::map<VmId, std::set<std::string>> keys_;
 };
 
 // Forwards events to the sink until close(). An abandoned thread may outlive the sink.

@@ -163,6 +163,7 @@ struct LibvirtHypervisor::Core : std::enable_shared_from_this<LibvirtHypervisor:
   std::atomic<bool> dumping{false};  // a memory dump is in progress
   StopWaiter stops;
   AgentCache agents;
+  BlockJobCache block_jobs;
   SlowAgents slow_agents;
   std::set<VmId> signalled;  // event thread only: QEMU received a signal, and STOPPED will follow
   FirmwareStore firmware;

@@ -48,6 +48,7 @@ void LibvirtHypervisor::Core::connect() {
     set_event_connection({true, ""});
   };
   handlers.down = [this](const std::string& problem) {
+    block_jobs.forget_all();
     if (options.change_carrier) options.change_carrier->on_event_connection(false);
     set_event_connection({false, problem});
   };
@@ -64,6 +65,10 @@ void LibvirtHypervisor::Core::connect() {
   handlers.io_error = [this](VmId vm, const std::string& alias) {
     if (options.io_error) options.io_error(vm, alias);
   };
+  handlers.block_job = [this](VmId vm, const std::string& target) {
+    if (protection.contains(vm)) block_jobs.record(vm, target);
+  };
+  handlers.device_removed = [this](VmId vm) { block_jobs.forget(vm); };
   event_connection = std::make_unique<EventConnection>(options.uri, calls, shared_from_this(),
                                                        std::move(handlers));
   check_connections(Clock::now() + kConnectionCheckInterval);
@@ -85,6 +90,7 @@ void LibvirtHypervisor::Core::close() {
 
 void LibvirtHypervisor::Core::on_lifecycle(VmId vm, int event, int detail) {
   if (event == VIR_DOMAIN_EVENT_STARTED) signalled.erase(vm);
+  if (event == VIR_DOMAIN_EVENT_STARTED) block_jobs.forget(vm);
   if (event == VIR_DOMAIN_EVENT_STARTED && options.domain_started) options.domain_started(vm);
   if (event == VIR_DOMAIN_EVENT_SHUTDOWN && detail == VIR_DOMAIN_EVENT_SHUTDOWN_HOST) {
     signalled.insert(vm);
@@ -119,6 +125,7 @@ void LibvirtHypervisor::Core::announce(const DispatchStart& started) {
 
 void LibvirtHypervisor::Core::finish(VmOperationEnded ended, Ticket& ticket) {
   snapshots.announce(ended.vm);
+  block_jobs.add_to(ended.vm, ended.devices);
   if (ticket.claim()) {
     outbox.post(std::move(ended));
     return;
@@ -264,6 +271,7 @@ void LibvirtHypervisor::Core::run_query(Session& session, Ticket& ticket,
     return;
   }
   DomainObservation found = result.value().observation;
+  block_jobs.add_to(vm, found.devices);
   if (describe && !result.value().xml.empty()) {
     found.undeclared = read_undeclared_domain(result.value().xml);
     if (is_helper_domain(vm, found.undeclared->name)) found.undeclared.reset();
@@ -285,6 +293,8 @@ void LibvirtHypervisor::Core::run_listing(Session& session, Ticket& ticket,
     // This comes first, so that a lost connection fails the listing and raises no false alarm.
     const Status hooked = hook.run(session);
     listing = list_domains(session, agents, {request, protection.all(), options.virt_type});
+    for (DomainObservation& found : listing.reply.domains)
+      block_jobs.add_to(found.vm, found.devices);
     if (!listing.note.empty()) log(listing.note);
     if (!hooked) add_to_list(listing.reply.facts.problem, hooked.error().message, "; ");
   } else {

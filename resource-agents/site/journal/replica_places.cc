@@ -177,6 +177,7 @@ Result<RecoveredPoint> recovered_point(const KeptVm& vm, const PointDisks& layou
   if (!devices) return devices.error().in("the domain of the recovery point is invalid");
   RecoveredPoint point{{std::move(devices).value(), {}}, {}};
   for (const PointDisk& disk : layout) {
+    if (disk.state == PointDiskState::missing) point.vm.missing.push_back(disk);
     if (disk.state != PointDiskState::stored) continue;
     point.vm.ids[point.vm.disks.at(std::string(kDiskKey) + disk.target).signature.source] = disk.id;
   }

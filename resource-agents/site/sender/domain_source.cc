@@ -323,6 +323,12 @@ class StoppedSource final : public DomainSource {
     state.stamp = fmt::format("stopped {};", sent_.run.value);
     state.stamp_covers_disks = true;
     state.domain = xml_;
+    PointDisks missing;
+    for (const KnownDisk& disk : missing_disks(context_.latest().vm.disks, disks_)) {
+      if (disk.attached) continue;  // it belongs to a later definition than `xml_`
+      missing.push_back({disk.id, disk.target, 0, PointDiskState::missing});
+      state.stamp += to_string(disk.id) + ";";
+    }
     for (const block::DiskImage& image : images_) {
       const block::ActingAs acting(image.user);
       state.stamp += file_stamp(image.path, false);
@@ -342,6 +348,7 @@ class StoppedSource final : public DomainSource {
       }
     });
     if (!ran || !inspected) return ran ? inspected.error() : ran.error();
+    state.layout.insert(state.layout.end(), missing.begin(), missing.end());
     backing_files_ = std::move(backing_files);
     for (const std::string& file : backing_files_) {
       if (file_stamp(file, false) == kNoStamp) state.stamp_covers_disks = false;

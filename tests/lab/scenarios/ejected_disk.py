@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""A disk that the guest ejects returns with the next start, and a renamed image keeps its id."""
+"""A disk that the guest ejects returns with the next start. A renamed image and a block copy keep
+its id, and another image does not."""
 # ctest: full
 
 import os
@@ -59,7 +60,23 @@ def body(scenario):
     scenario.step("a new image under the same target is another disk")
     os.remove(image + ".moved")
     declare_source(image + ".moved", guests.make_image(image + ".new"))
-    expect(backed_up_id() != original, "the disk has another id")
+    second = backed_up_id()
+    expect(second != original, "the disk has another id")
+
+    scenario.step("a block copy is the same disk")
+    vm.change("disk/vdb", image + ".copy", "blockcopy", "vdb", image + ".copy", "--transient-job",
+              "--pivot", "--wait")
+    expect(backed_up_id() == second, "the copy has the id")
+
+    scenario.step("an image that replaces the disk between two observations is another one")
+    other = guests.make_image(image + ".other")
+    in_guest(cluster, "vm1", "until [ -b /dev/vdb ]; do sleep 0.2; done")
+    cluster.node("n1").run(
+        ["virsh", f"detach-disk vm1 vdb; attach-disk vm1 {other} vdb --subdriver qcow2"])
+    vm.wait_drift({"disk/vdb": other})
+    disks = [disk for disk in vault.back_up("vm1")["disks"] if disk["target"] == "vdb"]
+    expect(sorted((disk["state"], disk["id"] == second) for disk in disks)
+           == [("missing", True), ("stored", False)], f"the declared disk is missing: {disks}")
 
 
 if __name__ == "__main__":

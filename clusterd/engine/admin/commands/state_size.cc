@@ -59,7 +59,9 @@ std::size_t known_size(const KnownDisk& disk) {
 std::size_t undeclared_disks_size(const VmState& vm) {
   std::size_t size = 0;
   for (const KnownDisk& disk : vm.disks.known.disks) {
-    if (!disk.expected || vm.tombstone || !vm.definition.changes.empty()) size += known_size(disk);
+    if (!disk.expected || disk.awaited || vm.tombstone || !vm.definition.changes.empty()) {
+      size += known_size(disk);
+    }
   }
   return size;
 }

@@ -233,6 +233,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_disks(state, result.next));
   append(check_outdated_disks(state, change, purpose));
   append(check_retargeted_disks(state.config, result.next));
+  append(check_replaced_disks(state, result.next));
   append(check_resources_in_use(state, result.next));
   append(check_mirror_changes(state, result.next));
   append(check_repositories_in_use(state, result.next));

@@ -253,10 +253,14 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   find_shared_disks(state);
   if (declaration == nullptr) return;
   update_pending_changes(state, vm);
-  const std::vector<std::string> included = follow_switched_disks(vm, run);
+  const SwitchedTargets switched = follow_switched_disks(vm, run, report.unexplained);
   update_known_disks(state, vm);
   for (const auto& [target, disk] : identify_disks(vm.disks.known, definition.running)) {
-    if (disk.excluded || std::ranges::count(included, target) == 0) continue;
+    if (switched.unproven.contains(target)) {
+      record(state, EventKind::configuration, node, report.vm,
+             notice::vm_switch_unproven(vm.name, target, disk.source));
+    }
+    if (disk.excluded || !switched.included.contains(target)) continue;
     record(state, EventKind::configuration, node, report.vm,
            notice::vm_exclusion_ended(vm.name, target));
   }
@@ -330,12 +334,13 @@ void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
 }
 
 void record_recovered_disks(ClusterState& state, const VmId& id, const RecoveredVm& recovered,
-                            bool outdates) {
+                            bool is_home) {
   VmState& vm = state.vms.at(id);
   const VmDeclaration* declaration = vm_declaration(state, vm);
   if (declaration == nullptr) return;
   const Signatures& declared = declaration->domain.signatures;
   const Signatures before = effective_domain(vm, *declaration).signatures;
+  attach_known_disks(state, vm);  // a disk whose addition was pending is expected from now on
   DeviceChanges& changes = vm.definition.changes;
   std::erase_if(changes, [&](const auto& change) {
     const DeviceSignature* disk = find_device(declared, change.first);
@@ -364,13 +369,14 @@ void record_recovered_disks(ClusterState& state, const VmId& id, const Recovered
   vm.definition.disks = exclusive_disks(next.devices);
   for (const auto& [source, disk] : recovered.ids) {
     const KnownDisk* former = find_disk(vm.disks.known, disk);
-    if (outdates && former != nullptr) add_former(state, id, former->source, source);
+    if (is_home && former != nullptr) add_former(state, id, former->source, source);
   }
   erase_former_if(state, id, [&](const FormerDisk& former) {
     return writes_disk(next.signatures, former.source);
   });
   update_known_disks(state, vm);
   adopt_disk_ids(vm, recovered.ids);
+  if (!is_home) await_missing_disks(state, vm, recovered.missing);
   update_pending_changes(state, vm);
   find_shared_disks(state);
 }
@@ -432,6 +438,9 @@ void discard_changes(ClusterState& state, const std::string& name, const DomainF
   }
   vm->second.definition.changes.clear();
   vm->second.definition.missed.clear();
+  for (KnownDisk& disk : vm->second.disks.known.disks) {
+    if (std::exchange(disk.awaited, false)) disk.expected = false;
+  }
 }
 
 void update_effective_domain(VmState& vm, const DomainFacts& declared) {

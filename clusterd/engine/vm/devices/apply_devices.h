@@ -13,9 +13,10 @@ void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
                              const DeviceChanges& devices);
 
 // Records the changes that give every later start exactly the disks of a recovery point, and their
-// ids. With `outdates`, a file that held one of these disks before is recorded as outdated.
+// ids. With `is_home`, a file that held one of these disks before is recorded as outdated. At both
+// sites, later points are incomplete while they lack a disk that the home site declares (V11).
 void record_recovered_disks(ClusterState& state, const VmId& id, const RecoveredVm& recovered,
-                            bool outdates);
+                            bool is_home);
 
 // Records that a run of the declared VM begins with its effective domain.
 void begin_run(ClusterState& state, const VmId& id, VmState& vm);

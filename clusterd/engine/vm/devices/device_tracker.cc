@@ -14,6 +14,14 @@ bool are_devices_logged(const StepContext& context, const ReportDevices& report)
   return report.changes.empty() && (report.late || !context.is_unsettled(report));
 }
 
+void mark_unexplained_disks(ReportDevices& report, const ObservedDevices& observed) {
+  for (const auto& [key, device] : report.changes) {
+    if (device && device->signature.written && !observed.block_jobs.contains(key)) {
+      report.unexplained.insert(key);
+    }
+  }
+}
+
 // The details of the memory identify the QEMU process. Once they are logged, another process is a
 // change, even if this node missed the revert that started it. Only disk sizes depend on that.
 bool must_log_process(const ClusterState& state, const VmState& vm, const RunningDevices& found) {
@@ -69,6 +77,7 @@ void DeviceTracker::track(StepContext& context, const VmId& id, const VmState& v
     if (domains_.is_connected() && !domains_.is_querying(id)) domains_.query(context, id);
     return;
   }
+  mark_unexplained_disks(report, *domain.devices);
   if (context.synced()) context.propose(std::move(report));
   // A snapshot revert starts a new QEMU, for which the hook removes the saved devices.
   if (domain.state == DomainState::paused_incoming && !domain.devices->saved) kept_.erase(id);
@@ -102,6 +111,7 @@ bool log_final_devices(StepContext& context, const VmId& id,
   if (is_restore(vm.operation->kind) && !active_on(vm)) return true;
   ReportDevices report{id, vm.generation, changes_between(vm.definition.running, saved->devices)};
   if (are_devices_logged(context, report)) return true;
+  mark_unexplained_disks(report, *saved);
   context.propose(std::move(report));
   return false;
 }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/disk_identity.h"
@@ -71,7 +72,7 @@ void follow_moved_disks(VmState& vm, const Signatures& run, const Signatures& ne
 void forget_old_disks(DiskRecord& record, const Signatures& next) {
   std::vector<KnownDisk>& disks = record.known.disks;
   const auto current = std::stable_partition(disks.begin(), disks.end(), [&](const KnownDisk& one) {
-    return !one.attached && !writes_disk(next, one.source);
+    return !one.attached && !one.expected && !writes_disk(next, one.source);
   });
   if (static_cast<std::size_t>(current - disks.begin()) > kRememberedDisks) {
     disks.erase(disks.begin(), current - kRememberedDisks);
@@ -80,6 +81,15 @@ void forget_old_disks(DiskRecord& record, const Signatures& next) {
     return std::ranges::none_of(
         disks, [&](const KnownDisk& one) { return digest_of(one.source) == file.first; });
   });
+}
+
+// Returns whether `disk`, which the next start lacks, was expected and is still wanted. Only a
+// declaration expresses that a declared disk is no longer wanted, and a recorded change does not.
+bool is_still_expected(const VmState& vm, const VmDeclaration& declaration, const KnownDisk& disk) {
+  const std::string key = std::string(kDiskKey) + disk.target;
+  const DeviceSignature* declared = find_device(declaration.domain.signatures, key);
+  return disk.awaited || (disk.expected && declared != nullptr && declared->written &&
+                          vm.definition.changes.contains(key));
 }
 
 // `in_run` is false if the VM has the disks of its next start.
@@ -97,21 +107,25 @@ void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
   }
   follow_moved_disks(vm, run, next);
   const std::set<std::string> exclusions = excluded_targets(state.config, *declaration);
+  std::set<std::string> lacking;  // targets; repeated replacements add no expected disk
   for (KnownDisk& disk : known.disks) {
     const auto now = target_writing(run, disk.source);
     const auto later = target_writing(next, disk.source);
     disk.target = now.value_or(later.value_or(disk.target));
     disk.attached = now.has_value();
     if (!now && !later) disk.was_removed = true;
+    if (later || next.contains(std::string(kDiskKey) + disk.target)) disk.awaited = false;
     disk.expected =
-        later && (now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later));
+        later ? now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later)
+              : is_still_expected(vm, *declaration, disk) && lacking.insert(disk.target).second;
     // An exclusion binds to the disk that is declared under its target, or that the VM has there
     // when the exclusion is added. A disk that is attached there later is backed up.
-    const bool binds =
-        later && (later == target_writing(declaration->domain.signatures, disk.source) ||
-                  !vm.disks.exclusions.contains(*later));
-    disk.excluded = (now || later) && exclusions.contains(later.value_or(disk.target)) &&
-                    (binds || disk.excluded);
+    const bool binds = later
+                           ? later == target_writing(declaration->domain.signatures, disk.source) ||
+                                 !vm.disks.exclusions.contains(*later)
+                           : disk.expected;
+    disk.excluded = (now || later || disk.expected) &&
+                    exclusions.contains(later.value_or(disk.target)) && (binds || disk.excluded);
   }
   vm.disks.exclusions = exclusions;
   forget_old_disks(vm.disks, next);
@@ -143,8 +157,9 @@ void attach_known_disks(const ClusterState& state, VmState& vm) {
   follow_disks(state, vm, false);
 }
 
-std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before) {
-  std::vector<std::string> no_longer_excluded;
+SwitchedTargets follow_switched_disks(VmState& vm, const Signatures& before,
+                                      const std::set<std::string>& unexplained) {
+  SwitchedTargets targets;
   KnownDisks& known = vm.disks.known;
   // A late report concerns the last run of a VM that may have been declared again since.
   for (KnownDisk& disk : known.disks) {
@@ -155,14 +170,37 @@ std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& be
   for (const auto& [target, found] : identify_disks(known, vm.definition.running)) {
     const auto disk = std::ranges::find(known.disks, found.id, &KnownDisk::id);
     if (disk == known.disks.end() || find_disk(known, found.source) != nullptr) continue;
-    disk->source = found.source;
-    const DeviceSignature* overlay = find_device(before, std::string(kDiskKey) + target);
+    const std::string key = std::string(kDiskKey) + target;
+    const DeviceSignature* overlay = find_device(before, key);
     const bool committed = overlay != nullptr && is_backed_by(*overlay, found.source);
+    const bool is_linked =
+        committed || is_backed_by(*find_device(vm.definition.running, key), disk->source);
+    if (!is_linked && unexplained.contains(key)) {
+      targets.unproven.insert(target);
+      continue;
+    }
+    disk->source = found.source;
     if (!disk->excluded || found.excluded || committed) continue;
     disk->excluded = false;
-    no_longer_excluded.push_back(target);
+    targets.included.insert(target);
   }
-  return no_longer_excluded;
+  return targets;
+}
+
+void await_missing_disks(const ClusterState& state, VmState& vm, const PointDisks& missing) {
+  KnownDisks& known = vm.disks.known;
+  // The declared place of a replica has an id of this site, which stands for no data.
+  for (KnownDisk& disk : known.disks) disk.expected = disk.awaited = false;
+  for (const PointDisk& lacked : missing) {
+    if (lacked.id == DiskId()) continue;
+    const KnownDisk* same = find_disk(known, lacked.id);
+    const std::string source = same != nullptr ? same->source : "missing:" + to_string(lacked.id);
+    KnownDisk& disk = entry_for(known, source);
+    disk.id = lacked.id;
+    disk.target = lacked.target;
+    disk.awaited = true;
+  }
+  update_known_disks(state, vm);
 }
 
 void record_disk_files(ClusterState& state, NodeId sender, const ReportReadiness& report) {
@@ -182,7 +220,9 @@ void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids) {
     if (!adopted.insert(id).second) continue;
     entry_for(known, source).id = DiskId();
     for (KnownDisk& other : known.disks) {
-      if (other.id == id) other.id = new_disk_id(known, other.source);
+      if (other.id != id) continue;
+      other.id = new_disk_id(known, other.source);
+      other.expected = other.awaited = false;
     }
     KnownDisk& disk = entry_for(known, source);
     disk.id = id;
@@ -219,6 +259,34 @@ std::vector<Finding> check_retargeted_disks(const Configuration& current,
     }
   };
   for_each_difference(current.vms, next.vms, check);
+  return findings;
+}
+
+std::vector<Finding> check_replaced_disks(const ClusterState& state, const Configuration& next) {
+  std::vector<Finding> findings;
+  const auto check = [&](const std::string& name, const VmDeclaration* old,
+                         const VmDeclaration* now) {
+    if (old == nullptr || now == nullptr || !state.vms.contains(now->domain.uuid)) return;
+    const BackupPolicy* policy = effective_value(state.config, *old, &VmPolicy::backup);
+    const bool is_backed_up = policy != nullptr && !policy->repository.empty();
+    if (!is_backed_up && plan_of(state, now->domain.uuid) == nullptr) return;
+    const VmState& vm = state.vms.at(now->domain.uuid);
+    for (const auto& [key, device] : now->domain.signatures) {
+      const DeviceSignature* former = find_device(effective_domain(vm, *old).signatures, key);
+      if (!device.written || !key.starts_with(kDiskKey) || former == nullptr || !former->written ||
+          writes_disk(old->domain.signatures, device.source) ||
+          writes_disk(now->domain.signatures, former->source) ||
+          find_disk(vm.disks.known, device.source) != nullptr ||
+          is_backed_by(device, former->source) || is_backed_by(*former, device.source)) {
+        continue;
+      }
+      findings.push_back(
+          {"vms." + name + ".domain",
+           notice::config_disk_replaced(key.substr(kDiskKey.size()), device.source, former->source),
+           Severity::warning});
+    }
+  };
+  for_each_difference(state.config.vms, next.vms, check);
   return findings;
 }
 

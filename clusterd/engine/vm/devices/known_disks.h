@@ -1,9 +1,12 @@
 // Keeps DiskRecord::known in step with a VM's declaration and its run (docs/decisions/0128).
 #pragma once
 
+#include <set>
+#include <string>
 #include <vector>
 
 #include "clusterd/model/config/check.h"
+#include "clusterd/model/data/point_disks.h"
 #include "clusterd/model/state.h"
 
 namespace clusterd {
@@ -15,10 +18,20 @@ void update_known_disks(const ClusterState& state, VmState& vm);
 // Like the above, when a run begins. Call it before VmDefinition::running is replaced.
 void attach_known_disks(const ClusterState& state, VmState& vm);
 
+struct SwitchedTargets {
+  std::set<std::string> included;  // no longer excluded, because the successor may be other data
+  std::set<std::string> unproven;  // they have another disk now
+};
+
 // Passes the id of each disk from which the running guest was switched to its successor. `before`
-// is VmDefinition::running before a report. Returns the targets whose exclusion from backups has
-// ended, because the successor may be other data. Call update_known_disks() afterwards.
-[[nodiscard]] std::vector<std::string> follow_switched_disks(VmState& vm, const Signatures& before);
+// is VmDefinition::running before a report. Under the keys `unexplained`, only a backing chain
+// proves a switch. Call update_known_disks() afterwards.
+[[nodiscard]] SwitchedTargets follow_switched_disks(VmState& vm, const Signatures& before,
+                                                    const std::set<std::string>& unexplained);
+
+// Call this at a recovery site, after an activation has been recorded. Of the disks that the VM's
+// next start lacks, exactly those in `missing` then make its points incomplete.
+void await_missing_disks(const ClusterState& state, VmState& vm, const PointDisks& missing);
 
 // Records the files in an accepted report of `sender`, so that a renamed disk gets its id back.
 void record_disk_files(ClusterState& state, NodeId sender, const ReportReadiness& report);
@@ -32,5 +45,10 @@ void adopt_disk_ids(VmState& vm, const DiskIdsBySource& ids);
 // exclusion behind or gets the size of another disk.
 [[nodiscard]] std::vector<Finding> check_retargeted_disks(const Configuration& current,
                                                           const Configuration& next);
+
+// Returns a warning for each disk of a VM with backups or a replica that `next` replaces by an
+// unknown image, which the operator may have copied from it.
+[[nodiscard]] std::vector<Finding> check_replaced_disks(const ClusterState& state,
+                                                        const Configuration& next);
 
 }  // namespace clusterd

@@ -10,6 +10,29 @@ namespace {
 
 constexpr Duration kShortestExpiry{10'000};  // of the points that are removed together
 
+// Returns the oldest point that must stay for the disks that the newest point misses. For each,
+// that is the newest complete point if it has the disk, and otherwise the last one that has it. A
+// disk that no point has, as after a change of site, does not make the journal grow.
+std::uint64_t oldest_for_missing_disks(const JournalContent& content) {
+  const std::uint64_t newest = content.select(std::nullopt).value_or(content.last());
+  const auto complete = content.newest_complete();
+  std::uint64_t oldest = newest;
+  for (const PointDisk& disk : content.at(newest).layout) {
+    if (disk.state != PointDiskState::missing) continue;
+    const auto is_stored = [&](const PointDisk& one) {
+      return one.id == disk.id && one.state == PointDiskState::stored;
+    };
+    std::uint64_t needed = newest;
+    for (std::uint64_t number = content.first(); number < newest; ++number) {
+      if (std::ranges::none_of(content.at(number).layout, is_stored)) continue;
+      needed = number;
+      if (number == complete) break;
+    }
+    oldest = std::min(oldest, needed);
+  }
+  return oldest;
+}
+
 }  // namespace
 
 bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
@@ -69,7 +92,7 @@ std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan
   const Duration min_age = plan.site.min_point_age;
   // Without pressure, the points that have reached the minimum age are also removed together.
   if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
-  if (wanted > first) wanted = std::min(wanted, content.newest_complete().value_or(last));
+  if (wanted > first) wanted = std::min(wanted, oldest_for_missing_disks(content));
   std::uint64_t oldest = first;
   while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
   return oldest;

@@ -43,7 +43,7 @@ using PlacedDisks = std::map<std::string, DiskClaim>;  // where the disks of a p
 
 // Returns the number of the oldest point that the journal should keep, which is at least
 // JournalContent::first(). With `shrinks`, the older half of the history gives way. A point that is
-// too young never does, nor does the newest complete one (V11).
+// too young never does, nor does the one that is kept for a missing disk (V11).
 [[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
                                            ClusterTime now, bool shrinks);
 

@@ -31,4 +31,22 @@ TEST_CASE("stop waiter: a skip ends the wait of that stop, and of no later one")
   CHECK(wait(later));
 }
 
+TEST_CASE("block jobs: a job explains a new source only until a removal may have followed") {
+  const VmId vm;
+  BlockJobCache jobs;
+  const auto observed = [&] {
+    std::optional<ObservedDevices> devices = ObservedDevices{};
+    jobs.add_to(vm, devices);
+    return devices->block_jobs;
+  };
+  jobs.record(vm, "vdb");
+  CHECK(observed() == std::set<std::string>{"disk/vdb"});
+  if (GENERATE(true, false)) {
+    jobs.forget(vm);
+  } else {
+    jobs.forget_all();
+  }
+  CHECK(observed().empty());
+}
+
 }  // namespace shared_state_test

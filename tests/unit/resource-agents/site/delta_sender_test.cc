@@ -182,7 +182,8 @@ struct Bench final : VmSource {
       sent.vm.disks.disks.push_back({test::id_of_disk(disk.first), path(disk.first), disk.first});
     }
     sent.vm.xml += "</devices></domain>";
-    images = make_vm_source({*runner, session, [] { return false; }}, VmId{}, sent);
+    images = make_vm_source({*runner, session, [] { return false; }, [sent] { return sent; }},
+                            VmId{}, sent);
   }
 
   void write(const std::string& target, std::uint64_t offset, std::uint64_t size) {

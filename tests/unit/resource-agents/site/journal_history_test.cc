@@ -360,6 +360,17 @@ TEST_CASE("An incomplete point displaces no complete one, and a full journal acc
   }
 }
 
+TEST_CASE("A missing disk that no point has does not stop replication") {
+  Recorded bench;
+  bench.plan.site.journal_size = 1;
+  bench.plan.declaration.history = Duration(0);
+  bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
+  bench.await_applied(1);
+  bench.missing = {"vdb"};
+  for (int round = 0; round < 3; ++round) bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
+  CHECK(bench.recovers(3));
+}
+
 TEST_CASE("Deltas without room are discarded ever more rarely, until a point arrives") {
   using namespace std::chrono_literals;
   DiscardBackoff backoff;

@@ -28,6 +28,16 @@ std::set<std::string> next_disks(PlanSite& site) {
   return exclusive_disks(effective_domain(site.state(), site.vm_state("web"))->devices);
 }
 
+// Returns the disks that a point of the next start would miss.
+std::vector<DiskId> missing_at_next_start(PlanSite& site) {
+  const VmState& vm = site.vm_state("web");
+  const auto present =
+      identify_disks(vm.disks.known, effective_domain(site.state(), vm)->signatures);
+  std::vector<DiskId> ids;
+  for (const KnownDisk& disk : missing_disks(vm.disks.known, present)) ids.push_back(disk.id);
+  return ids;
+}
+
 void activate_with(PlanSite& site, RecoveredVm recovered) {
   site.lose_contact();
   site.must(site.order(SiteOpKind::failover));
@@ -66,6 +76,32 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: the home site never returns to a fi
   activate_with(north, {{{"disk/vdb", disk_at("/san/beside")}}, {{"/san/beside", id}}});
   CHECK(next_disks(north) == std::set<std::string>{"/san/beside"});
   CHECK(find_outdated(north.state(), north.web, "/san/old") != nullptr);
+  CHECK(missing_at_next_start(north).empty());
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: a declared disk that the point lacked stays missing") {
+  declare_disk(north, "disk/vdb", "/san/data");
+  const DiskId id = find_disk(north.vm_state("web").disks.known, "/san/data")->id;
+  north.must(north.order(SiteOpKind::switchover));
+  hand_over(north);
+  exchange();
+  activate_with(north, {});
+  CHECK(missing_at_next_start(north) == std::vector{id});
+  north.state().config.vms["web"].domain.signatures.erase("disk/vdb");
+  update_known_disks(north.state(), north.vm_state("web"));
+  CHECK(missing_at_next_start(north).empty());
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: the recovery site misses what the point has missed") {
+  declare_disk(south, "disk/vda", "/san/declared");
+  activate_with(south, {.disks = {{"disk/vda", disk_at("/san/replica")}},
+                        .ids = {{"/san/replica", DiskId(7)}},
+                        .missing = {{DiskId(8), "vdb", 0, PointDiskState::missing}}});
+  CHECK(missing_at_next_start(south) == std::vector{DiskId(8)});
+  south.vm_state("web").definition.effective->signatures.emplace("disk/vdb",
+                                                                 disk_at("/san/new").signature);
+  update_known_disks(south.state(), south.vm_state("web"));
+  CHECK(missing_at_next_start(south).empty());
 }
 
 TEST_CASE_METHOD(TwoSites, "recovered disks: a switchover names a pending change") {

@@ -533,7 +533,33 @@ TEST_CASE_METHOD(IdBench, "disk ids: a switch passes the id on, but a reused tar
   report({{"disk/vdb", disk("/san/copy")}});
   CHECK(disk_at("/san/copy").id == predicted);
   CHECK((predicted == data) == !detached);
+  CHECK(missing().empty() == !detached);
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: only a block job or a backing chain proves a switch") {
+  const bool has_job = GENERATE(false, true);
+  const bool is_overlay = GENERATE(false, true);
+  const RunningDevice found = is_overlay ? overlay_of("/san/data") : disk("/san/other");
+  ObservedDevices observed{{{"disk/vda", disk("/san/base")}, {"disk/vdb", found}}};
+  if (has_job) observed.block_jobs = {"disk/vdb"};
+  find(DomainState::running, observed);
+  cluster.must(only<ReportDevices>(), n1);
+  CHECK((disk_at(found.signature.source).id == data) == (has_job || is_overlay));
+  CHECK(missing().empty() == (has_job || is_overlay));
+  cluster.must(with_disks({{"disk/vdb", found.signature.source}}));
   CHECK(missing().empty());
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: apply warns that a copied image is another disk") {
+  Configuration next = state().config;
+  next.vms["web"].domain.signatures["disk/vdb"].source = "/nfs/data";
+  CHECK(check_replaced_disks(state(), next).empty());
+  cluster.declaration("web").policy.backup.emplace().repository = "vault";
+  const auto findings = check_replaced_disks(state(), next);
+  REQUIRE(findings.size() == 1);
+  CHECK(findings[0].notice == notice::config_disk_replaced("vdb", "/nfs/data", "/san/data"));
+  report({{"disk/vdb", disk("/nfs/data")}});
+  CHECK(check_replaced_disks(state(), next).empty());
 }
 
 TEST_CASE_METHOD(IdBench, "disk ids: the base into which an overlay was merged is the same disk") {
