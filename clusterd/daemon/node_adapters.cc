@@ -160,6 +160,7 @@ site::LinkOptions NodeAdapters::link_options() {
 drbd::DrbdOptions NodeAdapters::drbd_options() {
   drbd::DrbdOptions options;
   options.directory = settings_.run_dir + "/mirrors";
+  options.stamps = settings_.state_dir + "/mirrors";
   options.key_file = firmware_options().key_file;
   options.warn = [this](const std::string& line) {
     loop_.post([this, line] { hooks_.log(qb::LogLevel::warning, line); });

@@ -26,6 +26,13 @@ CLUSTERD_NOTICE(mirror_copy_unchosen, (mirror),
                 "Choose the copy to continue with: `clusterctl mirror accept {mirror} NODE`");
 CLUSTERD_NOTICE(mirror_copy_hung, (mirror, node),
                 "the disk with the copy of {mirror} on {node} does not respond");
+CLUSTERD_NOTICE(mirror_copy_unverified, (mirror, node),
+                "the copy of {mirror} on {node} may have been rolled back while it was detached, "
+                "and is being verified. `clusterctl wait mirror {mirror}` waits for that");
+CLUSTERD_NOTICE(
+    mirror_copy_suspect, (mirror, node),
+    "the copy of {mirror} on {node} may have been rolled back, because it differs since "
+    "it was attached. Overwrite one copy with `clusterctl mirror resync {mirror} NODE`");
 CLUSTERD_NOTICE(mirror_copy_leaving, (mirror, node, peer),
                 "the copy of {mirror} on {node} is being moved, which continues when {peer} alone "
                 "uses the mirror");
@@ -54,8 +61,9 @@ CLUSTERD_NOTICE(mirror_metadata_missing, (mirror, node),
                 "the volume of {mirror} on {node} has no DRBD metadata. To overwrite it with the "
                 "other copy, run `clusterctl mirror resync {mirror} {node}`");
 CLUSTERD_NOTICE(mirror_volume_exchanged, (mirror, node),
-                "the volume of {mirror} on {node} is not the one that the mirror has last used. "
-                "Put the right disk back, or run the VM on the other copy and then `clusterctl "
+                "the volume of {mirror} on {node} is not the one that the mirror has last used, or "
+                "has been rolled back. Put the right disk back, or run the VM on the other copy "
+                "and then `clusterctl "
                 "mirror resync {mirror} {node}`");
 CLUSTERD_NOTICE(mirror_volume_too_small, (mirror, node, capacity, size),
                 "the volume of {mirror} on {node} holds {capacity}, but the mirror needs {size}. "
@@ -77,7 +85,7 @@ CLUSTERD_NOTICE(
 CLUSTERD_NOTICE(mirror_became_stale, (mirror, node), "The copy of {mirror} on {node} is now stale");
 CLUSTERD_NOTICE(mirror_became_diverged, (mirror, node),
                 "The copy of {mirror} on {node} has diverged, after a split brain, a manual "
-                "promotion or an exchange of its disk");
+                "promotion or an exchange or rollback of its disk");
 CLUSTERD_NOTICE(mirror_volumes_reused, (mirror),
                 "The mirror {mirror} continues with the data of its existing volumes");
 CLUSTERD_NOTICE(mirror_became_redundant, (mirror), "Both copies of {mirror} are current");

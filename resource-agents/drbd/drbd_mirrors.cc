@@ -104,7 +104,7 @@ struct DrbdMirrors::Shared : std::enable_shared_from_this<Shared> {
   }
 
   void serve(const std::string& mirror) {
-    LocalCopy local({options.directory, mirror}, options.key_file);
+    LocalCopy local({options.directory, mirror}, options.key_file, options.stamps);
     std::unique_lock lock(mutex);
     WatchedCopy& copy = copies.at(mirror);
     while (sink != nullptr) {

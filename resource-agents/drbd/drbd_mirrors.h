@@ -18,6 +18,7 @@ struct DrbdOptions {
   std::string directory;  // for the MirrorFiles, on tmpfs; it is created if needed
   std::string key_file;   // Corosync's key, from which the shared secrets are derived
   std::function<void(const std::string&)> warn;  // called on any thread, until the destructor
+  std::string stamps{};  // a directory that survives a reboot, for the records of VolumeStamp
 };
 
 class DrbdMirrors final : public Mirrors {

@@ -167,16 +167,50 @@ Status LocalCopy::examine_volume(bool is_attached) {
   } else {
     probe_.reset();
     if (Clock::now() >= examine_at_) {
-      examined_ = volume_->examine();
+      examined_ = examine_detached();
       examine_at_ = Clock::now() + kRetryInterval;
       volume_id_.reset();
     }
   }
   if (volume_id_ || !examined_ || examined_.value() != MirrorVolume::present) return ok_status();
-  const auto id = volume_->identify();
+  const auto id = is_attached ? volume_->identify() : identify_detached();
   if (!id) return id.error();
   volume_id_ = id.value();
   return ok_status();
+}
+
+// A snapshot of the data volume alone leaves the stamp as it is, and its merge leaves no trace.
+Result<MirrorVolume> LocalCopy::examine_detached() {
+  const auto merges = volume_->awaits_merge();
+  if (!merges) return merges.error();
+  if (merges.value()) {
+    if (Status revoked = stamp_.revoke(); !revoked) return revoked.error();
+  }
+  return volume_->examine();
+}
+
+// M8: an earlier image receives a new device UUID, so the engine treats it as another volume.
+Result<VolumeId> LocalCopy::identify_detached() const {
+  const auto id = volume_->identify();
+  if (!id) return id.error();
+  const auto offset = volume_->spare_block();
+  if (!offset) return offset.error();
+  if (!offset.value()) return id.value();
+  const auto is_old =
+      stamp_.is_rolled_back({volume_->devices().metadata, *offset.value(), id.value()});
+  if (!is_old) return is_old.error();
+  if (!is_old.value()) return id.value();
+  if (Status changed = volume_->change_identity(); !changed) return changed.error();
+  return volume_->identify();
+}
+
+Status LocalCopy::stamp_volume() {
+  // inspect() reports a disk that has failed or hangs.
+  if (!probe_ || !probe_->status() || !volume_id_) return ok_status();
+  const auto offset = volume_->spare_block();
+  if (!offset) return offset.error();
+  if (!offset.value()) return ok_status();
+  return stamp_.poll({volume_->devices().metadata, *offset.value(), *volume_id_}, Clock::now());
 }
 
 Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected) {
@@ -203,6 +237,7 @@ Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected)
     case MirrorAction::connect:
     case MirrorAction::connect_discarding:
       if (state.link != MirrorLink::standalone) return ok_status();
+      if (Status filtered = filter_port(files_, setup_); !filtered) return filtered;
       if (Status removed = remove_file(files_.split_brain()); !removed) return removed;
       if (action == MirrorAction::connect) return connect({});
       if (!state.primary) return connect({{Attribute::discard_my_data, binary_value(true)}});
@@ -249,8 +284,9 @@ Status LocalCopy::supervise() {
     if (handlers_) handlers_ = filter_port(files_, setup_);
     check_handlers_at_ = Clock::now() + (handlers_ ? kHandlerInterval : kRetryInterval);
   }
-  const Status probed = probe_disk();
-  return probed ? revive_handler() : probed;
+  Status done = probe_disk();
+  if (done) done = revive_handler();
+  return done ? stamp_volume() : done;
 }
 
 // DRBD notices a failed disk only when it uses it, so an idle copy would remain current (M4).
@@ -284,7 +320,8 @@ Status LocalCopy::revive_handler() {
     return ok_status();
   }
   if (has_connection(settings)) return force_disconnect(settings);
-  // The engine has not asked for a connection, so this attempt must fail.
+  // The engine has not asked for a connection, so this attempt must fail. Nobody has its secret, so
+  // the held writes need not depend on the filter of the port.
   const auto wrong = derive_secret(key_file_, files_.mirror + " on " + setup_.local.node);
   if (!wrong) return wrong.error();
   if (Status begun = connect(required_net_settings(wrong.value())); !begun) return begun;
@@ -388,7 +425,7 @@ Status LocalCopy::configure(const Attributes& settings) const {
 }
 
 Status LocalCopy::attach(bool for_rebuild, std::optional<VolumeId> expected) {
-  const auto id = volume_->identify();
+  const auto id = identify_detached();
   if (!id) return id.error();
   volume_id_ = id.value();
   if (volume_id_ != expected) return Error{"the disk has just been exchanged"};
@@ -410,7 +447,6 @@ Status LocalCopy::connect(Attributes overrides) const {
   if (!secret) return secret.error();
   Attributes request = combined(std::move(overrides), addresses.value());
   if (Status free = test_listening(request[Attribute::local_address], setup_); !free) return free;
-  if (Status filtered = filter_port(files_, setup_); !filtered) return filtered;
   request.merge(required_net_settings(secret.value()));
   request.merge(initial_net_settings());
   request[Attribute::resource] = text_value(files_.mirror);
@@ -461,6 +497,7 @@ Status LocalCopy::remove() {
       path_exists(files_.resource()) && path_exists(kProcStatus) ? take_down() : ok_status();
   if (done && volume_) done = volume_->abandon_draft();
   if (done) done = release_port(files_);
+  if (done) done = stamp_.forget();
   for (const std::string& path : {files_.permit(), files_.split_brain(), files_.resource()}) {
     if (done) done = remove_file(path);
   }

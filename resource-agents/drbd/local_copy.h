@@ -12,6 +12,7 @@
 #include "resource-agents/drbd/mirror_files.h"
 #include "resource-agents/drbd/netlink.h"
 #include "resource-agents/drbd/volume.h"
+#include "resource-agents/drbd/volume_stamp.h"
 
 namespace clusterd::drbd {
 
@@ -32,8 +33,11 @@ struct Inspection {
 
 class LocalCopy {
  public:
-  LocalCopy(MirrorFiles files, std::string key_file)
-      : files_(std::move(files)), key_file_(std::move(key_file)) {}
+  // See DrbdOptions for `key_file` and `stamps`.
+  LocalCopy(MirrorFiles files, std::string key_file, const std::string& stamps)
+      : files_(std::move(files)),
+        key_file_(std::move(key_file)),
+        stamp_(stamps + "/" + files_.mirror + ".stamp") {}
 
   // Must precede every other call, except the action `remove`.
   void use(const MirrorSetup& setup);
@@ -46,8 +50,9 @@ class LocalCopy {
   [[nodiscard]] Status perform(MirrorAction action, std::optional<VolumeId> expected = {});
 
   // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
-  // been held despite the permit. Restores the filter of the port, and detaches a disk that has
-  // failed while it was idle. Call this periodically, between actions.
+  // been held despite the permit. Restores the filter of the port, detaches a disk that has
+  // failed while it was idle, and stamps the attached volume. Call this periodically, between
+  // actions.
   [[nodiscard]] Status supervise();
 
  private:
@@ -71,6 +76,9 @@ class LocalCopy {
   };
 
   [[nodiscard]] Status examine_volume(bool is_attached);
+  [[nodiscard]] Result<MirrorVolume> examine_detached();
+  [[nodiscard]] Result<VolumeId> identify_detached() const;
+  [[nodiscard]] Status stamp_volume();
   [[nodiscard]] Status probe_disk();
   [[nodiscard]] Status revive_handler();
   [[nodiscard]] Status load_module();
@@ -88,6 +96,7 @@ class LocalCopy {
 
   const MirrorFiles files_;
   const std::string key_file_;
+  VolumeStamp stamp_;
   MirrorSetup setup_;
   std::optional<CopyVolume> volume_;
   // These results need a program or a read of the disk, so they are kept for a while.

@@ -123,10 +123,12 @@ Result<std::optional<VolumeId>> read_superblock(const BackingDevices& devices) {
   return std::optional<VolumeId>();
 }
 
-// Returns the values of a column of lvs that has one path in each row, without LVM's warnings.
-Result<std::set<std::string>> query_paths(const std::string& column, const std::string& subject) {
-  const auto output = run_program({"lvm", "lvs", kLvmSettings, "--reportformat=basic",
-                                   "--noheadings", "--options=" + column, subject});
+// Returns the rows of lvs, without LVM's warnings. The first column must be one path, and any
+// others follow after commas.
+Result<std::set<std::string>> query_paths(const std::string& columns, const std::string& subject) {
+  const auto output =
+      run_program({"lvm", "lvs", kLvmSettings, "--reportformat=basic", "--noheadings",
+                   "--separator=,", "--options=" + columns, subject});
   if (!output) return output.error();
   std::set<std::string> paths;
   std::istringstream lines(output.value());
@@ -183,6 +185,34 @@ Result<std::uint64_t> CopyVolume::capacity() const {
   return aligned - std::min(aligned, metadata_size(size.value()));
 }
 
+// The bitmap follows the superblock and the activity log, and grows with the data.
+Result<std::optional<std::uint64_t>> CopyVolume::spare_block() const {
+  using Offset = std::optional<std::uint64_t>;
+  if (group_.empty()) return Offset();
+  const auto data = size_of_device(devices_.data);
+  if (!data) return data.error();
+  const auto metadata = size_of_device(devices_.metadata);
+  if (!metadata) return metadata.error();
+  const std::uint64_t end = metadata.value() / kSuperblock * kSuperblock;
+  return end > metadata_size(data.value()) ? Offset(end - kSuperblock) : Offset();
+}
+
+// LVM defers a merge while DRBD has the volume open. lvs(8) shows that with the volume type O.
+Result<bool> CopyVolume::awaits_merge() const {
+  if (group_.empty() || (path_exists(devices_.data) && path_exists(devices_.metadata)))
+    return false;
+  const auto rows = query_paths("lv_path,lv_attr", group_);
+  if (!rows) return rows.error();
+  return std::ranges::any_of(rows.value(), [&](const std::string& row) {
+    return row.starts_with(devices_.data + ",O") || row.starts_with(devices_.metadata + ",O");
+  });
+}
+
+Status CopyVolume::change_identity() const {
+  const Status applied = prepare_attach(false);
+  return applied ? write_device_uuid() : applied;
+}
+
 Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
   const auto found = examine();
   if (!found) return found.error();
@@ -224,6 +254,10 @@ Status CopyVolume::create_metadata(std::uint64_t size) const {
 // Unlike drbdadm, drbdmeta leaves the device UUID at 0.
 Status CopyVolume::write_metadata() const {
   if (Status created = run_drbdmeta({"create-md", "--force"}); !created) return created;
+  return write_device_uuid();
+}
+
+Status CopyVolume::write_device_uuid() const {
   std::random_device random;
   const std::uint64_t uuid = std::uniform_int_distribution<std::uint64_t>(1)(random);
   return run_drbdmeta({"write-dev-uuid", fmt::format("{:016X}", uuid), "--force"});

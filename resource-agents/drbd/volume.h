@@ -39,6 +39,14 @@ class CopyVolume {
   // Returns the bytes of data that the devices can hold. It does not read them.
   [[nodiscard]] Result<std::uint64_t> capacity() const;
 
+  // Returns the offset of a block of the metadata device that DRBD does not use, or nullopt if
+  // there is none or the copy is adopted. It does not read the devices.
+  [[nodiscard]] Result<std::optional<std::uint64_t>> spare_block() const;
+  // Returns whether LVM will roll a volume back to a snapshot when examine() activates it.
+  [[nodiscard]] Result<bool> awaits_merge() const;
+
+  // Gives the copy a new device UUID. It must not be attached.
+  [[nodiscard]] Status change_identity() const;
   // Creates whatever is missing. `zeroed` fails on an existing device without metadata, which may
   // hold data.
   [[nodiscard]] Status create(std::uint64_t size, bool zeroed) const;
@@ -64,6 +72,7 @@ class CopyVolume {
   [[nodiscard]] Status create_data(std::uint64_t size, bool zeroed) const;
   [[nodiscard]] Status create_metadata(std::uint64_t size) const;
   [[nodiscard]] Status write_metadata() const;
+  [[nodiscard]] Status write_device_uuid() const;
   [[nodiscard]] Status append_draft(std::uint64_t size) const;
   [[nodiscard]] Status run_drbdmeta(const std::vector<std::string>& command) const;
 

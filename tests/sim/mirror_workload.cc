@@ -468,6 +468,11 @@ void MirrorWorkload::unblock() {
                  (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
         command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
+      } else if (mirror.mismatch != 0 &&
+                 (copy.was_detached || mirror.copies.at(peer).was_detached)) {
+        // M8: no guest begins to use such a copy until one of the two has been given up.
+        const NodeId idle = is_in_use_on(state, mirror, peer) ? id : peer;
+        command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, idle);
       }
       break;
     }

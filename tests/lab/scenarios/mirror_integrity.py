@@ -8,7 +8,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import drbd, hosts, notices  # noqa: E402
+from clusterlab import data_disk, drbd, hosts, notices  # noqa: E402
 from clusterlab.mirrors import MINOR, MIRROR, SIZE, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
@@ -83,6 +83,48 @@ def rolled_back(lab):
     lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
 
 
+def disk_image(lab):
+    """Both hosts lose power, and the VM's host boots with an earlier image of its disk."""
+    home, other = lab.pair
+    image = home.data_disk.read(0, data_disk.SIZE)
+    wait_for_stamp(lab, home)
+    home.power_cut()
+    other.power_cut()
+    home.data_disk.replace(image)
+    pulses = lab.records.pulses()
+    home.boot()
+    lab.boot(other)
+    lab.wait_alarm("mirror_volume_exchanged", mirror=MIRROR, node=home.name)
+    expect(lab.records.pulses() == pulses, "the VM has not started")
+    lab.ctl("mirror", "accept", MIRROR, other.name, "--yes")
+    lab.wait_write()
+    lab.ctl("mirror", "resync", MIRROR, home.name, "--yes")
+
+
+def merged_snapshot(lab):
+    """A snapshot of the idle data volume is merged by a reboot, and that copy is not connected."""
+    _, other = lab.pair
+    wait_for_stamp(lab, other)
+    other.shell(f"lvcreate --snapshot --size 40M --name earlier {drbd.GROUP}/{lab.volume_name}")
+    lab.wait_write()
+    other.shell(f"lvconvert --merge {drbd.GROUP}/earlier; sync")
+    other.power_cut()
+    lab.wait_alone(stale=other)
+    lab.boot(other)
+    lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=other.name)
+    # Only after the merge does the volume have a table that the test can read.
+    other.shell(f"vgchange --poll y {drbd.GROUP}")
+    lab.wait(lambda: "earlier" not in other.shell(f"lvs {drbd.GROUP}"), "the merge has ended")
+    lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
+
+
+def wait_for_stamp(lab, node):
+    """Waits until the node has recorded a stamp that it has begun to write after this call."""
+    stamps = set()
+    read = f"cat /var/lib/clusterd/mirrors/{MIRROR}.stamp || true"
+    lab.wait(lambda: stamps.add(node.shell(read)) or len(stamps) > 2, "the volume has a new stamp")
+
+
 def hung_data(lab):
     """The data volume of an idle mirror hangs, so that copy is not usable."""
     _, other = lab.pair
@@ -101,4 +143,5 @@ def flap(lab, stale):
 
 
 if __name__ == "__main__":
-    run_cases(difference, replaced_key, filtered_port, rolled_back, hung_data)
+    run_cases(difference, replaced_key, filtered_port, rolled_back, disk_image,
+              merged_snapshot, hung_data)

@@ -128,10 +128,15 @@ auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
   const bool is_evacuated = able && mirror.vm && differing_bytes(state, mirror) == 0 &&
                             !mirror.needs_comparison &&
                             host_condition(state, node, ConditionPolicy::evacuate);
+  // M8: a loss of the connection would make the primary's copy the only current one.
+  const bool is_trusted = able && std::ranges::none_of(siblings, [&](const Mirror* one) {
+                            return is_doubted(state, *one, node);
+                          });
   return std::tuple(able, able && receives_replica_on(state, mirror, node),
                     able && node == mirror.primary && has_job_on(state, mirror, node),
-                    std::ranges::all_of(siblings, serves), stays, able && has_other_disks,
-                    able && !is_evacuated, able && siblings.front()->primary == node);
+                    std::ranges::all_of(siblings, serves), is_trusted, stays,
+                    able && has_other_disks, able && !is_evacuated,
+                    able && siblings.front()->primary == node);
 }
 
 void follow_holders(ClusterState& state, const std::string& name,
@@ -231,6 +236,7 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   change.assign_roles(id);
   change.keep_only(id);
   change.enter(MirrorPhase::accepting);
+  state.mirrors.at(name).copies.at(id).was_detached = false;
   if (may_be_newer) change.mark(peer, CopyState::diverged);
   return std::nullopt;
 }

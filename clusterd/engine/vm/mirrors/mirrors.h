@@ -71,6 +71,15 @@ namespace clusterd {
 // Returns whether both copies are usable and connected.
 [[nodiscard]] bool is_redundant(const ClusterState& state, const Mirror& mirror);
 
+// Returns whether the node has a copy that may have been rolled back, and whose verification is
+// running or planned (M8). That needs two usable copies, and ends if the task is cancelled.
+[[nodiscard]] bool awaits_verification(const ClusterState& state, const Mirror& mirror,
+                                       NodeId node);
+
+// Returns whether the node has a current copy that may have been rolled back, and that either
+// differs, or awaits its verification while the other copy has stayed attached (M8).
+[[nodiscard]] bool is_doubted(const ClusterState& state, const Mirror& mirror, NodeId node);
+
 // Returns the bytes in which a verification has found the copies to differ, until they are
 // repaired. This includes what DRBD has counted during a verification that has not completed.
 [[nodiscard]] std::uint64_t differing_bytes(const ClusterState& state, const Mirror& mirror);
@@ -97,11 +106,13 @@ namespace clusterd {
 [[nodiscard]] std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm);
 
 // The start guard (M1). Blocks a start on `node`, and a migration to it, unless it has a usable
-// copy of each mirror. It does not depend on which node is primary.
+// copy of each mirror. It does not depend on which node is primary. A doubted copy also blocks,
+// unless the VM is already on its node (M8).
 [[nodiscard]] std::optional<Notice> mirror_blocker(const ClusterState& state, const VmState& vm,
                                                    NodeId node);
 
-// Like mirror_blocker(), and also blocks unless `target` is connected to its peer (M5).
+// Like mirror_blocker(), and also blocks unless `target` is connected to its peer (M5). It also
+// blocks while that copy awaits its verification, because the guest has worked with its own (M8).
 [[nodiscard]] std::optional<Notice> mirror_migration_blocker(const ClusterState& state,
                                                              const VmState& vm, NodeId target);
 

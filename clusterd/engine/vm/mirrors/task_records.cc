@@ -13,6 +13,8 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kVerificationRetry = std::chrono::hours(6);
+// Migrations wait for the verification of a volume that was attached again (M8).
+constexpr Duration kAwaitedVerificationRetry = std::chrono::minutes(1);
 
 // Returns when the next verification is due, or nullopt if none is planned.
 std::optional<ClusterTime> next_verification(const ClusterState& state, const std::string& name) {
@@ -58,7 +60,13 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
   };
   if (broken || !seen->facts.verified) {
     mirror.verify_from = state.time;
-    if (next_verification(state, name)) mirror.verify_by = state.time + kVerificationRetry;
+    const bool is_awaited =
+        mirror.mismatch == 0 && std::ranges::any_of(mirror.copies, [](const auto& copy) {
+          return copy.second.was_detached;
+        });
+    if (next_verification(state, name)) {
+      mirror.verify_by = state.time + (is_awaited ? kAwaitedVerificationRetry : kVerificationRetry);
+    }
     return end(TaskOutcome::failed, EventKind::storage,
                notice::mirror_verify_interrupted(name, copy_problem(state, name, open.node)));
   }

@@ -49,7 +49,8 @@ void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& s
   }
   // An earlier image of this volume has the same device UUID, and often the same generation.
   if (was_detached && copy.volume_id && mirror_.phase != MirrorPhase::creating) {
-    copy.was_detached = true;
+    // A difference that is already known is not evidence against this copy.
+    if (mirror_.mismatch == 0) copy.was_detached = true;
     require_comparison();
   }
   copy.volume_id = seen.volume_id;
@@ -131,6 +132,7 @@ void MirrorTransitions::mark(NodeId node, CopyState next, bool expendable) {
 void MirrorTransitions::begin_rebuild(NodeId node, bool expendable) {
   mirror_.copies.at(node).needs_rebuild = true;
   mirror_.copies.at(node).volume_id.reset();
+  mirror_.copies.at(node).was_detached = false;
   mark(node, CopyState::stale, expendable);
 }
 

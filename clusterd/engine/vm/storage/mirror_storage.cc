@@ -107,6 +107,10 @@ class MirrorStorage final : public VmStorage {
     return std::ranges::any_of(mirrors_of(state, vm), [&](const std::string& name) {
       const Mirror* mirror = find_mirror(state, name);
       return mirror != nullptr && std::ranges::any_of(mirror->copies, [&](const auto& copy) {
+               if (awaits_verification(state, *mirror, copy.first) &&
+                   !is_in_use_on(state, *mirror, copy.first)) {
+                 return true;
+               }
                const CopyObservation* seen = last_observation(state, *mirror, copy.first);
                return copy.second.state == CopyState::stale && seen != nullptr &&
                       seen->facts.is_connected() && seen->facts.disk != MirrorDisk::diskless;

@@ -5,10 +5,12 @@
 #include <fstream>
 
 #include "clusterd/os/child_process.h"
+#include "clusterd/os/file.h"
 #include "resource-agents/drbd/drbd_mirrors.h"
 #include "resource-agents/drbd/local_copy.h"
 #include "resource-agents/drbd/proc_status.h"
 #include "resource-agents/drbd/settings.h"
+#include "resource-agents/drbd/volume_stamp.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
 
@@ -121,7 +123,7 @@ TEST_CASE("A DRBD permit survives a restart, and is reported until its mirror is
   { const DrbdMirrors adapter({files.directory, "", {}}, names); }
   CHECK(names.seen == std::vector<std::string>{"web.1"});
   CHECK(path_exists(files.permit()));
-  CHECK(LocalCopy(files, "").perform(MirrorAction::remove).ok());
+  CHECK(LocalCopy(files, "", folder.path).perform(MirrorAction::remove).ok());
   CHECK(std::filesystem::is_empty(files.directory));
 }
 
@@ -156,6 +158,53 @@ TEST_CASE("A disk probe reports each failed read once, and keeps its error") {
   CHECK(has_failed);
   CHECK_FALSE(probe.poll(folder.path, {}));
   CHECK_FALSE(probe.status().ok());
+}
+
+TEST_CASE("A volume stamp reveals an earlier image of its volume, also after a restart") {
+  const test::TemporaryFolder folder;
+  const StampPlace place{folder.path + "/metadata", kStampSize, VolumeId(7)};
+  const std::string record = folder.path + "/mirrors/m.stamp";
+  const auto image = [&] { return read_file(place.device).value().value(); };
+  const auto restore = [&](const std::string& bytes) { std::ofstream(place.device) << bytes; };
+  const auto stamp_once = [&] {
+    const auto recorded = [&] { return read_file(record).value().value_or(""); };
+    const std::string before = recorded();
+    VolumeStamp stamp(record);
+    for (int round = 0; round < 10000 && recorded() == before; ++round) {
+      REQUIRE(stamp.poll(place, {}).ok());
+    }
+    return image();
+  };
+  const std::string unstamped(2 * kStampSize, 'x');
+  restore(unstamped);
+  VolumeStamp stamp(record);
+  CHECK_FALSE(stamp.is_rolled_back(place).value());
+  const std::string first = stamp_once();
+  const std::string second = stamp_once();
+  CHECK(second.size() == unstamped.size());
+  CHECK(second.starts_with(unstamped.substr(0, kStampSize)));
+  for (const std::string& bytes : {unstamped, first, second}) {
+    restore(bytes);
+    CHECK(stamp.is_rolled_back(place).value() == (bytes != second));
+  }
+  REQUIRE(stamp.revoke().ok());
+  CHECK(stamp.is_rolled_back(place).value());
+  CHECK_FALSE(stamp.is_rolled_back({place.device, place.offset, VolumeId(8)}).value());
+  CHECK_FALSE(stamp.is_rolled_back({place.device, 0, place.volume}).value());
+  REQUIRE(stamp.forget().ok());
+  CHECK_FALSE(stamp.is_rolled_back(place).value());
+}
+
+TEST_CASE("A volume stamp that could not be written is not recorded") {
+  const test::TemporaryFolder folder;
+  const std::string record = folder.path + "/m.stamp";
+  VolumeStamp stamp(record);
+  bool has_failed = false;
+  for (int round = 0; round < 10000 && !has_failed; ++round) {
+    has_failed = !stamp.poll({folder.path + "/missing", 0, VolumeId(7)}, {}).ok();
+  }
+  CHECK(has_failed);
+  CHECK_FALSE(path_exists(record));
 }
 
 }  // namespace drbd_test
