@@ -127,6 +127,11 @@ class DiskSets(DiskChanges):
                     "json:" + json.dumps(qemu_options(disk, disk.find("driver").get("type"))))
                 for target, disk in self._elements(vm).items()}
 
+    def _declared_disks(self):
+        """Returns {target: bytes} as the guest would read them after its next start."""
+        return {"vda": self.read_disk(),
+                **{target: self._read_image(path) for target, path in self.declared.items()}}
+
     def _write_every_disk(self):
         commands = []
         for target, disk in self._elements().items():
@@ -215,9 +220,12 @@ class DiskSets(DiskChanges):
     def _without(self, target):
         return {other: path for other, path in self.declared.items() if other != target}
 
+    def _stop(self):
+        super()._stop()
+        self.ejected.clear()
+
     def _start(self):
         super()._start()
-        self.ejected.clear()
         expect(self._attached() == self.declared,
                f"the guest has started with {self._attached()}, not with {self.declared}")
 
@@ -376,8 +384,7 @@ class DiskSets(DiskChanges):
         expect(reply.rejected("plan_disks_unconfirmed") if is_changed else reply.returncode == 0,
                f"a confirmation is required: {is_changed}: {reply}")
         if is_changed:
-            wanted = {"vda": wanted["vda"], **{target: self._read_image(path)
-                                               for target, path in self.declared.items()}}
+            wanted = self._declared_disks()
             self.sites.require(self.home, "switchover", PLAN, "--yes")
         self._wait_running_at(self.recovery)
         require_same_disks("the guest after the switchover", self._guest_disks(), wanted)
@@ -436,6 +443,8 @@ class DiskSets(DiskChanges):
         with contextlib.suppress(WaitTimeout):
             wait_until(is_failing, CHECK_DELAY, "the check fails", 1.0)
         expect(not replies[-1].has("plan_check_unknown"), f"the check has a result: {replies[-1]}")
+        if replies[-1].returncode != 0:
+            self.report(f"    {replies[-1]}")
         return replies[-1].returncode == 0
 
     def _does_fail_over(self):
@@ -499,9 +508,10 @@ class DiskSets(DiskChanges):
 
     def verify(self):
         """Also requires that both new points have exactly the guest's disks, except that the
-        restore point lacks the excluded ones."""
+        restore point lacks the excluded ones. A stopped VM has its declared disks."""
         moment = time.time()
-        disks, attached = self._guest_disks(), self._attached()
+        disks, attached = ((self._guest_disks(), self._attached()) if self.home.qemu_processes()
+                           else (self._declared_disks(), self.declared))
         result = backups.require(self.home, "n1", "now", VM).final["job"]["result"]
         point = RestorePoint(result["point"], self.vault.read_newest(), attached)
         # A disk that waits for its removal may keep the exclusion that it had.
