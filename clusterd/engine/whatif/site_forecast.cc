@@ -18,6 +18,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
@@ -169,10 +170,43 @@ FailoverFindings findings_of_plan(const ClusterState& state, const std::string& 
   return findings;
 }
 
+// The nodes notice a new replica only at their next periodic check, which a failover does not wait
+// for. If even the receiving node still reports a disk of its point as missing, nothing is known
+// about that disk on any node.
+void doubt_missing_replicas(ClusterState& state, const VmId& id, const VmReplication& latest) {
+  const VmState& vm = std::as_const(state).vms.at(id);
+  const std::string* plan = plan_of(state, id);
+  const DomainFacts* domain = effective_domain(state, vm);
+  if (plan == nullptr || domain == nullptr) return;
+  const auto receiver = plan_state(state, *plan)->receiving_node;
+  if (!receiver || !vm.readiness.unready.contains(receiver->node)) return;
+  std::set<Digest> replicas;
+  for (const auto& [key, device] : domain->devices) {
+    const auto is_it = [&own = device.writes](const auto& one) { return is_same_disk(one, own); };
+    if (std::ranges::none_of(latest.sources, is_it)) continue;
+    for (const Need& need : device.needs) {
+      if (need.kind == NeedKind::network_disk || needs_same_storage(need)) {
+        replicas.insert(key_of(need));
+      }
+    }
+  }
+  const auto is_outdated = [&](const NeedProblem& problem) {
+    return problem.cause == CheckCause::missing && replicas.contains(problem.need);
+  };
+  if (std::ranges::none_of(vm.readiness.unready.at(receiver->node), is_outdated)) return;
+  for (auto& [node, problems] : state.vms.at(id).readiness.unready) {
+    for (NeedProblem& problem : problems) {
+      if (is_outdated(problem)) problem = {problem.need, CheckCause::storage_unproven};
+    }
+    std::ranges::stable_sort(problems, std::greater{}, &NeedProblem::cause);
+  }
+}
+
 // A recovered VM has the size of its point, and needs no declared disk that the point lacks.
 ClusterState as_recovered(ClusterState state, const ReplicaObservations& observed) {
   for (const auto& [id, latest] : observed) {
     if (!state.vms.contains(id)) continue;
+    doubt_missing_replicas(state, id, latest);
     const VmDeclaration* declaration = vm_declaration(state, std::as_const(state).vms.at(id));
     if (declaration != nullptr && latest.size && *latest.size != declaration->domain.size) {
       state.vms.at(id).size = size_of(state.config, *declaration, *latest.size);

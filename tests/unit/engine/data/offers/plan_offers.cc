@@ -366,6 +366,24 @@ TEST_CASE_METHOD(TwoSites, "plan check: an inconclusive check is shown, but is n
   CHECK(check.findings.at(1) == notice::plan_vm_unready);
 }
 
+TEST_CASE_METHOD(TwoSites, "plan check: a new replica does not wait for the periodic check") {
+  receive();
+  const Need disk{NeedKind::writable_file, "/san/new"};
+  cluster.state().config.vms["db"].domain.devices.emplace(
+      "disk/vdb", DeviceFacts{.writes = disk.name, .needs = {disk}});
+  cluster.state().sites.plans.at("shop").receiving_node = NodeBoot{n1, state().nodes.at(n1).boot};
+  VmReadiness& readiness = cluster.vm_state("db").readiness;
+  readiness.needs = Digest(1);
+  for (const NodeId node : {n1, n2, n3}) {
+    readiness.unready[node] = {{key_of(disk), CheckCause::missing}};
+  }
+  CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
+  observed.at(kDb).sources = {disk.name};
+  CHECK(check_plan(state(), "shop", observed, cluster_now()).passed);
+  cluster.vm_state("db").readiness.unready[n1] = {{key_of(disk), CheckCause::read_only}};
+  CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
+}
+
 TEST_CASE_METHOD(TwoSites, "plan check: a refused definition is a warning") {
   receive();
   ChangeConfiguration change = home.change();
