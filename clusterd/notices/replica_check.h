@@ -18,7 +18,8 @@ CLUSTERD_NOTICE(
     "The newest recovery point of {vm} in plan {plan} lacks {disks}, which the guest "
     "no longer has although it is declared. If `clusterctl vm diff {vm}` shows the disk "
     "as pending, restart the VM. Otherwise attach it again, or remove it from "
-    "the declaration{complete:?. The last complete point, of %, is kept}");
+    "the declaration{complete:?. The last complete point, of %, is kept while the journal has "
+    "room}");
 CLUSTERD_NOTICE(alarm_plan_instant_late, (plan, period, last),
                 "The VMs of plan {plan} share no recent recovery point, although instant_every is "
                 "{period}{last:?. Their last shared instant is %}");

@@ -119,7 +119,7 @@ bool is_complete_point(const SimRecoveryPoint& point) {
 }
 
 // Removes the points beyond the journal's size, as far as the real rule allows. A real journal has
-// room for far more points, so this one grows while it must keep its last complete point.
+// room for far more points, so this one is never full, and keeps its last complete point.
 void expire_points(SimSiteDisk& disk, const KeptPlan& plan, ClusterTime now, Checkers& checkers) {
   if (disk.journal.size() <= kJournalPoints) return;
   const auto complete = std::find_if(disk.journal.rbegin(), disk.journal.rend(), is_complete_point);

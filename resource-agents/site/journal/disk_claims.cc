@@ -20,7 +20,7 @@ constexpr std::size_t kMaxSpareDisks = 64;
 // Returns the disk whose content is at `location`, if there is one.
 std::optional<std::string> occupant_of(const JournalContent& content, const std::string& location) {
   for (const auto& [id, claim] : content.record.claims) {
-    if (claim.location == location && has_content(content, id)) return id;
+    if (claim.location == location && needs_replica(content, id)) return id;
   }
   return std::nullopt;
 }
@@ -87,7 +87,7 @@ Status DiskClaims::provide(const std::string& id, const ReplicaDisk& disk,
 Status DiskClaims::release_unused(const std::set<std::string>& awaited) const {
   const ReplicaRecord record = journal_.record();
   for (const auto& [id, claim] : record.claims) {
-    if (claim.is_precious || awaited.contains(id) || journal_.has_content(id)) continue;
+    if (claim.is_precious || awaited.contains(id) || journal_.needs_replica(id)) continue;
     Status done = journal_.change_record([&unused = id](ReplicaRecord& next) {
       add_spare(next, next.claims.at(unused));
       next.claims.erase(unused);

@@ -35,7 +35,7 @@ class DiskClaims {
   // costs a recovery point (D2). No delta may be applied meanwhile.
   [[nodiscard]] Status follow(const ReplicaDisks& placed) const;
 
-  // Gives up the disks that no point has any more, except those in `awaited` and precious ones.
+  // Gives up the disks whose replica is not needed, except those in `awaited` and precious ones.
   // At the recovery site, their files are removed.
   [[nodiscard]] Status release_unused(const std::set<std::string>& awaited) const;
 

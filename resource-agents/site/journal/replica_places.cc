@@ -66,7 +66,7 @@ bool is_occupied_device(const ReplicaJob& job, const ReplicaRecord& record, cons
   if (place.destination(true).is_file() || !job.journal.has_content(id)) return false;
   return std::ranges::any_of(record.claims, [&](const auto& other) {
     return other.first != id && other.second.location == place.identity.location &&
-           job.journal.has_content(other.first);
+           job.journal.needs_replica(other.first);
   });
 }
 

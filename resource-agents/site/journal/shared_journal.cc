@@ -60,6 +60,10 @@ ReplicaRecord SharedJournal::record() const {
   return read([](const DeltaLog& log) { return log.content().record; });
 }
 
+bool SharedJournal::needs_replica(const std::string& id) const {
+  return read([&](const DeltaLog& log) { return site::needs_replica(log.content(), id); });
+}
+
 bool SharedJournal::has_content(const std::string& id) const {
   return read([&](const DeltaLog& log) { return site::has_content(log.content(), id); });
 }

@@ -70,6 +70,7 @@ class SharedJournal {
   [[nodiscard]] JournalContent content() const;
   [[nodiscard]] ReplicaRecord record() const;
   [[nodiscard]] bool has_content(const std::string& id) const;
+  [[nodiscard]] bool needs_replica(const std::string& id) const;
   [[nodiscard]] DeltaRange range_up_to(std::uint64_t number) const;
 
   [[nodiscard]] Status change(const std::function<Status(DeltaLog&)>& function) const;

@@ -483,7 +483,6 @@ DataReply VmReplica::put(const Orders& now, const PutPart& part) {
     Demand demand{part.part.packed.size() + part.part.extents.size() * sizeof(DeltaExtent)};
     // The passes after the first one send again what the guest has written meanwhile.
     for (const auto& disk : manifest.disks) demand.largest_delta += 2 * disk.second;
-    demand.is_complete = missing_targets(manifest.layout).empty();
     if (auto refusal = make_room(plan, demand)) return std::move(*refusal);
   }
   Status done = journal_.log->append(part.part);
@@ -601,10 +600,7 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
   // The other plans and the other users of the file system need room too.
   const std::uint64_t reserve =
       std::min(std::uint64_t{plan.kept.site.journal_size} << 20, total / 10);
-  // Only a complete point lets the points since the last complete one expire.
-  const bool is_incomplete = !missing_targets(content.newest().layout).empty();
-  const bool is_within_share = (is_incomplete && demand.is_complete) ||
-                               (!is_too_long && journal_.log->delta_space() <= share);
+  const bool is_within_share = !is_too_long && journal_.log->delta_space() <= share;
   if (is_within_share && !is_full && available >= demand.bytes + reserve) return std::nullopt;
   // Points expire before their deltas are applied, but only the end of that frees their space.
   if (!is_within_share && applying_) return DataReply{DataCode::busy};
@@ -617,14 +613,12 @@ std::optional<DataReply> VmReplica::make_room(const ReceivedPlan& plan, const De
         "may be smaller",
         plan.kept.site.journal_dir));
   }
-  if (!is_incomplete) refused_ = demand;  // otherwise the next delta may be the complete one
+  refused_ = demand;
   std::string cause = fmt::format("the file system of {} has only {} free",
                                   plan.kept.site.journal_dir, format_size(available));
   if (!is_within_share) {
     cause = !failure_.empty() ? failure_
             : is_pinned()     ? "a test prevents the removal of older points"
-            : is_incomplete   ? "it keeps the last point that has all disks. Restart the VM, or "
-                                "remove the missing disk from its declaration"
                               : "its points are younger than the site's min_point_age. Find out "
                                 "why the VM has changed so much before you increase journal_size";
   }
@@ -692,7 +686,8 @@ std::optional<DiskGoal> VmReplica::due_work(const ReceivedPlan& plan) const {
   if (content.record.touched > content.record.applied)
     return batch_up_to(plan, content.record.touched);
   const bool shrinks = must_shrink_ || journal_.log->delta_space() > own_share(plan);
-  const std::uint64_t oldest = oldest_to_keep(content, plan.kept, wall_now(), shrinks);
+  const std::uint64_t oldest = shrinks ? oldest_without_room(content, plan.kept, wall_now())
+                                       : oldest_to_keep(content, plan.kept, wall_now(), false);
   if (oldest > content.first()) return DiskGoal{DiskGoal::Kind::expire, oldest};
   return batch_up_to(plan, end_of_batch(content));
 }
@@ -712,7 +707,7 @@ void VmReplica::update_usage(const ReceivedPlan& plan) {
   const JournalContent& content = journal_.log->content();
   space_ = journal_.log->delta_space() + journal_.log->upload_space();
   can_shrink_ = journal_.prepared != 0 && !content.record.activated &&
-                oldest_to_keep(content, plan.kept, wall_now(), true) > content.first();
+                oldest_without_room(content, plan.kept, wall_now()) > content.first();
 }
 
 void VmReplica::publish() {

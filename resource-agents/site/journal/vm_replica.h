@@ -78,7 +78,6 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
   struct Demand {
     std::uint64_t bytes = 0;
     std::uint64_t largest_delta = 0;  // bytes to which its delta may grow beyond the plan's share
-    bool is_complete = false;         // its point will lack no disk
   };
 
   [[nodiscard]] Orders orders();

@@ -46,6 +46,13 @@ bool has_content(const JournalContent& content, const std::string& id) {
          std::ranges::any_of(content.history, has_disk);
 }
 
+bool needs_replica(const JournalContent& content, const std::string& id) {
+  const auto is_missed = [&](const PointDisk& disk) {
+    return disk.state == PointDiskState::missing && to_string(disk.id) == id;
+  };
+  return has_content(content, id) || std::ranges::any_of(content.newest().layout, is_missed);
+}
+
 const DiskClaim* find_claim(const ReplicaRecord& record, const DiskClaim& disk) {
   for (const auto& claim : record.claims) {
     if (claim.second.location == disk.location) return &claim.second;

@@ -123,6 +123,9 @@ struct JournalContent {
 
 // Returns whether the disk has content in the journal's base or at one of its points.
 [[nodiscard]] bool has_content(const JournalContent& content, const std::string& id);
+// Returns whether the disk has content, or is missing from the newest point. Its replica then has
+// the last content that has arrived, even after all points with the disk have expired (V11).
+[[nodiscard]] bool needs_replica(const JournalContent& content, const std::string& id);
 // Returns the claim on the location of `disk`, for any id and in any format, or null.
 [[nodiscard]] const DiskClaim* find_claim(const ReplicaRecord& record, const DiskClaim& disk);
 // Returns whether `disk` is the replica of `id`, in the same location and format.

@@ -33,6 +33,31 @@ std::uint64_t oldest_for_missing_disks(const JournalContent& content) {
   return oldest;
 }
 
+// Like oldest_to_keep(), but only `spares_missing` keeps the point for a missing disk.
+std::uint64_t oldest_point(const JournalContent& content, const KeptPlan& plan, ClusterTime now,
+                           bool shrinks, bool spares_missing) {
+  const std::uint64_t first = content.first();
+  const std::uint64_t last = content.last();
+  if (first >= last) return first;
+  std::uint64_t wanted = first + (shrinks ? (last - first + 1) / 2 : 0);
+  // Nothing precedes the first point, so applying it costs no history.
+  while (wanted < last && !content.at(wanted).time) ++wanted;
+  const Duration history = plan.declaration.history;
+  // The history ends at the newest point, so it does not run out after the other site is lost.
+  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
+  if (content.at(first + 1).time < horizon + -std::max(history / 4, kShortestExpiry)) {
+    while (wanted < last && content.at(wanted + 1).time <= horizon) ++wanted;
+  }
+  const Duration min_age = plan.site.min_point_age;
+  // Without pressure, the points that have reached the minimum age are also removed together.
+  if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
+  if (spares_missing && wanted > first)
+    wanted = std::min(wanted, oldest_for_missing_disks(content));
+  std::uint64_t oldest = first;
+  while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
+  return oldest;
+}
+
 }  // namespace
 
 bool is_journal_of(const ReplicaRecord& record, const KeptVm& vm) {
@@ -77,25 +102,13 @@ bool is_too_young(const JournalContent& content, std::uint64_t number, Duration 
 
 std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan, ClusterTime now,
                              bool shrinks) {
-  const std::uint64_t first = content.first();
-  const std::uint64_t last = content.last();
-  if (first >= last) return first;
-  std::uint64_t wanted = first + (shrinks ? (last - first + 1) / 2 : 0);
-  // Nothing precedes the first point, so applying it costs no history.
-  while (wanted < last && !content.at(wanted).time) ++wanted;
-  const Duration history = plan.declaration.history;
-  // The history ends at the newest point, so it does not run out after the other site is lost.
-  const ClusterTime horizon = std::min(now, content.newest().time.value_or(now)) + -history;
-  if (content.at(first + 1).time < horizon + -std::max(history / 4, kShortestExpiry)) {
-    while (wanted < last && content.at(wanted + 1).time <= horizon) ++wanted;
-  }
-  const Duration min_age = plan.site.min_point_age;
-  // Without pressure, the points that have reached the minimum age are also removed together.
-  if (!shrinks && is_too_young(content, first, min_age, now + -kShortestExpiry)) return first;
-  if (wanted > first) wanted = std::min(wanted, oldest_for_missing_disks(content));
-  std::uint64_t oldest = first;
-  while (oldest < wanted && !is_too_young(content, oldest, min_age, now)) ++oldest;
-  return oldest;
+  return oldest_point(content, plan, now, shrinks, true);
+}
+
+std::uint64_t oldest_without_room(const JournalContent& content, const KeptPlan& plan,
+                                  ClusterTime now) {
+  const std::uint64_t oldest = oldest_to_keep(content, plan, now, true);
+  return oldest > content.first() ? oldest : oldest_point(content, plan, now, true, false);
 }
 
 Result<std::uint64_t> select_point(const JournalContent& content, const RunReplicationTask& task) {

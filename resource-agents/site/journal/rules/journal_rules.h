@@ -46,6 +46,11 @@ using PlacedDisks = std::map<std::string, DiskClaim>;  // where the disks of a p
 // too young never does, nor does the one that is kept for a missing disk (V11).
 [[nodiscard]] std::uint64_t oldest_to_keep(const JournalContent& content, const KeptPlan& plan,
                                            ClusterTime now, bool shrinks);
+// Like oldest_to_keep() with `shrinks`, for a journal that is full. The point that is kept for a
+// missing disk gives way if no other one can, because a guest could otherwise end its replication.
+// The replica of that disk stays; see needs_replica().
+[[nodiscard]] std::uint64_t oldest_without_room(const JournalContent& content, const KeptPlan& plan,
+                                                ClusterTime now);
 
 // Returns the number of the point that the activation `task` gives to the VM. Fails if there is no
 // such point, or if a switchover would lose writes. Activated disks keep their point.

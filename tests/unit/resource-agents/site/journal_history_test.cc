@@ -334,29 +334,44 @@ TEST_CASE("Replication continues when the points have reached their minimum age"
   CHECK(bench.recovers(2));
 }
 
-TEST_CASE("An incomplete point displaces no complete one, and a full journal accepts the repair") {
+TEST_CASE("An incomplete point displaces no complete one") {
   Recorded bench;
-  bench.plan.site.journal_size = 1;
   bench.plan.declaration.history = Duration(0);
   bench.declare({"vda", "vdb"}, "raw");
-  bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
+  bench.add({{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(kBlock)}});
   bench.await_applied(1);
   bench.missing = {"vdb"};
-  bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
-  CHECK(bench.send({{"vda", bench.noise(20 * kBlock)}}).code == DataCode::journal_full);
+  for (int round = 0; round < 4; ++round) bench.add({{"vda", bench.noise(kBlock)}});
+  bench.await_applied(2);
   CHECK(missing_targets(bench.observed()->disks) == bench.missing);
   CHECK(bench.observed()->complete == bench.times[0]);
-  SECTION("the complete point can be recovered") {
-    CHECK(bench.recovers(0));
+  CHECK(bench.recovers(0));
+}
+
+TEST_CASE("An ejected disk does not stop replication, and its replica stays") {
+  Recorded bench;
+  bench.plan.site.journal_size = 1;
+  bench.declare({"vda", "vdb"}, "raw");
+  for (int round = 0; round < 2; ++round) {
+    bench.add({{"vda", std::string(20 * kBlock, 'x')}, {"vdb", bench.noise(kBlock)}});
   }
-  SECTION("a failover to the newest point leaves the replica of the missing disk") {
-    CHECK(bench.activate().recovered.value().disks.size() == 1);
-    CHECK((bench.read_disk("vdb") == bench.versions[0].at("vdb")));
+  bench.missing = {"vdb"};
+  for (int round = 0; round < 4; ++round) bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
+  CHECK_FALSE(has_content(bench.content(), test::key_of_disk("vdb")));
+  SECTION("a failover leaves its last content") {
+    CHECK(bench.recovers(5));
+    CHECK((bench.read_disk("vdb") == bench.versions[1].at("vdb")));
   }
   SECTION("a restart gives the guest its disk again") {
     bench.missing.clear();
     bench.add({{"vda", bench.noise(20 * kBlock)}, {"vdb", bench.noise(kBlock)}}, 4);
-    CHECK(bench.recovers(2));
+    CHECK(bench.recovers(6));
+  }
+  SECTION("the replica is removed when the disk is no longer declared") {
+    bench.missing.clear();
+    bench.declare({"vda"}, "raw");
+    bench.add({{"vda", bench.noise(20 * kBlock)}}, 4);
+    bench.await([&] { return !fs::exists(bench.path("vdb")); });
   }
 }
 
