@@ -77,6 +77,10 @@ CLUSTERD_NOTICE(plan_disks_pending, (disks),
 CLUSTERD_NOTICE(plan_mirrored_disks_changed, (disks),
                 "The disks of some VMs have changed since the storage last replicated them. They "
                 "would start with the declared ones, which the guests may not have had: {disks}");
+CLUSTERD_NOTICE(
+    plan_devices_larger, (disks),
+    "Some disks would have the size of the raw devices that hold their replicas, which "
+    "are larger. The rest reads as zeros, and the way back needs that size too: {disks}");
 CLUSTERD_NOTICE(plan_disks_of_vm, (vm, targets), "{vm} ({targets})");
 CLUSTERD_NOTICE(plan_nothing_to_cancel, (plan), "Recovery plan {plan} has no open operation");
 CLUSTERD_NOTICE(plan_activation_irreversible, (plan),

@@ -179,6 +179,7 @@ class SendingThread {
       report_.check = sender.check();
       report_.instants = sender.instants();
       report_.disks = sender.disks();
+      report_.enlarged = sender.enlarged();
     } else if (interrupted()) {
       return Duration(0);
     }

@@ -91,6 +91,15 @@ std::vector<Notice> with_device_sizes(std::vector<Notice> notices, const Restore
   return notices;
 }
 
+// Names the sizes before anything is written, although no question is asked.
+void announce_device_sizes(const Options& options, const RestoreOrder& order,
+                           const mover::Manifest& manifest) {
+  if (options.json) return;
+  for (const Notice& size : with_device_sizes({}, order, manifest)) {
+    print_error(sanitize_line(render(size)));
+  }
+}
+
 ControlReply describe_order(const std::string& vm, const RestoreOrder& order,
                             std::vector<Notice> notices) {
   for (const auto& [target, disk] : order.disks) {
@@ -217,8 +226,10 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
     for (const std::string& target : plan.unconfirmed) {
       refused.notices.push_back(notice::ctl_restore_keep_unconfirmed(vm, target));
     }
+    refused.notices = with_device_sizes(refused.notices, order, content.manifest);
     return refused;
   }
+  if (arguments.overwrite || options.yes) announce_device_sizes(options, order, content.manifest);
   for (auto& [target, disk] : order.disks) disk.overwrite = true;
   order.overwrite_firmware = !order.keep_firmware;
   ControlReply reply =
@@ -317,6 +328,7 @@ ControlReply restore_new_vm(const Options& options, const RestoreArguments& argu
     describe_new_vm(options, vm, details);
     return describe_order(vm.name, order, with_device_sizes(vm.omissions, order, content.manifest));
   }
+  if (arguments.overwrite) announce_device_sizes(options, order, content.manifest);
   ControlReply reply = swap_declaration(options, vm, nullptr, &stopped, hold);
   if (reply.code != ReplyCode::done) return reply;
   if (arguments.original_is_off) reply = release_if_left_plan(options, vm.name);

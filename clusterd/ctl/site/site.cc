@@ -4,6 +4,7 @@
 #include <fmt/core.h>
 
 #include <set>
+#include <vector>
 
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
@@ -106,14 +107,24 @@ int run_site_operation(const Options& options, SiteCommand request) {
   }
   if (!options.json) print_text(describe_consequences(request, plan));
   if (request.dry_run) return finish(options, checked, details);
-  // The checks add the difference between the guests' disks and those with which they would start.
-  if (checked.notices.size() > 1 && !options.json) {
-    print_text(render(checked.notices.back()) + "\n");
+  // The checks add the differences between the guests' disks and those with which they would start.
+  std::vector<Notice> differences;
+  if (!checked.notices.empty())
+    differences.assign(checked.notices.begin() + 1, checked.notices.end());
+  if (!differences.empty() && !options.json) {
+    for (const Notice& difference : differences) print_text(render(difference) + "\n");
     request.accept_disks = ask_to_confirm(options, "Start the VMs with those disks?");
+    // The daemon requires no confirmation for a larger device, which loses no data.
+    if (!request.accept_disks && options.terminal) {
+      const ControlReply declined{ReplyCode::rejected,
+                                  {notice::plan_disks_unconfirmed(differences.back())}};
+      return finish(options, declined, details);
+    }
   }
   if (!options.json) ask_for_confirmation(options, plan, request);
   ControlReply reply = follow_site_operation(options, request);
-  if (checked.notices.size() > 1 && options.json) reply.notices.push_back(checked.notices.back());
+  if (options.json)
+    reply.notices.insert(reply.notices.end(), differences.begin(), differences.end());
   return finish(options, reply, details);
 }
 

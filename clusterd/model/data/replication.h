@@ -216,6 +216,7 @@ struct VmReplication {
   std::optional<ClusterTime> checked{};        // when `checks` last changed
   std::optional<ClusterTime> failing_since{};  // `error` has not been empty since then
   PointDisks disks{};                          // of the newest point; empty for a storage adapter
+  std::set<DiskId> enlarged{};  // those of `disks` whose replica is on a larger raw device
   // The next three are known to the receiving node only.
   std::set<std::string> sources{};        // of the replicas of `disks`
   std::optional<ClusterTime> complete{};  // the time of the newest point without a missing disk
@@ -223,7 +224,7 @@ struct VmReplication {
 
   CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
                   s.clock_difference, s.check, s.instants, s.checks, s.obstacle, s.checked,
-                  s.failing_since, s.disks, s.sources, s.complete, s.size);
+                  s.failing_since, s.disks, s.enlarged, s.sources, s.complete, s.size);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 

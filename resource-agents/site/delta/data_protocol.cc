@@ -92,7 +92,9 @@ std::string encode_data_reply(const DataReply& reply) {
 Result<DataReply> decode_data_reply(std::string_view bytes) {
   auto reply = bytes.size() <= kMaxDataMessage ? from_bytes<DataReply>(bytes) : std::nullopt;
   if (!reply || reply->page.hashes.size() > kHashesPerPage || !reply->status.check.is_valid() ||
-      reply->status.disks.size() > kMaxDeltaDisks || reply->status.resume.size() > kMaxResumeNote) {
+      reply->status.disks.size() > kMaxDeltaDisks ||
+      reply->status.enlarged.size() > kMaxDeltaDisks ||
+      reply->status.resume.size() > kMaxResumeNote) {
     return Error{"the reply is malformed"};
   }
   for (const std::string& name : {reply->status.base, reply->status.upload}) {

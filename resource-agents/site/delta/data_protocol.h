@@ -92,9 +92,11 @@ struct ReplicaStatus {
   std::uint32_t next_part = 0;  // can fall back by a few seconds if the receiving node restarts
   std::string resume;           // of the last part of `upload` that has arrived
   ReplicaCheck check{};         // of the newest point
-  std::set<ClusterTime> instants{};  // as in VmReplication
+  std::set<ClusterTime> instants{};  // these two are as in VmReplication
+  std::set<DiskId> enlarged{};
 
-  CLUSTERD_FIELDS(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants);
+  CLUSTERD_FIELDS(s.base, s.disks, s.upload, s.next_part, s.resume, s.check, s.instants,
+                  s.enlarged);
 };
 
 // The next moment at which all VMs of the plan should get a recovery point (V9).

@@ -130,6 +130,16 @@ Status check_point_firmware(const ReplicaJob& job, const PackedFirmware& packed,
   return found ? ok_status() : found.error().in("cannot install the firmware state");
 }
 
+std::set<DiskId> enlarged_disks(const PointDisks& layout, const ReplicaDisks& disks) {
+  std::set<DiskId> enlarged;
+  for (const PointDisk& disk : layout) {
+    if (!disks.contains(to_string(disk.id))) continue;
+    const auto larger = find_larger_disks(PointDisks{disk}, disks);
+    if (larger && !larger.value().empty()) enlarged.insert(disk.id);
+  }
+  return enlarged;
+}
+
 Result<ReplicationTaskEnded> activate_replica(const ReplicaJob& job, ReplicaWriter& writer,
                                               const RunReplicationTask& task) {
   if (!job.journal.record().activated) {

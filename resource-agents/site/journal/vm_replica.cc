@@ -340,9 +340,12 @@ Status VmReplica::rehearse(const ReplicaJob& job, const ReceivedPlan& plan, Repl
     report_.obstacle.reset();
     return ok_status();
   }
+  const PointDisks layout = journal_.log->content().newest().layout;
   lock.unlock();
   const Status result = check(job, plan, writer, nullptr);
+  auto enlarged = enlarged_disks(layout, writer.disks());
   lock.lock();
+  report_.enlarged = std::move(enlarged);
   if (job.context.cancelled()) return result;
   record_check(result);
   const Duration pause =
@@ -384,6 +387,7 @@ DataReply VmReplica::serve(const DataRequest& request, std::size_t size) {
                     "", 0, ""};
     reply.status.check = journal_.log->content().newest().check;
     reply.status.instants = reported_instants(journal_.log->content(), orders().plan->kept);
+    reply.status.enlarged = report_.enlarged;
     if (journal_.upload) {
       reply.status.base = journal_.upload->manifest.base;
       reply.status.disks = journal_.upload->base_disks;
@@ -729,6 +733,7 @@ void VmReplica::publish() {
       report.check = content.newest().check;
       report.instants = reported_instants(content, plan->kept);
       report.disks = content.newest().layout;
+      report.enlarged = report_.enlarged;
       report.size = report_.size;
       if (const auto number = content.newest_complete()) report.complete = content.at(*number).time;
       for (const auto& [id, claim] : content.record.claims) {

@@ -169,6 +169,7 @@ class VmReplica : public std::enable_shared_from_this<VmReplica> {
     std::uint64_t checks = 0;  // with `obstacle`, as in VmReplication
     std::optional<DisplayText> obstacle;
     std::optional<Resources> size;  // likewise
+    std::set<DiskId> enlarged;      // likewise
   } report_;
 };
 

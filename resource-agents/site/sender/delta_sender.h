@@ -66,9 +66,10 @@ class DeltaSender {
   [[nodiscard]] std::optional<InstantSchedule::Time> instant_cycle_time() const {
     return instants_.cycle_time(std::chrono::steady_clock::now());
   }
-  // These five may be called after send() has succeeded.
+  // These six may be called after send() has succeeded.
   [[nodiscard]] const std::set<ClusterTime>& instants() const { return replica_->instants; }
   [[nodiscard]] const PointDisks& disks() const { return disks_; }
+  [[nodiscard]] const std::set<DiskId>& enlarged() const { return replica_->enlarged; }
   [[nodiscard]] const ReplicaCheck& check() const { return replica_->check; }
   // Returns the time until a slice of the check is due, which may be negative; nullopt: never.
   [[nodiscard]] std::optional<Duration> check_due_in() const;

@@ -110,6 +110,8 @@ def body(scenario):
            "the device is another disk")
     reply = lab.restore("--dry-run", "--disk", f"hdb={device}")
     expect(reply.has("ctl_restore_device_size"), f"{reply}")
+    reply = lab.restore("--disk", f"hdb={device}")
+    expect(reply.returncode != 0 and reply.has("ctl_restore_device_size"), f"{reply}")
     reply = lab.restore("--overwrite", "--disk", f"hdb={device}")
     expect(reply.returncode == 0 and reply.has("restore_disk_larger"), f"{reply}")
     expect(lab.seen() == {**saved, "hdb": saved["hdb"] + bytes(2 * MIB)}, "no former data is left")

@@ -18,6 +18,7 @@ from clusterlab import guests, system, view  # noqa: E402
 from clusterlab.bare_replica import DEADLINE, BareReplica  # noqa: E402
 from clusterlab.notices import has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
+from clusterlab.sites import PLAN  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 MIB = 1 << 20
@@ -57,9 +58,14 @@ def body(scenario):
     vm.as_guest("vda", ["write -P 7 0 4k"])
     sites.wait_protected(recovery)
 
+    scenario.step("the home site knows the sizes before a switchover")
+    wait_until(lambda: sites.command(home, "switchover", PLAN, "--dry-run")
+               .has("plan_devices_larger"), DEADLINE, "the larger devices are named", 0.5)
+
     scenario.step("the home site is lost")
     sites.power_cut(home)
-    sites.fail_over(recovery)
+    reply = sites.fail_over(recovery)
+    expect(reply.has("plan_devices_larger"), f"the failover names the larger devices: {reply}")
     view.wait_vms(recovery, "n1", {"vm1": "n1"}, DEADLINE)
     domain = ElementTree.fromstring(recovery.node("n1").run(["virsh", "dumpxml", "vm1"]).stdout)
     found = {disk.find("target").get("dev"):

@@ -366,6 +366,7 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
     ControlReply reply{
         ReplyCode::done,
         {notice::plan_operation_possible(operation_name(request.kind), request.plan)}};
+    if (auto sizes = size_difference(state, request, replication)) reply.notices.push_back(*sizes);
     if (difference) reply.notices.push_back(*difference);
     context.emit(Reply{event.client, std::move(reply)});
   }

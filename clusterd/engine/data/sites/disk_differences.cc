@@ -137,4 +137,24 @@ std::optional<Notice> disk_difference(const ClusterState& state, const SiteComma
   return difference(abbreviated_list(std::move(vms)));
 }
 
+std::optional<Notice> size_difference(const ClusterState& state, const SiteCommand& request,
+                                      const std::map<VmId, VmReplication>& observed) {
+  const PlanState& plan = state.sites.plans.at(request.plan);
+  const bool moves_vms = plan.is_owner()
+                             ? request.kind == SiteOpKind::switchover && !plan.operation
+                             : request.kind == SiteOpKind::failover ||
+                                   (request.kind == SiteOpKind::failback && !plan.operation);
+  std::vector<Notice> vms;
+  for (const auto& [id, latest] : observed) {
+    if (!moves_vms || !plan.vms.contains(id)) continue;
+    std::set<std::string> targets;
+    for (const PointDisk& disk : latest.disks) {
+      if (latest.enlarged.contains(disk.id)) targets.insert(disk.target);
+    }
+    if (!targets.empty()) vms.push_back(notice::plan_disks_of_vm(vm_name(state, id), targets));
+  }
+  if (vms.empty()) return std::nullopt;
+  return notice::plan_devices_larger(abbreviated_list(std::move(vms)));
+}
+
 }  // namespace clusterd

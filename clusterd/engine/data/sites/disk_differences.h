@@ -32,4 +32,10 @@ void follow_offered_disks(ClusterState& state, const std::string& name, const Vm
                                                     const SiteCommand& request,
                                                     const std::map<VmId, VmReplication>& observed);
 
+// Returns the disks that `request` would enlarge to the size of their devices, or nullopt. The
+// command names them before it begins. Precondition: `request` would be accepted.
+[[nodiscard]] std::optional<Notice> size_difference(const ClusterState& state,
+                                                    const SiteCommand& request,
+                                                    const std::map<VmId, VmReplication>& observed);
+
 }  // namespace clusterd

@@ -42,6 +42,7 @@ void ReplicationBoard::on(StepContext& context, const ShareReplication& message)
     all_[vm].check = before.check;
     all_[vm].instants = before.instants;
     all_[vm].disks = before.disks;
+    all_[vm].enlarged = before.enlarged;
   }
 }
 

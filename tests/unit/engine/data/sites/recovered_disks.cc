@@ -111,6 +111,20 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: a switchover names a pending change
   CHECK(disk_difference(north.state(), switchover, {}) == notice::plan_disks_pending);
 }
 
+TEST_CASE_METHOD(TwoSites, "recovered disks: a move names a replica on a larger device") {
+  std::map<VmId, VmReplication> observed;
+  observed[south.web].disks.push_back({DiskId(7), "vda", 512});
+  const auto names = [&](auto& site, SiteOpKind kind) {
+    return size_difference(site.state(), site.request(kind), observed).has_value();
+  };
+  CHECK_FALSE(names(south, SiteOpKind::failover));
+  observed[south.web].enlarged.insert(DiskId(7));
+  CHECK(names(north, SiteOpKind::switchover));
+  CHECK(names(south, SiteOpKind::failover));
+  CHECK(names(south, SiteOpKind::failback));
+  CHECK_FALSE(names(south, SiteOpKind::reprotect));
+}
+
 TEST_CASE_METHOD(TwoSites, "recovered disks: a storage's point may predate a change of disks") {
   south.state().config.recovery_plans.at("shop").storage_adapter = "rbd-mirror";
   const auto differs = [&](ClusterTime point) {
