@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "clusterd/domain/running_devices.h"
+#include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/site/storage/storage_adapter.h"
 
 namespace clusterd::site {
@@ -120,12 +121,16 @@ class MirroredVms::Worker {
   Status with_adapter(libvirt::Session& session, const Step& step) {
     const auto xml = domain::apply_changes(work_.vm.xml, work_.vm.changes);
     if (!xml) return xml.error();
+    const auto running =
+        work_.replica ? Result<std::string>(std::string()) : block::running_xml(session, id_);
+    if (!running) return running.error();
     Status done = ok_status();
     const Status ran = runner_->run_job(
         session, [this] { return cancelled(); },
         [&](block::JobContext& context) {
-          const auto adapter = StorageAdapter::open(
-              context, {work_.adapter, work_.plan, work_.vm.name, xml.value(), !work_.replica});
+          const auto adapter =
+              StorageAdapter::open(context, {work_.adapter, work_.plan, work_.vm.name, xml.value(),
+                                             !work_.replica, running.value()});
           done = adapter ? step(context, adapter.value()) : adapter.error();
         });
     return ran ? done : ran;

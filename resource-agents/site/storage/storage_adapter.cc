@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/helper/supervise.h"
 #include "clusterd/os/memory_file.h"
@@ -77,6 +78,19 @@ nlohmann::json describe_disk(const block::DiskImage& image) {
   return disk;
 }
 
+std::set<std::string> outgoing_disks(const std::string& running, const std::string& next) {
+  std::set<std::string> targets;
+  if (running.empty()) return targets;
+  const auto staying = block::identified_disks({}, next);
+  for (const auto& [target, disk] : block::identified_disks({}, running)) {
+    const auto is_it = [&source = disk.source](const auto& other) {
+      return is_same_disk(other.second.source, source);
+    };
+    if (!disk.source.empty() && std::ranges::none_of(staying, is_it)) targets.insert(target);
+  }
+  return targets;
+}
+
 Result<StorageAdapter> StorageAdapter::open(const block::JobContext& context,
                                             const AdapterSubject& subject) {
   const auto program = find_adapter(context.options, subject.adapter);
@@ -95,6 +109,11 @@ Result<StorageAdapter> StorageAdapter::open(const block::JobContext& context,
     adapter.request_["disks"].push_back(describe_disk(image.value()));
     adapter.images_.emplace(disk.target, image.value());
   }
+  for (const std::string& target : outgoing_disks(subject.running, subject.xml)) {
+    const auto image = block::find_disk_image(context.session, subject.running, target);
+    if (!image) return image.error();
+    adapter.request_["disks"].push_back(describe_disk(image.value()));
+  }
   return adapter;
 }
 
@@ -102,7 +121,7 @@ Result<AdapterReply> StorageAdapter::call(const block::JobContext& context,
                                           const std::string& action, bool force) const {
   const std::string what = std::filesystem::path(program_).filename().string() + " " + action;
   // A VM without disks has no data that could be missing.
-  if (images_.empty()) return AdapterReply{wall_now(), {}};
+  if (request_.at("disks").empty()) return AdapterReply{wall_now(), {}};
   nlohmann::json request = request_;
   request["force"] = force;
   const std::string input = request.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);

@@ -5,6 +5,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -27,12 +28,20 @@ struct AdapterReply {
 // Returns the element of a request's `disks`. It may contain a secret.
 [[nodiscard]] nlohmann::json describe_disk(const block::DiskImage& image);
 
+// Returns the targets of the images that the domain `running` writes, but the domain `next` does
+// not. `running` may be empty.
+[[nodiscard]] std::set<std::string> outgoing_disks(const std::string& running,
+                                                   const std::string& next);
+
 struct AdapterSubject {
   std::string adapter;  // its name
   std::string plan;
   std::string vm;
   std::string xml;  // of the domain, with its device changes
   bool owner = false;
+  // The live XML of the owner's guest, or empty. Its disks are replicated too, because a pending
+  // change may omit one that the guest still writes.
+  std::string running{};
 };
 
 class StorageAdapter {
@@ -46,7 +55,7 @@ class StorageAdapter {
   [[nodiscard]] Result<AdapterReply> call(const block::JobContext& context,
                                           const std::string& action, bool force = false) const;
 
-  // The writable disks of the VM, by target.
+  // The writable disks of the VM's next start, by target.
   [[nodiscard]] const std::map<std::string, block::DiskImage>& images() const { return images_; }
 
  private:

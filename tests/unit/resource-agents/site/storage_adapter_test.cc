@@ -32,4 +32,22 @@ TEST_CASE("A storage adapter receives all that it needs to open an RBD image") {
 }
 
 }  // namespace
+TEST_CASE("The owner also replicates a disk whose removal or replacement is pending") {
+  const auto domain_with = [](const std::map<std::string, std::string>& images) {
+    std::string xml =
+        "<domain type='qemu'><name>web</name><uuid>00000000-0000-4000-8000-000000000001</uuid>"
+        "<memory>65536</memory><os><type machine='pc'>hvm</type></os><devices>";
+    for (const auto& [target, image] : images) {
+      xml += "<disk type='network'><driver type='raw'/><source protocol='rbd' name='vms/" + image +
+             "'/><target dev='" + target + "'/></disk>";
+    }
+    return xml + "</devices></domain>";
+  };
+  const std::string running = domain_with({{"vda", "a"}, {"vdb", "b"}, {"vdc", "c"}});
+  const std::string next = domain_with({{"vdb", "new"}, {"vdd", "a"}});
+  const std::set<std::string> outgoing{"vdb", "vdc"};
+  CHECK(site::outgoing_disks(running, next) == outgoing);
+  CHECK(site::outgoing_disks("", next).empty());
+}
+
 }  // namespace clusterd::test::storage_adapter_contract
