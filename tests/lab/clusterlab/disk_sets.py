@@ -66,6 +66,11 @@ def qemu_options(element, layer_format):
     return options
 
 
+def missing_targets(replica):
+    """Returns the targets that the newest point of a VM in `site status` misses."""
+    return {disk["target"] for disk in replica["disks"] if disk["state"] == "missing"}
+
+
 def require_same_disks(what, found, wanted):
     """Raises Failure unless two {target: bytes} are equal."""
     expect(sorted(found) == sorted(wanted), f"{what} has {sorted(found)}, not {sorted(wanted)}")
@@ -111,6 +116,11 @@ class DiskSets(DiskChanges):
         """Returns {target: path} of the running guest, without vda."""
         return {target: path_of(disk) for target, disk in self._elements().items()
                 if target != "vda"}
+
+    def _lacking_targets(self):
+        """Returns the targets of the declared disks that the running guest does not have."""
+        attached = self._attached().values()
+        return {target for target, path in self.declared.items() if path not in attached}
 
     def _read(self, *arguments):
         flat = os.path.join(self.home.topology.directory, "flat")
@@ -492,6 +502,14 @@ class DiskSets(DiskChanges):
         self._wait_running_at(self.home)
         require_same_disks("the guest after the failback", self._guest_disks(), wanted)
         self._require_images(others)
+        lacking = self._lacking_targets()
+        self.sites.wait_plan(self.recovery, lambda plan: missing_targets(plan["vms"][0]) == lacking,
+                             f"the points miss the declared disks {sorted(lacking)}", DEADLINE)
+        # A disk that is no longer declared has come back as a new file, and its former image counts
+        # as another disk from now on.
+        replaced = set(held) - set(self.declared.values())
+        self.restore_points = [point for point in self.restore_points
+                               if replaced.isdisjoint(point.paths.values())]
         self._stop()
         self._declare_disks(self.declared, "--force", VM)
         self._start()
@@ -528,6 +546,9 @@ class DiskSets(DiskChanges):
                 if disk["state"] == "stored"}
                == {target: len(content) for target, content in disks.items()},
                f"the recovery point has the disks {sorted(disks)}: {newest}")
+        expect(len(missing_targets(newest))
+               <= len(set(self.declared.values()) - set(attached.values())),
+               f"the recovery point misses no disk that has only changed its image: {newest}")
         expect(not self.ejected or notices.has(newest, "alarm_replica_incomplete"),
                f"a point that lacks an ejected disk raises an alarm: {newest}")
         return result["full_read"] is None
