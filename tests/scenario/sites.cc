@@ -112,6 +112,7 @@ void Player::set_min_point_age(const Words& words) {
 
 void Player::await_site_reply(sim::SimTime limit) {
   cluster().run_until([this] { return cluster().reply_to(site_client_) != nullptr; }, limit);
+  site().failovers().examine();  // the scenario may end with this reply
   const ControlReply* reply = cluster().reply_to(site_client_);
   reply_ = reply != nullptr ? *reply : ControlReply{ReplyCode::unknown};
 }
@@ -168,6 +169,9 @@ std::string Player::check_site(const Words& condition) const {
     const auto& journal = site().disk(sim::vm_id(vm_number(word(condition, 3)))).journal;
     holds = !journal.empty() && targets_of(journal.back().disks->layout, PointDiskState::stored) ==
                                     name_set(word(condition, 4));
+  } else if (what == "predicted") {
+    const sim::SimFailoverCounts& counts = site().failovers().counts();
+    holds = (either(word(condition, 3), "success", "failure") ? counts.worked : counts.failed) != 0;
   } else if (what == "cleared") {
     holds = plan->cleared;
   } else if (what == "testing") {

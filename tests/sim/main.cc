@@ -113,16 +113,21 @@ bool report_pairs(const Job& job, const WorkloadPairs& pairs) {
   return missing.empty();
 }
 
-// Prints how many starts V10 has compared with their points, and returns whether there was one
-// after each kind of recovery, if the job requires that.
-bool report_comparisons(const Job& job, SimRecoveryCounts counts) {
-  bool has_all = true;
+// Prints how many starts V10 has compared with their points, and how many failovers V12 has
+// compared with `site check`. Returns whether each kind has occurred, if the job requires that.
+bool report_comparisons(const Job& job, SimRecoveryCounts counts,
+                        const SimFailoverCounts& failovers) {
+  if (!job.requires_pairs && (!job.prints_pairs || job.seeds == 1)) return true;
+  bool has_all = failovers.worked != 0 && failovers.failed != 0;
   for (std::size_t kind = 0; kind < kSimRecoveryNames.size(); ++kind) {
     const std::size_t count = counts[static_cast<SimRecovery>(kind)];
     has_all = has_all && count != 0;
-    if (!job.requires_pairs && (!job.prints_pairs || job.seeds == 1)) continue;
     fmt::print("starts that V10 has compared after {}: {}\n", kSimRecoveryNames.at(kind), count);
   }
+  fmt::print(
+      "failovers that V12 has compared with site check: {} worked as predicted, {} failed as "
+      "predicted, {} were changed by a fault or a command\n",
+      failovers.worked, failovers.failed, failovers.excused);
   return has_all || !job.requires_pairs;
 }
 
@@ -135,6 +140,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   Slowest slowest;
   WorkloadPairs pairs(workload_names());
   SimRecoveryCounts compared;
+  SimFailoverCounts failovers;
   RunOptions run = job.run;
   for (; run.seed < job.run.seed + job.seeds; ++run.seed) {
     *fmt::format_to_n(reproduce_line, sizeof(reproduce_line) - 1, "{}\n", reproduce(run)).out = 0;
@@ -146,6 +152,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
     slowest.update(run.seed, result);
     pairs.add(result.workloads);
     for (const auto& [kind, count] : result.compared_starts) compared[kind] += count;
+    failovers += result.compared_failovers;
     fingerprint = fingerprint * 31 + result.fingerprint;
     if (runs == 2 && run_seed(run).fingerprint != result.fingerprint) {
       fmt::print("seed {} runs differently the second time\n{}\n", run.seed, reproduce(run));
@@ -160,7 +167,7 @@ int run_all(const Job& job, ReplayCommand& recordings) {
   }
   const double cpu = cpu_time() - begin;
   const bool has_pairs = report_pairs(job, pairs);
-  const bool has_comparisons = report_comparisons(job, compared);
+  const bool has_comparisons = report_comparisons(job, compared, failovers);
   fmt::print(
       "{} seeds {}, {:.0f} simulated seconds in {:.1f} s of processor time: {:.0f} per second, "
       "{:.0f} events per second, fingerprint {:016x}\n",

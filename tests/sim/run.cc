@@ -246,6 +246,7 @@ class RandomRun {
       for (const auto& [kind, count] : site.cluster.env().world.backups.compared_starts) {
         result_.compared_starts[kind] += count;
       }
+      if (pair_) result_.compared_failovers += site.cluster.env().site->failovers().counts();
       collect_recordings(site.cluster, &site.cluster == &home_ ? "" : name + "-", result_);
     }
   }

@@ -12,6 +12,7 @@
 #include "tests/sim/backup_world.h"
 #include "tests/sim/checkers.h"
 #include "tests/sim/schedule.h"
+#include "tests/sim/would_work_checker.h"
 
 namespace clusterd::sim {
 
@@ -48,6 +49,7 @@ struct RunResult {
   std::string situation;                         // the state of all nodes and VMs after a violation
   std::vector<std::set<std::string>> workloads;  // those that were active, for each site
   SimRecoveryCounts compared_starts;             // by V10, at all sites
+  SimFailoverCounts compared_failovers;          // by V12, at both sites
   std::map<std::string, std::vector<std::string>> recordings;  // segments by node, if recorded
 };
 

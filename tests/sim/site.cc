@@ -91,13 +91,15 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
     chosen_points_[request.plan].insert(request.point);
   }
   const SimNode& node = cluster_.node(via);
+  std::vector<Notice> findings;
   if (node.running() && node.state().sites.plans.contains(request.plan) && !request.dry_run) {
     const PlanState& plan = node.state().sites.plans.at(request.plan);
     if (!plan.is_owner()) predictions_.erase(request.plan);
     if (request.kind == SiteOpKind::failover && !plan.is_owner() && node.local().active) {
-      const PlanCheck check =
-          check_plan(node.state(), request.plan, node.local().replication, node.cluster_time());
-      predictions_[request.plan] = {env_.queue.now(), check.findings};
+      findings =
+          check_plan(node.state(), request.plan, node.local().replication, node.cluster_time())
+              .findings;
+      predictions_[request.plan] = {env_.queue.now(), findings};
     }
     for (const auto& [vm, member] : plan.vms) {
       SimSiteDisk& own = disk(vm);
@@ -112,7 +114,11 @@ ClientId SimSite::command(NodeId via, const SiteCommand& request) {
       truth_.current[vm].merge(accepted);
     }
   }
-  return cluster_.send(via, request);
+  const ClientId client = cluster_.send(via, request);
+  if (!findings.empty() && !request.confirm_down.empty()) {
+    failovers_.follow(node, request, client, std::move(findings));
+  }
+  return client;
 }
 
 // ---- the disks ---------------------------------------------------------------------------------
@@ -227,12 +233,17 @@ void SimSite::lose_journal(VmId vm) {
   obstacles_changed_at_ = env_.queue.now();
 }
 
+bool SimSite::were_obstacles_known(SimTime time) const {
+  return !obstacles_changed_at_ ||
+         *obstacles_changed_at_ + kActivationCheckValidity + kActivationCheckInterval < time;
+}
+
 void SimSite::check_prediction(NodeId node, const std::string& plan, VmId vm,
                                const std::optional<std::string>& obstacle) {
   const auto found = predictions_.find(plan);
   if (found == predictions_.end() || has_forgotten()) return;
   const auto& [at, findings] = found->second;
-  if (obstacles_changed_at_ + kActivationCheckValidity + kActivationCheckInterval >= at) return;
+  if (!were_obstacles_known(at)) return;
   const std::string subject = "the activation of " + name_of(vm) + " on " + name_of(node);
   if (obstacle && findings.front() == notice::plan_check_passed) {
     fail("V12", subject + " fails although site check has passed: " + *obstacle);

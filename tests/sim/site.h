@@ -15,6 +15,7 @@
 
 #include "clusterd/runtime/driver.h"
 #include "tests/sim/world.h"
+#include "tests/sim/would_work_checker.h"
 
 namespace clusterd::sim {
 
@@ -190,6 +191,10 @@ class SimSite final : public WorldObserver {
   [[nodiscard]] bool is_storage_full() const { return storage_full_; }
   // Removes the VM's recovery points behind the cluster's back.
   void lose_journal(VmId vm);
+  // Returns whether the lasting faults of the replicas have not changed since a check at `time`
+  // had to know them.
+  [[nodiscard]] bool were_obstacles_known(SimTime time) const;
+  [[nodiscard]] WouldWorkChecker& failovers() { return failovers_; }
   // V12: an activation for a failover meets a lasting `obstacle` exactly if `site check` has
   // predicted that when the failover was ordered. A fault that began or ended too late for the
   // check is an excuse.
@@ -220,8 +225,9 @@ class SimSite final : public WorldObserver {
   SimSiteFaults faults_;
   bool superseded_ = false;
   bool storage_full_ = false;
-  SimTime obstacles_changed_at_{0};
+  std::optional<SimTime> obstacles_changed_at_;
   std::map<std::string, Prediction> predictions_;  // by plan, for its last failover
+  WouldWorkChecker failovers_{*this};
   std::map<VmId, SimSiteDisk> disks_;
   std::map<std::string, SimTime> moments_;  // of the current failover of each plan
   // The points that an operator has chosen for each plan; nullopt: the newest ones. They are kept

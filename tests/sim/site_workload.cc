@@ -94,18 +94,6 @@ bool has_pending_disks(const SimSite& owner, const std::string& plan) {
   return false;
 }
 
-// Returns whether a VM that its home site wants to run has stayed off because of an earlier command
-// at the recovery site. The failover then reports success, but has not worked.
-bool has_left_vm_off(SimCluster& cluster, const std::string& name) {
-  const ClusterState& state = cluster.node(1).state();
-  const PlanState& plan = state.sites.plans.at(name);
-  return !plan.home && std::ranges::any_of(plan.vms, [&](const auto& member) {
-    const VmState& vm = state.vms.at(member.first);
-    return vm.declared == DesiredState::running && vm.commanded && vm.commanded != vm.declared &&
-           cluster.env().world.active_on(member.first).empty();
-  });
-}
-
 }  // namespace
 
 void draw_plans(SimOptions& sim, std::uint64_t seed) {
@@ -604,14 +592,15 @@ void SiteWorkload::rehearse_failover() {
   for (const auto& [name, failover] : failovers) {
     const auto& [check, client] = failover;
     const ControlReply* reply = cluster.reply_to(client);
-    const bool worked =
-        reply != nullptr && reply->code == ReplyCode::done && !has_left_vm_off(cluster, name);
+    const bool worked = reply != nullptr && reply->code == ReplyCode::done &&
+                        !has_left_vm_off(site, cluster.node(1).state(), name);
     if (worked == (check.code == ReplyCode::done) || home_.violated()) continue;
     cluster.checkers().fail(
         "V12",
         fmt::format("site check of {} is {}, but its failover {}", name, describe_reply(check),
                     reply != nullptr ? "is " + describe_reply(*reply) : "does not end"));
   }
+  site.failovers().examine();
   site.set_storage_full(false);
   site.faults().deltas_rejected = site.peer().faults().deltas_lag = false;
   for (std::uint32_t number = 1; number <= lost.options().nodes; ++number) lost.power_back(number);
