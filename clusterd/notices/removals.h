@@ -35,6 +35,10 @@ CLUSTERD_NOTICE(removal_schedule, (object, key), "the schedule `{key}` of {objec
 CLUSTERD_NOTICE(removal_points, (object, key), "points of {object} that `{key}` keeps at present");
 CLUSTERD_NOTICE(removal_journal, (site),
                 "the journal in which this site receives the VMs of {site}");
+CLUSTERD_NOTICE(removal_site_plans, (site),
+                "the protection against a failover to {site}, which may still have a recovery plan "
+                "for VMs of this cluster and would then run them a second time (safe only if the "
+                "plan was deleted there, or if that site will never run again)");
 CLUSTERD_NOTICE(removal_disk_backups, (vm, disk, source),
                 "the backups of {disk} of {vm} ({source}), which `exclude_disks` would cover");
 CLUSTERD_NOTICE(removal_append_only, (repository),

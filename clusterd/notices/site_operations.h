@@ -125,9 +125,6 @@ CLUSTERD_NOTICE(
     "the VM has left its recovery plan, so it may be running at the other site, and its "
     "disks here may be outdated. To leave it there, run `clusterctl delete vm {vm}`. "
     "When that site can no longer start it, run `clusterctl vm release {vm}`");
-CLUSTERD_NOTICE(config_site_may_fail_over, (site),
-                "{site} may still have a recovery plan for VMs of this cluster. Delete it there "
-                "first, because a failover would now run those VMs at both sites");
 CLUSTERD_NOTICE(plan_vm_recovered, (vm, age),
                 "The disks of {vm} were recovered; its data is {age} old");
 CLUSTERD_NOTICE(plan_vm_disk_omitted, (vm, source),

@@ -328,6 +328,7 @@ Commands apply_commands() {
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
+    request.confirmed_removals = allowed_removals;
     const ConfigSection section = section_of_kind(kind).id;
     for (const std::string& name : names) {
       request.deletions.insert({section, name});
@@ -360,6 +361,7 @@ Commands apply_commands() {
          .required = true,
          .choices = object_kinds()},
         {.name = "name", .target = &names, .help = "One or more names", .required = true},
+        allow_removal_argument(allowed_removals),
         preview},
        delete_object}};
 }

@@ -6,6 +6,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/sites/plan_members.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/node_names.h"
@@ -179,6 +180,7 @@ class RemovalFinder {
     for_each_section([&](const auto& row) {
       this->compare_section(row, before_.*row.stored, after_.*row.stored);
     });
+    compare_peers();
     return std::move(found_);
   }
 
@@ -213,6 +215,16 @@ class RemovalFinder {
     for (const auto& [storage, path] : was.storage_heartbeats) {
       if (is.storage_heartbeats.contains(storage)) continue;
       add("cluster.storage_heartbeats." + storage, notice::removal_heartbeats(storage));
+    }
+  }
+
+  // D1: the holds for a site's failover end with its declaration. This has a name of its own,
+  // because `delete` confirms the name of its object without asking.
+  void compare_peers() {
+    if (state_ == nullptr) return;
+    for (const auto& [site, declaration] : before_.sites) {
+      if (after_.sites.contains(site) || !may_fail_over(*state_, site)) continue;
+      add("sites." + site + ".recovery_plans", notice::removal_site_plans(site));
     }
   }
 

@@ -104,14 +104,6 @@ void follow_former_members(ClusterState& state, PeerState& peer) {
   });
 }
 
-// Returns whether a site may have a plan of which this site is, or was, the owner.
-bool may_fail_over(const ClusterState& state, const std::string& site) {
-  return !state.sites.peers.at(site).former_members.empty() ||
-         std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
-           return plan.second.site == site && plan.second.shared && plan.second.is_owner();
-         });
-}
-
 // While the VMs are away from home, or on their way, the sites could not agree on a change. A VM
 // that the home site has not recovered is on its way: the plan has its only current data.
 bool changes_members_too_early(const ClusterState& state, const Configuration& next,
@@ -223,13 +215,16 @@ void hold_former_members(ClusterState& state) {
   }
 }
 
+bool may_fail_over(const ClusterState& state, const std::string& site) {
+  const auto peer = state.sites.peers.find(site);
+  if (peer != state.sites.peers.end() && !peer->second.former_members.empty()) return true;
+  return std::ranges::any_of(state.sites.plans, [&](const auto& plan) {
+    return plan.second.site == site && plan.second.shared && plan.second.is_owner();
+  });
+}
+
 std::vector<Finding> check_plan_changes(const ClusterState& state, const Configuration& next) {
   std::vector<Finding> findings;
-  for (const auto& [site, peer] : state.sites.peers) {
-    if (next.sites.contains(site) || !may_fail_over(state, site)) continue;
-    findings.push_back(
-        {"sites." + site, notice::config_site_may_fail_over(site), Severity::warning});
-  }
   for (const auto& [name, plan] : state.sites.plans) {
     const std::string path = "recovery_plans." + name;
     const auto after = next.recovery_plans.find(name);

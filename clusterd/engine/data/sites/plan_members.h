@@ -21,6 +21,8 @@ void follow_departures(ClusterState& state);
 // Call it at a cold start. Holds the VMs in PeerState::former_members, because the other site may
 // have failed over meanwhile. A guest that has kept running proves that this site was not down.
 void hold_former_members(ClusterState& state);
+// Returns whether `site` may have a plan of which this site is, or was, the owner.
+[[nodiscard]] bool may_fail_over(const ClusterState& state, const std::string& site);
 
 // Returns the errors of a configuration change that follow from the ownership of plans.
 [[nodiscard]] std::vector<Finding> check_plan_changes(const ClusterState& state,

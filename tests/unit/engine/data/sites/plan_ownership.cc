@@ -1,5 +1,7 @@
 #include "clusterd/engine/admin/commands/apply_config.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/data/sites/plan_members.h"
+#include "clusterd/notices/removals.h"
 #include "clusterd/notices/site_operations.h"
 #include "tests/support/catch.h"
 #include "tests/support/two_sites.h"
@@ -261,11 +263,17 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a cold start holds the VMs of a diss
     north.power_cycle();
     CHECK_FALSE(north.vm_state("web").hold);
   }
-  SECTION("an administrator deletes the site") {
+  SECTION("the deletion of the site needs a confirmation of its own") {
+    ChangeConfiguration change;
+    change.deletions = {{ConfigSection::sites, "south"}};
+    change.confirmed_removals = std::set<std::string>{"sites.south"};
     Configuration next = north.state().config;
     next.sites.clear();
-    CHECK(check_plan_changes(north.state(), next).at(0).notice ==
-          notice::config_site_may_fail_over);
+    const std::vector<Finding> errors = check_removals(north.state(), next, change);
+    REQUIRE(errors.size() == 1);
+    CHECK(errors.front().notice.contains(notice::removal_site_plans));
+    change.confirmed_removals->insert("sites.south.recovery_plans");
+    CHECK(check_removals(north.state(), next, change).empty());
   }
 }
 
