@@ -75,6 +75,7 @@ CLUSTERD_NOTICE(rollback_keeps_added, (),
 CLUSTERD_NOTICE(rollback_keeps_deleted, (),
                 "was deleted or replaced, and is not declared again, because its data may be "
                 "outdated or its access revoked");
+CLUSTERD_NOTICE(rollback_omits, (what), "the rollback does not restore {what}");
 CLUSTERD_NOTICE(rollback_unconfirmed, (), "Nothing was changed. Confirm the rollback with --yes");
 
 }  // namespace clusterd::notice

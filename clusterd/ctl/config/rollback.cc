@@ -6,6 +6,7 @@
 
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/xml_diff.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/model/config/sections.h"
@@ -121,6 +122,7 @@ class RollbackPlanner {
       this->restore(row.key, current_.*row.stored, earlier_.*row.stored, upsert.*row.declared);
     });
     delete_unused_profiles();
+    name_omissions();
     return std::move(result_);
   }
 
@@ -209,6 +211,17 @@ class RollbackPlanner {
       } else {
         result_.request.deletions.insert({ConfigSection::profiles, name});
       }
+    }
+  }
+
+  // Names everything that stays removed, by the same comparison with which `apply` asks.
+  void name_omissions() {
+    const ApplyConfiguration& request = result_.request;
+    const Configuration next = with_deletions(merge(current_, request.upsert), request.deletions);
+    std::set<std::string> named;
+    for (const Finding& finding : result_.kept) named.insert(finding.path);
+    for (const Removal& removal : find_removals(earlier_, next)) {
+      if (!named.contains(removal.name)) warn(removal.name, notice::rollback_omits(removal.what));
     }
   }
 

@@ -138,7 +138,29 @@ TEST_CASE_METHOD(Versions,
   earlier.vms["a"].policy.labels.emplace()["team"] = "interns";
   earlier.vms["a"].policy.start_after.emplace().insert("deleted");
   CHECK(plan().changes_nothing());
-  CHECK(plan().kept.size() == 11);
+  CHECK(plan().kept.size() == 13);
+  CHECK(warns("resources.fs.parameters", notice::rollback_omits));
+  CHECK(warns("fence_devices.pdu.options", notice::rollback_omits));
+}
+
+TEST_CASE_METHOD(Versions, "rollback: each removal that it does not undo is named") {
+  current = earlier;
+  std::string name;
+  SECTION("a disk") {
+    earlier = with_vm(file_disk("/old") + test::disk_text("file", "<source file='/b'/>", "vdb"), 1);
+    name = "vms.a.disk/vdb";
+  }
+  SECTION("heartbeats") {
+    earlier.cluster.storage_heartbeats = {{"san", "/dev/san"}};
+    name = "cluster.storage_heartbeats.san";
+  }
+  SECTION("a resource that was lost with the profile") {
+    earlier.profiles["p"].resources.emplace().push_back("mount");
+    current.profiles = earlier.profiles;
+    earlier.vms["a"].profile = "p";
+    name = "vms.a.resources.mount";
+  }
+  CHECK(warns(name, notice::rollback_omits));
 }
 
 TEST_CASE_METHOD(Versions, "rollback: fencing returns unless its device may switch another host") {
