@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <span>
 #include <utility>
 
 #include "clusterd/engine/placement/packing/eviction.h"
@@ -99,23 +100,32 @@ bool is_evicted(const BinLayout& layout, const Arrival& arrival, std::uint32_t i
   return arrival.evicts && layout.item(item).evictable && layout.bin_of(item) == arrival.target.bin;
 }
 
-// Returns the items that anti-affinity puts in the way, sorted.
-std::vector<std::uint32_t> conflicting_items(const BinLayout& layout, const Arrival& arrival) {
-  std::vector<std::uint32_t> items;
+bool is_in_the_way(const BinLayout& layout, const Arrival& arrival, const PackingSpread& rule) {
+  return layout.conflicts(rule, arrival.target.bin) && !is_evicted(layout, arrival, rule.item);
+}
+
+// Sets `items` to those that anti-affinity puts in the way, sorted.
+void find_conflicting_items(const BinLayout& layout, const Arrival& arrival,
+                            std::vector<std::uint32_t>& items) {
+  items.clear();
   for (std::size_t i = 0; i < arrival.count; ++i) {
     for (const PackingSpread& rule : layout.item(arrival.items[i]).apart) {
-      if (layout.conflicts(rule, arrival.target.bin) && !is_evicted(layout, arrival, rule.item)) {
-        items.push_back(rule.item);
-      }
+      if (is_in_the_way(layout, arrival, rule)) items.push_back(rule.item);
     }
   }
+  if (items.size() < 2) return;
   std::sort(items.begin(), items.end());
   items.erase(std::unique(items.begin(), items.end()), items.end());
-  return items;
 }
 
 bool can_arrive(const BinLayout& layout, const Arrival& arrival) {
-  return shortage(layout, arrival) == PackingSize{} && conflicting_items(layout, arrival).empty();
+  if (shortage(layout, arrival) != PackingSize{}) return false;
+  for (std::size_t i = 0; i < arrival.count; ++i) {
+    for (const PackingSpread& rule : layout.item(arrival.items[i]).apart) {
+      if (is_in_the_way(layout, arrival, rule)) return false;
+    }
+  }
+  return true;
 }
 
 // Adds the goal to the one in `by_bin` that has the same target, which is its only one.
@@ -137,13 +147,14 @@ std::vector<Arrival> arrivals_of(const std::vector<MoveGoal>& by_bin) {
   return arrivals;
 }
 
-// Performs one search.
+// Performs one search. A hopeless one takes all of its steps in every plan, so the steps reuse
+// their lists and allocate no memory.
 class MoveSearch {
  public:
   using Index = BinLayout::Index;
 
   MoveSearch(BinLayout& layout, const Destinations& destinations)
-      : layout_(layout), destinations_(destinations) {
+      : layout_(layout), destinations_(destinations), known_destinations_(layout.items()) {
     for (Index item = 0; item < layout_.items(); ++item) {
       if (!layout_.item(item).movable) continue;
       max_vcpus_ = std::max(max_vcpus_, layout_.item(item).size.vcpus);
@@ -152,6 +163,7 @@ class MoveSearch {
 
   std::optional<MovePlan> run(const MoveGoal& goal, std::uint64_t& steps) {
     const std::uint64_t limit = steps / 2;
+    choices_.resize(kMaxMoves);
     std::vector<std::size_t> fewest;
     for (const MoveGoal::Target& target : goal.targets) {
       fewest.push_back(departures(arrival_of(goal, target), {}));
@@ -178,6 +190,7 @@ class MoveSearch {
   std::optional<JointPlan> run(const std::vector<JointGoal>& goals, std::size_t max_moves,
                                std::uint64_t& steps) {
     const std::uint64_t limit = steps / 2;
+    choices_.resize(max_moves);
     std::vector<MoveGoal> fitting;
     for (const JointGoal& one : goals) {
       if (one.fits) join(fitting, one.goal, one.goal.targets.front());
@@ -195,6 +208,12 @@ class MoveSearch {
 
  private:
   static constexpr std::size_t kImpossible = kMaxMoves + 1;
+
+  // What one call of enable() tries.
+  struct Choices {
+    std::vector<Index> items;
+    std::vector<Index> bins;
+  };
 
   // Extends `targets` to all goals, so that `length` moves let them arrive, and leaves these moves
   // in best_. `by_bin` has the goals that have a target. It is searched before it is extended,
@@ -234,11 +253,12 @@ class MoveSearch {
 
   // Returns a lower bound for the number of items that must move to allow the arrival, besides
   // those in `gone`.
-  std::size_t departures(const Arrival& arrival, const std::vector<Index>& gone) {
+  std::size_t departures(const Arrival& arrival, std::span<const Index> gone) {
     const auto is_gone = [&](Index item) { return std::ranges::count(gone, item) != 0; };
     const Index bin = arrival.target.bin;
     std::size_t conflicts = 0;
-    for (const Index item : conflicting_items(layout_, arrival)) {
+    find_conflicting_items(layout_, arrival, conflicts_);
+    for (const Index item : conflicts_) {
       if (!layout_.item(item).movable) return kImpossible;
       if (!is_gone(item)) ++conflicts;
     }
@@ -246,7 +266,8 @@ class MoveSearch {
     for (const Index item : gone) {
       if (layout_.bin_of(item) == bin) missing = excess(missing, layout_.item(item).size);
     }
-    const auto for_vcpus = static_cast<std::size_t>((missing.vcpus + max_vcpus_ - 1) / max_vcpus_);
+    const auto for_vcpus =
+        static_cast<std::size_t>(missing.vcpus == 0 ? 0 : (missing.vcpus - 1) / max_vcpus_ + 1);
     std::size_t for_memory = 0;
     const std::vector<Index>& movable = layout_.bin(bin).movable;
     for (auto item = movable.rbegin(); missing.memory != 0; ++item) {
@@ -289,11 +310,13 @@ class MoveSearch {
   // Tries each move of each item that is in the way of the arrival.
   void enable(const Arrival& arrival, std::size_t spare) {
     if (spare == 0 || departures(arrival, {}) > spare) return;
-    std::vector<Index> items = conflicting_items(layout_, arrival);
+    Choices& choices = choices_[spare - 1];
+    std::vector<Index>& items = choices.items;
+    find_conflicting_items(layout_, arrival, conflicts_);
+    items = conflicts_;
     if (shortage(layout_, arrival) != PackingSize{}) {
-      const std::vector<Index> conflicts = items;
       for (const Index item : layout_.bin(arrival.target.bin).movable) {
-        if (std::ranges::count(conflicts, item) != 0) continue;
+        if (std::ranges::count(conflicts_, item) != 0) continue;
         if (!is_evicted(layout_, arrival, item)) items.push_back(item);
       }
     }
@@ -305,7 +328,8 @@ class MoveSearch {
       };
       if (!is_worthwhile() || !may_suffice(arrival, item, spare - 1)) continue;
       steps_ += layout_.bins();
-      for (const Index to : ordered_destinations(item)) {
+      order_destinations(item, choices.bins);
+      for (const Index to : choices.bins) {
         if (!is_worthwhile()) break;
         if (to == layout_.bin_of(item)) continue;
         pending_.push_back({item, to});
@@ -318,36 +342,46 @@ class MoveSearch {
   }
 
   // The bins that accept the item at once come first, because the others cost much more work.
-  std::vector<Index> ordered_destinations(Index item) {
-    std::vector<Index> bins = destinations_(item);
-    std::stable_partition(bins.begin(), bins.end(), [&](Index to) {
+  void order_destinations(Index item, std::vector<Index>& bins) {
+    const std::vector<Index>*& known = known_destinations_[item];
+    if (known == nullptr) known = &destinations_(item);
+    bins.clear();
+    blocked_bins_.clear();
+    for (const Index to : *known) {
       const Move move{item, to};
-      return can_arrive(layout_, arrival_of(layout_, move));
-    });
-    return bins;
+      (can_arrive(layout_, arrival_of(layout_, move)) ? bins : blocked_bins_).push_back(to);
+    }
+    bins.insert(bins.end(), blocked_bins_.begin(), blocked_bins_.end());
   }
 
   // Returns whether `spare` further moves may allow the arrival and the goal if the item moves.
   bool may_suffice(const Arrival& arrival, Index item, std::size_t spare) {
-    std::vector<Index> gone{item};
-    if (departures(arrival, gone) > spare) return false;
-    for (const Move& move : pending_) gone.push_back(move.item);
-    const auto is_near = [&](const Arrival& goal) { return departures(goal, gone) <= spare; };
+    gone_.clear();
+    gone_.push_back(item);
+    if (departures(arrival, gone_) > spare) return false;
+    for (const Move& move : pending_) gone_.push_back(move.item);
+    const auto is_near = [&](const Arrival& goal) { return departures(goal, gone_) <= spare; };
     return pending_.empty() || std::ranges::all_of(arrivals_, is_near);
   }
 
   BinLayout& layout_;
   const Destinations& destinations_;
-  std::uint64_t max_vcpus_ = 1;     // of a movable item
-  std::vector<Arrival> arrivals_;   // of the goals, in different bins
-  std::vector<Arrival> fallbacks_;  // must be possible before each move
-  std::vector<Move> moves_;         // done
+  std::vector<const std::vector<Index>*> known_destinations_;  // by item; null until needed
+  std::uint64_t max_vcpus_ = 1;                                // of a movable item
+  std::vector<Arrival> arrivals_;                              // of the goals, in different bins
+  std::vector<Arrival> fallbacks_;                             // must be possible before each move
+  std::vector<Move> moves_;                                    // done
   std::vector<Move> pending_;  // each is needed for the one before it, and the first for the goal
   std::uint64_t memory_ = 0;   // of the items in both lists
   std::optional<MovePlan> best_;
   std::uint64_t best_memory_ = 0;
   std::uint64_t steps_ = 0;
-  std::uint64_t deadline_ = 0;  // in steps
+  std::uint64_t deadline_ = 0;    // in steps
+  std::vector<Choices> choices_;  // by the number of spare moves, which each nested call reduces
+  // These lists are not needed across a nested call.
+  std::vector<Index> conflicts_;
+  std::vector<Index> blocked_bins_;
+  std::vector<Index> gone_;
 };
 
 // Returns whether every move has room at its time, and `arrival`, if any, is possible afterwards.
