@@ -12,7 +12,9 @@
 #include "clusterd/domain/device.h"
 #include "clusterd/domain/source.h"
 #include "clusterd/domain/values.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/model/vm/disk_ids.h"
 
 namespace clusterd::domain {
 namespace {
@@ -204,6 +206,22 @@ void remove_transient(xml_node element) {
   }
 }
 
+// libvirt runs a <transient/> disk from an overlay PATH.TRANSIENT-NAME, and deletes that at the
+// stop.
+void drop_transient_overlays(xml_node domain) {
+  for (xml_node disk : domain.child("devices").children("disk")) {
+    const xml_node base = disk.child("backingStore");
+    if (!disk.child("transient") || !base.child("source") ||
+        attribute_of(disk.child("source"), "file").find(".TRANSIENT-") == std::string::npos) {
+      continue;
+    }
+    disk.child("driver").attribute("type") = base.child("format").attribute("type").value();
+    disk.remove_child("source");
+    for (const char* name : {"source", "backingStore"}) disk.append_copy(base.child(name));
+    disk.remove_child(base);
+  }
+}
+
 std::string portable_xml(const xml_node& element) {
   pugi::xml_document copy;
   remove_transient(copy.append_copy(element));
@@ -231,17 +249,20 @@ void copy_attribute(xml_node to, const xml_node& from, const char* name) {
   to.attribute(name) = from.attribute(name).value();
 }
 
+void copy_disk_setting(xml_node to, const xml_node& from, const char* name) {
+  const xml_node old = to.child(name);
+  if (from.child(name)) to.insert_copy_before(from.child(name), old ? old : to.child("target"));
+  to.remove_child(old);
+}
+
 void switch_disk(xml_node declared, const xml_node& running) {
   copy_attribute(declared, running, "type");
   copy_attribute(declared, running, "device");
   if (!declared.child("driver")) declared.prepend_child("driver").append_attribute("name") = "qemu";
   copy_attribute(declared.child("driver"), running.child("driver"), "type");
   for (const char* name :
-       {"auth", "source", "backingStore", "encryption", "readonly", "shareable"}) {
-    const xml_node old = declared.child(name);
-    const xml_node place = old ? old : declared.child("target");
-    if (running.child(name)) declared.insert_copy_before(running.child(name), place);
-    declared.remove_child(old);
+       {"auth", "source", "backingStore", "encryption", "readonly", "shareable", "transient"}) {
+    copy_disk_setting(declared, running, name);
   }
 }
 
@@ -270,6 +291,17 @@ void fit_into_domain(xml_node added, const xml_node& replaced) {
           ? !listed.find_child_by_attribute("iothread", "id", thread.c_str()).empty()
           : parse_whole(thread).value_or(0) <= domain.child("iothreads").text().as_uint();
   if (!has_thread) added.child("driver").remove_attribute("iothread");
+}
+
+// The guest finds and reads a disk by these settings, so they belong to it and not to its target.
+void replace_disk(xml_node declared, const xml_node& running) {
+  switch_disk(declared, running);
+  for (const char* name : {"serial", "wwn", "vendor", "product", "blockio", "geometry"}) {
+    copy_disk_setting(declared, running, name);
+  }
+  if (!running.child("boot")) return;
+  copy_disk_setting(declared, running, "boot");
+  fit_into_domain(declared, {});
 }
 
 // A later declaration may have given the device's address to another one.
@@ -314,7 +346,11 @@ void apply_change(xml_node domain, xml_node declared, const RunningDevice& devic
   const std::string bus = attribute_of(declared.child("target"), "bus");
   if (std::string_view(declared.name()) == "disk" &&
       (bus.empty() || bus == attribute_of(element.child("target"), "bus"))) {
-    return switch_disk(declared, element);
+    const std::string former = signature_of(declared).source;
+    const bool may_be_other = device.signature.written &&
+                              !is_same_disk(device.signature.source, former) &&
+                              !is_backed_by(device.signature, former);
+    return may_be_other ? replace_disk(declared, element) : switch_disk(declared, element);
   }
   if (recorded.child("controller") && !scsi_controller(devices, element)) {
     add_device(devices, recorded.child("controller"), {});
@@ -449,9 +485,12 @@ std::string added_memory_xml(std::uint64_t bytes, std::uint64_t cell, std::size_
 }
 
 RunningDevices read_running_devices(const xml_node& domain) {
+  pugi::xml_document document;
+  const xml_node lasting = document.append_copy(domain);
+  drop_transient_overlays(lasting);
   RunningDevices devices;
-  if (const auto memory = base_memory(domain)) devices[kMemoryKey] = {*memory};
-  for (const auto& [key, element] : followed_elements(domain)) {
+  if (const auto memory = base_memory(lasting)) devices[kMemoryKey] = {*memory};
+  for (const auto& [key, element] : followed_elements(lasting)) {
     RunningDevice& device = devices[key] = {signature_of(element), {}, portable_xml(element)};
     if (auto known = read_device(element); known && known->key == key) {
       device.facts = std::move(known->facts);
@@ -510,6 +549,7 @@ Result<std::string> running_domain(const std::string& next, const std::string& l
   if (!declared.load_string(next.c_str()) || !running.load_string(live.c_str())) {
     return Error{"the domain XML is malformed"};
   }
+  drop_transient_overlays(running.child("domain"));
   const Signatures wanted = read_signatures(declared.child("domain"));
   const Signatures found = read_signatures(running.child("domain"));
   if (!pending && has_disks_of(wanted, found) && has_disks_of(found, wanted)) return next;

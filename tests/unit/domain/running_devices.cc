@@ -111,6 +111,37 @@ TEST_CASE("running devices: a switched disk has its chain and format, and its de
   CHECK_FALSE(has(pulled, "//backingStore/source"));
 }
 
+TEST_CASE("running devices: another disk under a declared target has its own settings") {
+  const auto with_disk = [](const std::string& file, const std::string& settings) {
+    return domain_with("<disk type='file' device='disk'><source file='" + file +
+                           "'/><target dev='vda'/>" + settings + "</disk>",
+                       kOneCpu);
+  };
+  const std::string declared =
+      with_disk("/scratch", "<serial>old</serial><blockio logical_block_size='4096'/><transient/>");
+  std::string xml = follow(declared, with_disk("/data", "<serial>new</serial><boot order='1'/>"));
+  CHECK(has(xml, "//disk[serial='new' and boot/@order='1' and not(blockio | transient)]"));
+  xml = follow(declared, with_disk("/top",
+                                   "<backingStore type='file'><source file='/scratch'/>"
+                                   "</backingStore>"));
+  CHECK(has(xml, "//disk[serial='old' and blockio]"));
+}
+
+TEST_CASE("running devices: the overlay of a transient disk is neither recorded nor in a point") {
+  const std::string rest = "<target dev='vda'/><transient/></disk>";
+  const std::string declared =
+      domain_with("<disk type='file'><source file='/base'/>" + rest, kOneCpu);
+  const std::string live = domain_with(
+      "<disk type='file' device='disk'><driver name='qemu' type='qcow2'/>"
+      "<source file='/base.TRANSIENT-g'/><backingStore type='file'><format type='raw'/>"
+      "<source file='/base'/><backingStore/></backingStore>" +
+          rest,
+      kOneCpu);
+  CHECK(changes_from(declared, live).empty());
+  CHECK(has(domain::running_domain(declared, live, true, {}).value(),
+            "//disk[driver/@type='raw' and source/@file='/base' and not(backingStore/source)]"));
+}
+
 TEST_CASE("running devices: an added disk loses the settings that the declaration contradicts") {
   const std::string taken = "<boot order='1'/><alias name='ua-data'/>";
   const std::string drive =
