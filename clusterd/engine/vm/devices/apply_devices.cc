@@ -410,14 +410,22 @@ void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts
                                                 find_device(after.signatures, key));
   };
   std::erase_if(vm.live.ejected, is_redeclared);
-  std::erase_if(vm.definition.changes, [&](const auto& change) {
-    const DeviceSignature* declared = find_device(after.signatures, change.first);
-    const DeviceSignature* running = signature_of(change.second);
-    const bool moved = running != nullptr && running->written &&
-                       !(declared != nullptr && is_same_disk(declared->source, running->source)) &&
-                       writes_disk(after.signatures, running->source);
-    return is_redeclared(change.first) || moved || is_same_device(declared, running);
+  DeviceChanges& changes = vm.definition.changes;
+  std::erase_if(changes, [&](const auto& change) {
+    return is_redeclared(change.first) ||
+           is_same_device(find_device(after.signatures, change.first), signature_of(change.second));
   });
+  // The next start must have each disk once. A declared place counts unless a change overrides it.
+  const auto is_declared_elsewhere = [&](const auto& change) {
+    const DeviceSignature* disk = signature_of(change.second);
+    return disk != nullptr && disk->written &&
+           std::ranges::any_of(after.signatures, [&](const auto& other) {
+             return other.second.written && !changes.contains(other.first) &&
+                    is_same_disk(other.second.source, disk->source);
+           });
+  };
+  while (std::erase_if(changes, is_declared_elsewhere) != 0) {
+  }
   std::erase_if(vm.definition.missed, [&](const auto& missed) {
     return writes_disk(after.signatures, missed.second.source);
   });

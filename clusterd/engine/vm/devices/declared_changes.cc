@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/mirrors/mirror_changes.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/mirror_queries.h"
 
 namespace clusterd {
@@ -56,6 +58,14 @@ DeclaredChanges declared_changes(const ClusterState& state, const VmState& vm) {
   if (declaration == nullptr || definition.started_with == Resources{}) return changes;
   const DomainFacts& domain = effective_domain(vm, *declaration);
   auto sizes = declaration->disk_sizes;
+  // A size is meant for the declared disk and its successors, and a growth cannot be undone.
+  std::erase_if(sizes, [&](const auto& size) {
+    const std::string key = std::string(kDiskKey) + size.first;
+    const DeviceSignature* meant = find_device(declaration->domain.signatures, key);
+    const DeviceSignature* found = find_device(domain.signatures, key);
+    return meant != nullptr && found != nullptr && !is_same_disk(meant->source, found->source) &&
+           find_outdated(state, domain.uuid, meant->source) == nullptr;
+  });
   for_each_sized_mirror(state, vm, [&](const std::string& target, const std::string&, auto bytes) {
     if (vm.live.disk_sizes.contains(std::string(kDiskSizeKey) + target)) sizes[target] = bytes;
   });

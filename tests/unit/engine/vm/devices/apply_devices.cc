@@ -236,6 +236,16 @@ TEST_CASE_METHOD(DeviceBench, "devices: an unrelated change of the XML keeps an 
   CHECK_FALSE(effective().devices.contains("disk/vdb"));
 }
 
+TEST_CASE_METHOD(IdBench, "devices: an unrelated change of the XML keeps a moved disk") {
+  if (GENERATE(false, true)) {
+    report({{"disk/vda", disk("/san/data")}, {"disk/vdb", disk("/san/base")}});
+  } else {
+    report({{"disk/vdb", std::nullopt}, {"disk/vdc", disk("/san/data")}});
+  }
+  cluster.must(declaring({{"disk/vda", "/san/base"}, {"disk/vdb", "/san/data"}}, "web", "edited"));
+  CHECK((effective().signatures == web_state().definition.running));
+}
+
 TEST_CASE_METHOD(DeviceBench, "devices: an outdated disk is rejected under any name (R31)") {
   report({{"disk/vda", disk("/san/overlay")}});
   if (GENERATE(false, true)) {
@@ -466,6 +476,20 @@ TEST_CASE_METHOD(LiveBench, "live changes: a disk size needs a disk, and is ensu
   CHECK(plan_reconfigurations(state()).empty());
   begin_run(cluster.state(), web, web_state());
   CHECK(plan_reconfigurations(state()).size() == 1);
+}
+
+TEST_CASE_METHOD(LiveBench, "live changes: a disk size passes to an overlay, but no other disk") {
+  ChangeConfiguration change = sized(with_data);
+  change.upsert.vms["web"].disk_sizes = {{"vda", gib(5)}};
+  cluster.must(change);
+  begin_run(cluster.state(), web, web_state());
+  const bool swapped = GENERATE(false, true);
+  if (swapped) {
+    report({{"disk/vda", disk("/san/data")}, {"disk/vdb", disk("/san/base")}});
+  } else {
+    report({{"disk/vda", overlay_of("/san/base")}});
+  }
+  CHECK(report_pending_changes(state(), web).empty() == swapped);
 }
 
 TEST_CASE_METHOD(LiveBench, "live changes: a disk size is ensured again after a revert") {
