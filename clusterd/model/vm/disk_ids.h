@@ -41,7 +41,7 @@ struct KnownDisk {
   bool was_removed = false;
   bool recovered = false;  // a restore or an activation has written it, so it counts as declared
   // It was missing from the point that this recovery site has activated. It stays `expected`,
-  // although only the home site declares it, until the VM has a disk under its target.
+  // although only the home site declares it, until the VM gets a new disk under its target.
   bool awaited = false;
 
   CLUSTERD_FIELDS(s.id, s.source, s.target, s.attached, s.expected, s.excluded, s.was_removed,

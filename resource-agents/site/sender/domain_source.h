@@ -12,7 +12,7 @@ struct SourceContext {
   block::JobRunner& runner;
   libvirt::Session& session;
   block::JobRunner::Cancelled cancelled;
-  // Returns the latest description of an active VM, whose declaration can change while it is read.
+  // Returns the latest description of the VM, whose declaration can change while it is read.
   std::function<SentVm()> latest{};
 };
 

@@ -92,6 +92,14 @@ bool is_still_expected(const VmState& vm, const VmDeclaration& declaration, cons
                           vm.definition.changes.contains(key));
 }
 
+// Returns whether `next` has a device under `target` that did not come with a recovery point.
+bool has_new_disk_at(const KnownDisks& known, const Signatures& next, const std::string& target) {
+  const DeviceSignature* device = find_device(next, std::string(kDiskKey) + target);
+  if (device == nullptr) return false;
+  const KnownDisk* disk = find_disk(known, device->source);
+  return disk == nullptr || !disk->recovered;
+}
+
 // `in_run` is false if the VM has the disks of its next start.
 void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
   const VmDeclaration* declaration = vm_declaration(state, vm);
@@ -114,7 +122,7 @@ void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
     disk.target = now.value_or(later.value_or(disk.target));
     disk.attached = now.has_value();
     if (!now && !later) disk.was_removed = true;
-    if (later || next.contains(std::string(kDiskKey) + disk.target)) disk.awaited = false;
+    disk.awaited = disk.awaited && !later && !has_new_disk_at(known, next, disk.target);
     disk.expected =
         later ? now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later)
               : is_still_expected(vm, *declaration, disk) && lacking.insert(disk.target).second;

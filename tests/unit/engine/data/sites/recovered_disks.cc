@@ -104,6 +104,13 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: the recovery site misses what the p
   CHECK(missing_at_next_start(south).empty());
 }
 
+TEST_CASE_METHOD(TwoSites, "recovered disks: a replaced disk stays missing after a failover") {
+  activate_with(south, {.disks = {{"disk/vdb", disk_at("/san/other")}},
+                        .ids = {{"/san/other", DiskId(7)}},
+                        .missing = {{DiskId(8), "vdb", 0, PointDiskState::missing}}});
+  CHECK(missing_at_next_start(south) == std::vector{DiskId(8)});
+}
+
 TEST_CASE_METHOD(TwoSites, "recovered disks: a switchover names a pending change") {
   const SiteCommand switchover = north.request(SiteOpKind::switchover);
   CHECK_FALSE(disk_difference(north.state(), switchover, {}));
