@@ -18,6 +18,9 @@ CLUSTERD_NOTICE(doctor_drbd_module_unusable, (cause),
 CLUSTERD_NOTICE(doctor_drbdadm_failed, (cause),
                 "DRBD cannot call its fence-peer handler, so a mirror cannot continue on this node "
                 "alone: {cause}. Install drbd-utils, and correct the files in /etc/drbd.d");
+CLUSTERD_NOTICE(doctor_drbd_filter_unusable, (cause),
+                "The ports of mirrors cannot be filtered, so this node connects none of them: "
+                "{cause}. Install nftables, and use a kernel with nf_tables");
 CLUSTERD_NOTICE(doctor_drbd_service_enabled, (),
                 "drbd.service is enabled, and would connect and disconnect mirrors without the "
                 "cluster's agreement. Run `systemctl disable drbd`");

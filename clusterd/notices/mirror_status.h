@@ -49,7 +49,8 @@ CLUSTERD_NOTICE(alarm_mirror_differing, (mirror, vm, bytes),
                 "with `clusterctl mirror resync {mirror} NODE`");
 CLUSTERD_NOTICE(alarm_mirror_uncompared, (mirror, vm),
                 "The copies of mirror {mirror}{vm:? of %} may differ, because the history of a "
-                "copy is unknown. Unless a verification is running, run "
+                "copy is unknown. No VM starts on or fails over to a copy that may have been "
+                "rolled back. Unless a verification is running, run "
                 "`clusterctl mirror verify {mirror}`");
 CLUSTERD_NOTICE(alarm_mirror_unverified, (mirror, vm, age),
                 "No verification of mirror {mirror}{vm:? of %} has completed for {age}. Run "

@@ -27,8 +27,9 @@ CLUSTERD_NOTICE(mirror_copy_unchosen, (mirror),
 CLUSTERD_NOTICE(mirror_copy_hung, (mirror, node),
                 "the disk with the copy of {mirror} on {node} does not respond");
 CLUSTERD_NOTICE(mirror_copy_unverified, (mirror, node),
-                "the copy of {mirror} on {node} may have been rolled back while it was detached, "
-                "and is being verified. `clusterctl wait mirror {mirror}` waits for that");
+                "the copy of {mirror} on {node} may have been rolled back while it was detached. "
+                "It is used after a verification, which needs the other copy, or after "
+                "`clusterctl mirror accept {mirror} {node}`");
 CLUSTERD_NOTICE(
     mirror_copy_suspect, (mirror, node),
     "the copy of {mirror} on {node} may have been rolled back, because it differs since "

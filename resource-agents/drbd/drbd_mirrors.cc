@@ -60,7 +60,8 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
   }
   if (const auto state = states.value().find(setup.minor); state != states.value().end()) {
     MirrorSetup inspected = inspection.setup;
-    inspected.size = setup.size;  // which is not a setting
+    inspected.size = setup.size;  // these two are not settings
+    inspected.peer_size = setup.peer_size;
     facts = state->second;
     facts.size = device_size(setup.minor);
     facts.configured = inspection.configured && inspected == setup;
@@ -69,6 +70,8 @@ MirrorFacts assemble_facts(const MirrorSetup& setup, const Inspection& inspectio
   if (inspection.setup.local == setup.local) {
     facts.volume = inspection.volume;
     facts.volume_id = inspection.volume_id;
+    // The inspection may precede the attachment. Until then, the age keeps changing.
+    if (facts.disk > MirrorDisk::diskless) facts.stamp_age = inspection.stamp_age;
     facts.capacity = inspection.capacity;
     facts.problem = inspection.problem;
     facts.hung = inspection.hung && facts.disk > MirrorDisk::diskless;

@@ -42,6 +42,10 @@ HostFindings check_host(const std::string& volume_group) {
   if (const auto parsed = run_program({"drbdadm", "sh-nop"}, kHostCheckTimeout); !parsed) {
     found.problems.push_back(notice::doctor_drbdadm_failed(parsed.error().message));
   }
+  const auto filter = run_program({"nft", "--check", "add", "table", "inet", "clusterd_mirrors"},
+                                  kHostCheckTimeout);
+  if (!filter)
+    found.problems.push_back(notice::doctor_drbd_filter_unusable(filter.error().message));
   if (volume_group.empty()) return found;
   const auto group = run_program({"lvm", "vgs", kLvmSettings, volume_group}, kHostCheckTimeout);
   if (!group) {

@@ -97,6 +97,30 @@ Status test_listening(const std::string& encoded, const MirrorSetup& setup) {
                       cause);
 }
 
+// DRBD's size limit keeps it from the stamp at the end of a data volume that clusterd has created.
+// An adopted peer needs it too, because a node that attaches a disk imposes its limit on the other.
+bool needs_size_limit(const MirrorSetup& setup) {
+  return setup.local.device.empty() || setup.peer.device.empty();
+}
+
+// Returns the limit in bytes, or 0 if there is none.
+std::uint64_t size_limit_of(const Attributes& settings) {
+  std::uint64_t sectors = 0;
+  const auto found = settings.find(Attribute::size_limit);
+  if (found != settings.end() && found->second.size() == sizeof sectors) {
+    std::memcpy(&sectors, found->second.data(), sizeof sectors);
+  }
+  return sectors * 512;
+}
+
+std::string sectors_value(std::uint64_t bytes) {
+  return binary_value<std::uint64_t>(bytes / 512);
+}
+
+std::uint64_t whole_blocks(std::uint64_t bytes) {
+  return (bytes + kStampSize - 1) / kStampSize * kStampSize;
+}
+
 bool is_same_device(const std::string& first, const std::string& second) {
   struct stat one {};
   struct stat other {};
@@ -131,6 +155,7 @@ Inspection LocalCopy::inspect() {
   }
   // A wrong declaration names another device than the attached one.
   if (check_backing(settings)) found.volume_id = volume_id_;
+  if (found.volume_id) found.stamp_age = stamp_age_;
   if (probe_ && !probe_->status()) found.problem = probe_->status().error().message;
   found.hung = probe_ && (probe_->data.is_hung() || probe_->metadata.is_hung());
   if (!handlers_) found.problem = handlers_.error().message;
@@ -176,41 +201,98 @@ Status LocalCopy::examine_volume(bool is_attached) {
   const auto id = is_attached ? volume_->identify() : identify_detached();
   if (!id) return id.error();
   volume_id_ = id.value();
+  if (!is_attached) return ok_status();
+  stamp_age_.reset();
+  if (!probe_->is_readable()) return ok_status();
+  const auto stamps = check_stamps(id.value());
+  if (!stamps) return stamps.error();
+  stamp_age_ = stamps.value().age;
   return ok_status();
 }
 
-// A snapshot of the data volume alone leaves the stamp as it is, and its merge leaves no trace.
+// A snapshot has the last stamp if it was taken while the daemon was down.
 Result<MirrorVolume> LocalCopy::examine_detached() {
   const auto merges = volume_->awaits_merge();
   if (!merges) return merges.error();
   if (merges.value()) {
-    if (Status revoked = stamp_.revoke(); !revoked) return revoked.error();
+    if (Status revoked = metadata_stamp_.revoke(); !revoked) return revoked.error();
   }
   return volume_->examine();
 }
 
 // M8: an earlier image receives a new device UUID, so the engine treats it as another volume.
-Result<VolumeId> LocalCopy::identify_detached() const {
+Result<VolumeId> LocalCopy::identify_detached() {
   const auto id = volume_->identify();
   if (!id) return id.error();
-  const auto offset = volume_->spare_block();
-  if (!offset) return offset.error();
-  if (!offset.value()) return id.value();
-  const auto is_old =
-      stamp_.is_rolled_back({volume_->devices().metadata, *offset.value(), id.value()});
-  if (!is_old) return is_old.error();
-  if (!is_old.value()) return id.value();
+  const auto stamps = check_stamps(id.value());
+  if (!stamps) return stamps.error();
+  stamp_age_ = stamps.value().age;
+  if (!stamps.value().is_rolled_back) return id.value();
   if (Status changed = volume_->change_identity(); !changed) return changed.error();
   return volume_->identify();
 }
 
-Status LocalCopy::stamp_volume() {
+// One volume suffices to show a rollback, but an age needs both.
+Result<StampCheck> LocalCopy::check_stamps(VolumeId id) const {
+  const auto spare = volume_->spare_block();
+  if (!spare) return spare.error();
+  if (!spare.value()) return StampCheck{};
+  const auto metadata = metadata_stamp_.check({volume_->devices().metadata, *spare.value(), id});
+  if (!metadata || metadata.value().is_rolled_back) return metadata;
+  const auto end = volume_->capacity();
+  if (!end) return end.error();
+  const auto used = volume_->used_size();
+  if (!used) return used.error();
+  if (used.value() > end.value()) return StampCheck{};
+  const auto data = data_stamp_.check({volume_->devices().data, end.value(), id});
+  if (!data || !data.value().age) return data;
+  if (!metadata.value().age) return StampCheck{};
+  return StampCheck{.age = std::max(*data.value().age, *metadata.value().age)};
+}
+
+Status LocalCopy::stamp_volumes() {
   // inspect() reports a disk that has failed or hangs.
   if (!probe_ || !probe_->status() || !volume_id_) return ok_status();
-  const auto offset = volume_->spare_block();
-  if (!offset) return offset.error();
-  if (!offset.value()) return ok_status();
-  return stamp_.poll({volume_->devices().metadata, *offset.value(), *volume_id_}, Clock::now());
+  const auto spare = volume_->spare_block();
+  if (!spare) return spare.error();
+  if (!spare.value()) return ok_status();
+  const BackingDevices& paths = volume_->devices();
+  const Status stamped =
+      metadata_stamp_.poll({paths.metadata, *spare.value(), *volume_id_}, Clock::now());
+  if (!stamped) return stamped;
+  const auto end = volume_->capacity();
+  if (!end) return end.error();
+  const auto device = read_device();
+  if (!device) return ok_status();  // inspect() reports this
+  // `drbdadm attach` and `drbdadm resize` lift the limit, which gives the block to the guest.
+  const std::uint64_t limit = size_limit_of(device.value().settings);
+  if (limit == 0 || std::max(limit, device_size(setup_.minor)) > end.value()) return ok_status();
+  return data_stamp_.poll({paths.data, end.value(), *volume_id_}, Clock::now());
+}
+
+// Two nodes that connect agree on the lower limit, and one with a larger device refuses that.
+Status LocalCopy::follow_peer_size() const {
+  if (setup_.peer_size == 0) return ok_status();
+  const auto device = read_device();
+  if (!device) return ok_status();  // inspect() reports this
+  const auto& [settings, state] = device.value();
+  const std::uint64_t limit = size_limit_of(settings);
+  if (state.is_connected() || limit == 0 || limit >= setup_.peer_size) return ok_status();
+  const auto capacity = volume_->capacity();
+  if (!capacity) return capacity.error();
+  if (capacity.value() < setup_.peer_size) return ok_status();  // it is extended first
+  return call_kernel(Operation::resize, setup_.minor,
+                     {{Attribute::new_size_limit, sectors_value(setup_.peer_size)}});
+}
+
+// A limit below the last size would truncate the device, and one above it could enlarge the device
+// of a connected peer over its stamp.
+Result<std::uint64_t> LocalCopy::initial_limit() const {
+  const auto used = volume_->used_size();
+  if (!used || used.value() != 0) return used;
+  const auto capacity = volume_->capacity();
+  if (!capacity) return capacity.error();
+  return std::min(whole_blocks(setup_.size), capacity.value());
 }
 
 Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected) {
@@ -258,6 +340,7 @@ Status LocalCopy::perform(MirrorAction action, std::optional<VolumeId> expected)
     case MirrorAction::fail_io:
       return state.suspended ? fail_held_io(settings, setup_.minor) : ok_status();
     case MirrorAction::extend:
+      if (Status forgotten = data_stamp_.forget(); !forgotten) return forgotten;
       return volume_->extend(setup_.size);
     case MirrorAction::resize:
       return resize();
@@ -286,7 +369,8 @@ Status LocalCopy::supervise() {
   }
   Status done = probe_disk();
   if (done) done = revive_handler();
-  return done ? stamp_volume() : done;
+  if (done) done = stamp_volumes();
+  return done ? follow_peer_size() : done;
 }
 
 // DRBD notices a failed disk only when it uses it, so an idle copy would remain current (M4).
@@ -320,8 +404,8 @@ Status LocalCopy::revive_handler() {
     return ok_status();
   }
   if (has_connection(settings)) return force_disconnect(settings);
-  // The engine has not asked for a connection, so this attempt must fail. Nobody has its secret, so
-  // the held writes need not depend on the filter of the port.
+  // The engine has not asked for a connection, so this attempt must fail. No peer has its secret,
+  // so the held writes need not depend on the filter of the port.
   const auto wrong = derive_secret(key_file_, files_.mirror + " on " + setup_.local.node);
   if (!wrong) return wrong.error();
   if (Status begun = connect(required_net_settings(wrong.value())); !begun) return begun;
@@ -436,6 +520,11 @@ Status LocalCopy::attach(bool for_rebuild, std::optional<VolumeId> expected) {
   request[Attribute::metadata_device] = text_value(devices.metadata);
   request[Attribute::metadata_index] =
       binary_value(devices.is_internal() ? kInternalMetadata : kExternalMetadata);
+  if (needs_size_limit(setup_)) {
+    const auto limit = initial_limit();
+    if (!limit) return limit.error();
+    request[Attribute::size_limit] = sectors_value(limit.value());
+  }
   probe_.emplace(DiskProbe::kTimeout);
   return call_kernel(Operation::attach, setup_.minor, request);
 }
@@ -466,8 +555,11 @@ Status LocalCopy::promote(const MirrorFacts& state, bool force) const {
 Status LocalCopy::resize() const {
   // CopyVolume::extend() has zeroed the new space, so both copies stay usable.
   const bool is_zeroed = setup_.local.device.empty() && setup_.peer.device.empty();
-  return call_kernel(Operation::resize, setup_.minor,
-                     {{Attribute::assume_clean, binary_value(is_zeroed)}});
+  const std::uint64_t size = std::max(whole_blocks(setup_.size), device_size(setup_.minor));
+  return call_kernel(
+      Operation::resize, setup_.minor,
+      {{Attribute::new_size_limit, sectors_value(needs_size_limit(setup_) ? size : 0)},
+       {Attribute::assume_clean, binary_value(is_zeroed)}});
 }
 
 // The new end must lie beyond the blocks that DRBD has already requested. For each block after the
@@ -497,7 +589,8 @@ Status LocalCopy::remove() {
       path_exists(files_.resource()) && path_exists(kProcStatus) ? take_down() : ok_status();
   if (done && volume_) done = volume_->abandon_draft();
   if (done) done = release_port(files_);
-  if (done) done = stamp_.forget();
+  if (done) done = metadata_stamp_.forget();
+  if (done) done = data_stamp_.forget();
   for (const std::string& path : {files_.permit(), files_.split_brain(), files_.resource()}) {
     if (done) done = remove_file(path);
   }

@@ -27,6 +27,7 @@ struct Inspection {
   std::uint64_t capacity = 0;
   std::string problem{};
   bool hung = false;
+  std::optional<Duration> stamp_age{};
 
   friend bool operator==(const Inspection&, const Inspection&) = default;
 };
@@ -37,7 +38,8 @@ class LocalCopy {
   LocalCopy(MirrorFiles files, std::string key_file, const std::string& stamps)
       : files_(std::move(files)),
         key_file_(std::move(key_file)),
-        stamp_(stamps + "/" + files_.mirror + ".stamp") {}
+        metadata_stamp_(stamps + "/" + files_.mirror + ".stamp"),
+        data_stamp_(stamps + "/" + files_.mirror + ".data-stamp") {}
 
   // Must precede every other call, except the action `remove`.
   void use(const MirrorSetup& setup);
@@ -51,8 +53,8 @@ class LocalCopy {
 
   // Checks that DRBD can call its fence-peer handler, and makes it do so again if writes have long
   // been held despite the permit. Restores the filter of the port, detaches a disk that has
-  // failed while it was idle, and stamps the attached volume. Call this periodically, between
-  // actions.
+  // failed while it was idle, stamps the attached volumes, and follows a growth that the
+  // copy has missed. Call this periodically, between actions.
   [[nodiscard]] Status supervise();
 
  private:
@@ -77,8 +79,11 @@ class LocalCopy {
 
   [[nodiscard]] Status examine_volume(bool is_attached);
   [[nodiscard]] Result<MirrorVolume> examine_detached();
-  [[nodiscard]] Result<VolumeId> identify_detached() const;
-  [[nodiscard]] Status stamp_volume();
+  [[nodiscard]] Result<VolumeId> identify_detached();
+  [[nodiscard]] Result<StampCheck> check_stamps(VolumeId id) const;
+  [[nodiscard]] Status stamp_volumes();
+  [[nodiscard]] Status follow_peer_size() const;
+  [[nodiscard]] Result<std::uint64_t> initial_limit() const;
   [[nodiscard]] Status probe_disk();
   [[nodiscard]] Status revive_handler();
   [[nodiscard]] Status load_module();
@@ -96,12 +101,14 @@ class LocalCopy {
 
   const MirrorFiles files_;
   const std::string key_file_;
-  VolumeStamp stamp_;
+  VolumeStamp metadata_stamp_;
+  VolumeStamp data_stamp_;
   MirrorSetup setup_;
   std::optional<CopyVolume> volume_;
   // These results need a program or a read of the disk, so they are kept for a while.
   Result<MirrorVolume> examined_ = MirrorVolume::unknown;
   std::optional<VolumeId> volume_id_;
+  std::optional<Duration> stamp_age_;  // determined with `volume_id_`
   Clock::time_point examine_at_;
   Status loaded_ = ok_status();
   Clock::time_point load_at_;

@@ -45,6 +45,7 @@ enum class Attribute : std::uint16_t {
   data_device = 0x301,
   metadata_device = 0x302,
   metadata_index = 0x303,
+  size_limit = 0x304,  // in sectors; 0 is none
   on_io_error = 0x306,
   fencing = 0x307,
   resync_rate = 0x308,
@@ -77,6 +78,7 @@ enum class Attribute : std::uint16_t {
   socket_check_timeout = 0x522,
 
   force_primary = 0x601,
+  new_size_limit = 0x701,
   assume_clean = 0x703,
   verify_start = 0x901,
   verify_stop = 0x902,

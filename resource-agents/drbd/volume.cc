@@ -16,7 +16,9 @@
 
 #include "clusterd/base/units.h"
 #include "clusterd/os/file.h"
+#include "resource-agents/drbd/proc_status.h"
 #include "resource-agents/drbd/programs.h"
+#include "resource-agents/drbd/volume_stamp.h"
 
 namespace clusterd::drbd {
 namespace {
@@ -99,9 +101,14 @@ Status erase_superblock(const BackingDevices& devices) {
   return zero_range(devices.metadata, offset, offset + kSuperblock);
 }
 
-// Returns the device UUID, or nullopt if there is no metadata. The layout is that of struct
-// meta_data_on_disk in drbd_main.c.
-Result<std::optional<VolumeId>> read_superblock(const BackingDevices& devices) {
+struct Superblock {
+  VolumeId id{};           // the device UUID
+  std::uint64_t size = 0;  // that the DRBD device last had, in bytes
+};
+
+// Returns nullopt if there is no metadata. The layout is that of struct meta_data_on_disk in
+// drbd_main.c.
+Result<std::optional<Superblock>> read_superblock(const BackingDevices& devices) {
   const auto device = open_device(devices.metadata, O_RDONLY);
   if (!device) return device.error();
   alignas(kSuperblock) std::array<char, kSuperblock> block{};
@@ -115,12 +122,14 @@ Result<std::optional<VolumeId>> read_superblock(const BackingDevices& devices) {
   if (magic == "\x83\x74\x02\x6b" || magic == "\x83\x74\x02\x6c") {
     std::uint64_t uuid = 0;
     std::memcpy(&uuid, &block[40], sizeof uuid);
-    return std::optional(VolumeId(be64toh(uuid)));
+    std::uint64_t sectors = 0;
+    std::memcpy(&sectors, block.data(), sizeof sectors);
+    return std::optional(Superblock{VolumeId(be64toh(uuid)), be64toh(sectors) * 512});
   }
   if (magic == "\x83\x74\x02\x6d") {
     return Error{devices.metadata + " has the metadata of DRBD 9. Convert it with drbdmeta"};
   }
-  return std::optional<VolumeId>();
+  return std::optional<Superblock>();
 }
 
 // Returns the rows of lvs, without LVM's warnings. The first column must be one path, and any
@@ -166,23 +175,29 @@ Result<MirrorVolume> CopyVolume::examine() const {
         return on.error();
     }
   }
-  const auto id = read_superblock(devices_);
-  if (!id) return id.error();
-  return id.value() ? MirrorVolume::present : MirrorVolume::no_metadata;
+  const auto found = read_superblock(devices_);
+  if (!found) return found.error();
+  return found.value() ? MirrorVolume::present : MirrorVolume::no_metadata;
 }
 
 Result<VolumeId> CopyVolume::identify() const {
-  const auto id = read_superblock(devices_);
-  if (!id) return id.error();
-  if (!id.value()) return Error{devices_.metadata + " has no DRBD metadata"};
-  return *id.value();
+  const auto found = read_superblock(devices_);
+  if (!found) return found.error();
+  if (!found.value()) return Error{devices_.metadata + " has no DRBD metadata"};
+  return found.value()->id;
+}
+
+Result<std::uint64_t> CopyVolume::used_size() const {
+  const auto found = read_superblock(devices_);
+  if (!found) return found.error();
+  return std::max(device_size(minor_), found.value().value_or(Superblock{}).size);
 }
 
 Result<std::uint64_t> CopyVolume::capacity() const {
   const auto size = size_of_device(devices_.data);
-  if (!size || !devices_.is_internal()) return size;
+  if (!size || (group_.empty() && !devices_.is_internal())) return size;
   const std::uint64_t aligned = size.value() / kSuperblock * kSuperblock;
-  return aligned - std::min(aligned, metadata_size(size.value()));
+  return aligned - std::min(aligned, group_.empty() ? metadata_size(size.value()) : kStampSize);
 }
 
 // The bitmap follows the superblock and the activity log, and grows with the data.
@@ -218,7 +233,7 @@ Status CopyVolume::create(std::uint64_t size, bool zeroed) const {
   if (!found) return found.error();
   if (found.value() == MirrorVolume::present) return ok_status();
   if (found.value() == MirrorVolume::absent) {
-    if (Status added = add_volume(draft_, size); !added) return added;
+    if (Status added = add_volume(draft_, size + kStampSize); !added) return added;
     const Status created = create_data(size, zeroed);
     if (created || change_volumes({"lvremove", draft_})) return created;
     return created.error().in(draft_ + " is left over");
@@ -294,11 +309,29 @@ Status CopyVolume::extend(std::uint64_t size) {
   return ok_status();
 }
 
+// The block of the stamp is about to become data, which must be zeros on both copies.
+Status CopyVolume::erase_data_stamp() const {
+  const auto offset = capacity();
+  if (!offset) return offset.error();
+  const auto used = used_size();
+  if (!used) return used.error();
+  if (used.value() > offset.value()) return ok_status();  // it is data already
+  const auto device = open_device(devices_.data, O_WRONLY | O_DSYNC);
+  if (!device) return device.error();
+  alignas(kStampSize) const std::array<char, kStampSize> zeros{};
+  const ssize_t put = ::pwrite(device.value().fd.get(), zeros.data(), zeros.size(),
+                               static_cast<off_t>(offset.value()));
+  if (put == std::ssize(zeros)) return ok_status();
+  const int cause = put < 0 ? errno : EIO;
+  return system_error("cannot zero " + devices_.data, cause);
+}
+
 Status CopyVolume::append_draft(std::uint64_t size) const {
   const auto extents = query_paths("seg_pe_ranges", draft_);
   if (!extents) return extents.error();
   if (extents.value().empty()) return Error{"LVM reports no extents for " + draft_};
-  std::vector<std::string> command{"lvextend", size_option(size), devices_.data};
+  if (Status erased = erase_data_stamp(); !erased) return erased;
+  std::vector<std::string> command{"lvextend", size_option(size + kStampSize), devices_.data};
   command.insert(command.end(), extents.value().begin(), extents.value().end());
   const std::lock_guard lock(allocation_mutex);
   if (Status removed = change_volumes({"lvremove", draft_}); !removed) return removed;

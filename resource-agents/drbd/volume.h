@@ -1,5 +1,6 @@
 // The storage of the local copy of a mirror: two logical volumes, or the devices of an adopted
 // resource. The metadata has its own volume, so that it does not move when the data grows.
+// The last block of each logical volume is reserved for a VolumeStamp.
 #pragma once
 
 #include <cstdint>
@@ -36,8 +37,12 @@ class CopyVolume {
   [[nodiscard]] Result<MirrorVolume> examine() const;
   // Reads the device UUID, also of an attached copy. Fails if there is no readable metadata.
   [[nodiscard]] Result<VolumeId> identify() const;
-  // Returns the bytes of data that the devices can hold. It does not read them.
+  // Returns the bytes of data that the devices can hold, which is also the offset of the data
+  // volume's stamp. It does not read them.
   [[nodiscard]] Result<std::uint64_t> capacity() const;
+  // Returns the bytes that the DRBD device has or last had, or 0 if it has never had a size. Fails
+  // if the metadata device is unreadable.
+  [[nodiscard]] Result<std::uint64_t> used_size() const;
 
   // Returns the offset of a block of the metadata device that DRBD does not use, or nullopt if
   // there is none or the copy is adopted. It does not read the devices.
@@ -51,6 +56,7 @@ class CopyVolume {
   // hold data.
   [[nodiscard]] Status create(std::uint64_t size, bool zeroed) const;
   // Works for about a second on adding zeroed space. Call it until capacity() reaches `size`.
+  // It erases the stamp of the data volume.
   [[nodiscard]] Status extend(std::uint64_t size);
   // Frees the space of an unfinished creation or extension.
   [[nodiscard]] Status abandon_draft();
@@ -73,6 +79,7 @@ class CopyVolume {
   [[nodiscard]] Status create_metadata(std::uint64_t size) const;
   [[nodiscard]] Status write_metadata() const;
   [[nodiscard]] Status write_device_uuid() const;
+  [[nodiscard]] Status erase_data_stamp() const;
   [[nodiscard]] Status append_draft(std::uint64_t size) const;
   [[nodiscard]] Status run_drbdmeta(const std::vector<std::string>& command) const;
 

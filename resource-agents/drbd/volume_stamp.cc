@@ -24,6 +24,11 @@ struct Stamp {
   std::uint64_t number = 0;
 };
 
+std::uint64_t stamp_clock() {
+  return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch() /
+                                    std::chrono::seconds(1));
+}
+
 // The length is constant, so the record is overwritten in place, even on a full file system.
 std::string stamp_text(const Stamp& stamp) {
   return fmt::format("{:020} {:020} {:020}\n", stamp.volume, stamp.offset, stamp.number);
@@ -59,9 +64,7 @@ Status VolumeStamp::poll(const StampPlace& place, Clock::time_point now) {
     began_ = now;
     const auto last = read_stamp_record(record_);
     if (!last) return last.error();
-    // The time keeps the numbers growing if the record is lost.
-    const auto time = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
-    Stamp next{place.volume.value, place.offset, static_cast<std::uint64_t>(time)};
+    Stamp next{place.volume.value, place.offset, stamp_clock()};
     if (last.value() && last.value()->number != kRevokedStamp) {
       next.number = std::max(next.number, last.value()->number + 1);
     }
@@ -84,12 +87,12 @@ Status VolumeStamp::poll(const StampPlace& place, Clock::time_point now) {
   return write_stamp_record(record_, written_);
 }
 
-Result<bool> VolumeStamp::is_rolled_back(const StampPlace& place) const {
+Result<StampCheck> VolumeStamp::check(const StampPlace& place) const {
   const auto last = read_stamp_record(record_);
   if (!last) return last.error();
   const std::optional<Stamp>& wanted = last.value();
   if (!wanted || wanted->volume != place.volume.value || wanted->offset != place.offset) {
-    return false;
+    return StampCheck{};
   }
   const auto device = File::open(place.device, O_RDONLY);
   if (!device) return device.error();
@@ -101,7 +104,12 @@ Result<bool> VolumeStamp::is_rolled_back(const StampPlace& place) const {
     return system_error("cannot read " + place.device, cause);
   }
   const std::optional<Stamp> found = parse_stamp(block);
-  return !found || found->volume != wanted->volume || found->number < wanted->number;
+  if (!found || found->volume != wanted->volume || found->number < wanted->number) {
+    return StampCheck{.is_rolled_back = true};
+  }
+  const std::uint64_t now = stamp_clock();
+  const auto age = static_cast<std::int64_t>(now - std::min(now, found->number));
+  return StampCheck{.age = Duration(age * 1000)};
 }
 
 Status VolumeStamp::revoke() {
@@ -115,6 +123,7 @@ Status VolumeStamp::revoke() {
 
 Status VolumeStamp::forget() {
   writer_.reset();
+  began_.reset();
   return ::access(record_.c_str(), F_OK) == 0 ? remove_file(record_) : ok_status();
 }
 

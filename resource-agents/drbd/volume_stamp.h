@@ -1,6 +1,6 @@
-// VolumeStamp recognizes an earlier image of a volume (M8). It periodically writes a growing number
-// to an unused block of the metadata device, and then to a file on the host. A volume whose number
-// is lower than that of the file has been rolled back.
+// VolumeStamp recognizes an earlier image of a volume (M8). It periodically writes a growing
+// number, normally the time, to an unused block of the volume, and then to a file on the host. A
+// volume whose number is lower than that of the file has been rolled back.
 #pragma once
 
 #include <chrono>
@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "clusterd/base/result.h"
+#include "clusterd/base/time.h"
 #include "clusterd/model/vm/mirror.h"
 #include "clusterd/os/child_process.h"
 
@@ -23,6 +24,12 @@ struct StampPlace {
   VolumeId volume{};
 };
 
+// Neither field is set if there is no record for the place, which proves nothing.
+struct StampCheck {
+  bool is_rolled_back = false;
+  std::optional<Duration> age{};  // of an intact stamp, by the host's clock
+};
+
 class VolumeStamp {
  public:
   using Clock = std::chrono::steady_clock;
@@ -34,13 +41,12 @@ class VolumeStamp {
   // writes, so this does not wait for the device. Fails once for each stamp that is not recorded.
   [[nodiscard]] Status poll(const StampPlace& place, Clock::time_point now);
 
-  // Reads the device, and returns whether it lacks the recorded stamp. Returns false if that is for
-  // another volume or offset, or if there is none. Fails if the device or the file is unreadable.
-  [[nodiscard]] Result<bool> is_rolled_back(const StampPlace& place) const;
+  // Reads the device, and compares its stamp with the record. Fails if either is unreadable.
+  [[nodiscard]] Result<StampCheck> check(const StampPlace& place) const;
 
-  // Makes is_rolled_back() true for the recorded volume, if any. Fails on an I/O error.
+  // Makes check() find a rollback of the recorded volume, if any. Fails on an I/O error.
   [[nodiscard]] Status revoke();
-  // Removes the record. Fails on an I/O error.
+  // Removes the record, and makes the next stamp due. Fails on an I/O error.
   [[nodiscard]] Status forget();
 
  private:

@@ -69,6 +69,12 @@ void Player::add_mirrors() {
     if (w[3] == "put-back") return world().replace_disk(w[1], host, true);
     if (w[3] == "hangs") return world().hang(w[1], host);
     if (w[3] == "rots") return world().rot(w[1], host);
+    if (w[3] == "unstamped" || w[3] == "restored") {
+      auto& stamped = world().at(w[1]).drbd.ends.at(host).volume.value().stamped;
+      if (w[3] == "unstamped") return stamped.reset();
+      stamped.value() -= std::chrono::hours(1);
+      return world().rot(w[1], host);
+    }
     world().set_failed(w[1], host, either(w[3], "fails", "returns"));
   };
   commands_["drbdadm"] = [=, this](const Words& w) {

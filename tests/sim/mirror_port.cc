@@ -20,6 +20,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
   void report_existing() {
     for (const auto& [name, mirror] : mirrors_.all) {
       const DrbdEnd& end = mirror.drbd.ends.at(host_.id);
+      check_stamps(name);
       if (end.fencing || end.permit) send({name, 0, read(name)});
     }
   }
@@ -76,6 +77,14 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     }
   }
 
+  void check_stamps(const std::string& name) {
+    const auto& volume = mirrors_.at(name).drbd.ends.at(host_.id).volume;
+    stamp_ages_.erase(name);
+    if (!volume || !volume->stamped) return;
+    stamp_ages_[name] =
+        std::chrono::floor<Duration>(mirrors_.env.sim.queue.now() - *volume->stamped);
+  }
+
   [[nodiscard]] MirrorFacts read(const std::string& name) const {
     const DrbdEnd& end = mirrors_.at(name).drbd.ends.at(host_.id);
     MirrorFacts facts;
@@ -93,6 +102,10 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
     facts.permit = end.permit;
     const auto setup = setups_.find(name);
     facts.configured = end.fencing && setup != setups_.end() && setup->second.peer.id == end.peer;
+    const bool is_adopted = setup != setups_.end() && !setup->second.local.device.empty();
+    if (end.has_disk() && !is_adopted && stamp_ages_.contains(name)) {
+      facts.stamp_age = stamp_ages_.at(name);
+    }
     facts.two_primaries = end.two_primaries;
     facts.split_brain = end.split_brain;
     facts.verified = end.verified;
@@ -197,6 +210,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
       case attach:
       case attach_for_rebuild:
         if (read(request.mirror).volume_id != request.volume_id) return Error{"another volume"};
+        if (!end.has_disk()) check_stamps(request.mirror);
         return end.up ? drbd.attach(end, action == attach_for_rebuild) : is_down;
       case connect:
         return end.up ? drbd.connect(end, false) : is_down;
@@ -242,6 +256,7 @@ class SimMirrorPort final : public Mirrors, public std::enable_shared_from_this<
   SimHost& host_;
   std::function<void(Event)> post_;
   std::map<std::string, MirrorSetup> setups_;
+  std::map<std::string, Duration> stamp_ages_;
   std::map<std::string, Watch> watches_;
   std::set<std::string> running_;
   std::deque<std::function<void()>> ordered_;  // requests to watch, and events

@@ -188,6 +188,9 @@ void MirrorWorkload::cut_link(const Target& target, Prng& prng) {
 void MirrorWorkload::cut_power(const Target& target, Prng& prng) {
   for (const NodeId id : {target.end.id, target.peer.id}) {
     cluster_.power_cut(id.value);
+    // Some hosts lose the record of their stamps. A draw here would change the other faults.
+    auto& volume = mirrors_.at(target.name).drbd.ends.at(id).volume;
+    if (volume && cluster_.options().seed % 4 == 0) volume->stamped.reset();
     later(between(prng, seconds(0), seconds(60)), [this, id] { cluster_.power_back(id.value); });
     if (prng.chance(700)) break;
   }
@@ -425,6 +428,10 @@ void MirrorWorkload::unblock() {
     for (const auto& [id, copy] : mirror.copies) {
       const DrbdEnd& end = drbd.ends.at(id);
       const DrbdEnd& peer = drbd.ends.at(peer_of(mirror, id));
+      // M8: the copy stays unused if its verification was cancelled.
+      if (copy.is_unproven && mirror.mismatch == 0 && !mirror.verification && !mirror.verify_by) {
+        command_mirror(cluster_, best->id(), MirrorCommandKind::verify, name);
+      }
       // M6: after a reboot, nothing shows that this generation has no writes of its own.
       const bool lacks_evidence = end.split_brain && end.has_disk() &&
                                   end.metadata().uuids.current == end.released_in_earlier_boot;
@@ -468,8 +475,7 @@ void MirrorWorkload::unblock() {
                  (mirror.mismatch != 0 && !is_current(mirror, peer)) ||
                  (!other.is_connected() && copy_problem(state, name, peer))) {
         command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, peer);
-      } else if (mirror.mismatch != 0 &&
-                 (copy.was_detached || mirror.copies.at(peer).was_detached)) {
+      } else if (mirror.mismatch != 0 && (copy.is_unproven || mirror.copies.at(peer).is_unproven)) {
         // M8: no guest begins to use such a copy until one of the two has been given up.
         const NodeId idle = is_in_use_on(state, mirror, peer) ? id : peer;
         command_mirror(cluster_, best->id(), MirrorCommandKind::resync, name, idle);

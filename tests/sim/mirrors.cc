@@ -90,6 +90,9 @@ SimMirror& SimMirrors::at(const std::string& name) {
 void SimMirrors::tick() {
   for (auto& [name, mirror] : all) {
     mirror.drbd.advance();
+    for (auto& [id, end] : mirror.drbd.ends) {
+      if (end.has_disk() && listeners.contains(id)) end.volume->stamped = env.sim.queue.now();
+    }
     let_guests_write(mirror);
   }
   changed();

@@ -66,7 +66,11 @@ int command_mirror_copy(const Options& options, const StatusReport& status,
   if (copy == mirror.copies.end())
     return reject(options, notice::mirror_copy_missing(mirror.name, node));
   const bool accepts = kKind == MirrorCommandKind::accept;
-  if (accepts && copy->usable)
+  // Only the daemon knows which of the usable copies may have been rolled back.
+  const bool is_in_doubt = mirror.state == MirrorCondition::unavailable ||
+                           std::ranges::count(status.alarms, notice::alarm_mirror_uncompared(
+                                                                 mirror.name, mirror.vm)) != 0;
+  if (accepts && copy->usable && !is_in_doubt)
     return reject(options, notice::mirror_accept_needless(mirror.name, node));
   if (!options.json && !options.yes) print_text(format_mirror(mirror) + "\n");
   const Notice warning = accepts ? acceptance_warning(mirror.name, *copy, status.time)

@@ -89,6 +89,9 @@ struct MirrorFacts {
   DisplayText problem{};                // why the node cannot use DRBD or its volume; empty: it can
   std::optional<VolumeId> volume_id{};  // nullopt: the metadata has not been read
   bool hung = false;                    // a read of the attached disk is overdue (M4)
+  // How old the older stamp of the two volumes was when this daemon attached them, or found them
+  // attached. It is nullopt unless both were the last that the node has recorded (M8).
+  std::optional<Duration> stamp_age{};
 
   [[nodiscard]] bool is_connected() const { return link >= MirrorLink::connected; }
   [[nodiscard]] bool is_syncing() const { return link >= MirrorLink::sync_source; }
@@ -100,7 +103,7 @@ struct MirrorFacts {
 
   CLUSTERD_FIELDS(s.volume, s.disk, s.peer_disk, s.link, s.primary, s.peer_primary, s.suspended,
                   s.permit, s.configured, s.two_primaries, s.split_brain, s.verified, s.capacity,
-                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung);
+                  s.size, s.out_of_sync, s.unverified, s.problem, s.volume_id, s.hung, s.stamp_age);
   friend bool operator==(const MirrorFacts&, const MirrorFacts&) = default;
 };
 
@@ -180,8 +183,10 @@ struct MirrorCopy {
   BootId boot{};  // these two identify the daemon that has sent `observed`
   Incarnation reporter{};
   std::optional<CopyObservation> observed{};
-  // The volume may have been rolled back while it was detached, and has not been verified (M8).
-  bool was_detached = false;
+  // The volume was attached again, and neither stamps, a verification nor an operator have ruled
+  // out that it was rolled back meanwhile (M8).
+  bool is_unproven = false;
+  std::optional<ClusterTime> stamped{};  // when the stamps of that attachment had been written
 
   // Returns whether the copy must not be connected with the data that it has.
   [[nodiscard]] bool is_isolated() const {
@@ -194,7 +199,7 @@ struct MirrorCopy {
   }
 
   CLUSTERD_FIELDS(s.state, s.stale_since, s.expendable, s.needs_rebuild, s.volume_id, s.claim,
-                  s.boot, s.reporter, s.observed, s.was_detached);
+                  s.boot, s.reporter, s.observed, s.is_unproven, s.stamped);
   friend bool operator==(const MirrorCopy&, const MirrorCopy&) = default;
 };
 
@@ -314,7 +319,9 @@ struct MirrorSetup {
   std::uint64_t size = 0;  // bytes
   MirrorEnd local{};
   MirrorEnd peer{};
-  CLUSTERD_FIELDS(s.minor, s.port, s.size, s.local, s.peer);
+  // The size of the peer's device if that is larger than the local one, and otherwise 0.
+  std::uint64_t peer_size = 0;
+  CLUSTERD_FIELDS(s.minor, s.port, s.size, s.local, s.peer, s.peer_size);
   friend bool operator==(const MirrorSetup&, const MirrorSetup&) = default;
 };
 

@@ -69,18 +69,29 @@ def difference(lab):
 
 
 def rolled_back(lab):
-    """The data of the idle copy is rolled back while it is down, which a verification reveals."""
+    """Only the data volume of the idle copy is rolled back, and that copy is not connected."""
     _, other = lab.pair
     volume = lab.volume(other)
     image = volume.read()
-    for _ in range(2):
-        lab.wait_write()
+    wait_for_stamp(lab, other, "data-stamp")
     other.shell(f"systemctl stop clusterd; drbdsetup down {MIRROR}")
     volume.write(0, image)
-    volume.write(SIZE - BLOCK, b"earlier")  # the guest may have rewritten all its other blocks
     other.shell("systemctl start clusterd")
-    lab.wait_alarm("alarm_mirror_differing", mirror=MIRROR)
+    lab.wait_alarm("alarm_mirror_diverged", mirror=MIRROR, node=other.name)
     lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
+
+
+def intact(lab):
+    """The idle copy is attached again unchanged, and a guest may use it at once."""
+    _, other = lab.pair
+    wait_for_stamp(lab, other, "data-stamp")
+    other.shell(f"systemctl stop clusterd; drbdsetup down {MIRROR}")
+    lab.wait_alone(stale=other)
+    other.shell("systemctl start clusterd")
+    status = lab.wait(lambda: [m.get("state") for m in (now := lab.status()).get("mirrors", ())]
+                      == ["healthy"] and now, "the mirror is healthy")
+    expect(not notices.find(status["alarms"], "alarm_mirror_uncompared"), "there is no alarm")
+    expect(lab.mirror()["size"] == SIZE, "the device does not include the stamp")
 
 
 def disk_image(lab):
@@ -118,10 +129,10 @@ def merged_snapshot(lab):
     lab.ctl("mirror", "resync", MIRROR, other.name, "--yes")
 
 
-def wait_for_stamp(lab, node):
+def wait_for_stamp(lab, node, record="stamp"):
     """Waits until the node has recorded a stamp that it has begun to write after this call."""
     stamps = set()
-    read = f"cat /var/lib/clusterd/mirrors/{MIRROR}.stamp || true"
+    read = f"cat /var/lib/clusterd/mirrors/{MIRROR}.{record} || true"
     lab.wait(lambda: stamps.add(node.shell(read)) or len(stamps) > 2, "the volume has a new stamp")
 
 
@@ -143,5 +154,5 @@ def flap(lab, stale):
 
 
 if __name__ == "__main__":
-    run_cases(difference, replaced_key, filtered_port, rolled_back, disk_image,
+    run_cases(intact, difference, replaced_key, filtered_port, rolled_back, disk_image,
               merged_snapshot, hung_data)

@@ -130,7 +130,7 @@ auto idle_rank(const ClusterState& state, const Mirror& mirror, NodeId node,
                             host_condition(state, node, ConditionPolicy::evacuate);
   // M8: a loss of the connection would make the primary's copy the only current one.
   const bool is_trusted = able && std::ranges::none_of(siblings, [&](const Mirror* one) {
-                            return is_doubted(state, *one, node);
+                            return is_doubted(*one, node);
                           });
   return std::tuple(able, able && receives_replica_on(state, mirror, node),
                     able && node == mirror.primary && has_job_on(state, mirror, node),
@@ -200,13 +200,29 @@ std::optional<Notice> restart_replica_on(ClusterState& state, const std::string&
   return std::nullopt;
 }
 
+// M8: the operator rules out a rollback of a usable copy. The verification stays due.
+void vouch_for_copy(ApplyContext& entry, const std::string& name, NodeId id) {
+  ClusterState& state = entry.state;
+  Mirror& mirror = state.mirrors.at(name);
+  mirror.copies.at(id).is_unproven = false;
+  if (vm_of(state, mirror) != nullptr) state.vms.at(*mirror.vm).disks.changed_blocks.clear();
+  entry.note =
+      notice::mirror_copy_accepted(name, node_name(state, id), std::optional<ClusterTime>());
+  demand_durable(state);
+}
+
 std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, NodeId id) {
   ClusterState& state = entry.state;
   const Mirror& mirror = state.mirrors.at(name);
   const NodeId peer = peer_of(mirror, id);
   const std::string node = node_name(state, id);
   const MirrorCopy& copy = mirror.copies.at(id);
-  if (is_usable(state, mirror, id)) return notice::mirror_accept_needless(name, node);
+  if (is_usable(state, mirror, id)) {
+    if (!copy.is_unproven || mirror.mismatch != 0)
+      return notice::mirror_accept_needless(name, node);
+    vouch_for_copy(entry, name, id);
+    return std::nullopt;
+  }
   const MirrorFacts* facts = fresh_facts(state, mirror, id);
   if (facts == nullptr) return notice::mirror_copy_unreported(name, node);
   if (facts->disk == MirrorDisk::unknown || lacks_data(facts->disk)) {
@@ -236,7 +252,7 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   change.assign_roles(id);
   change.keep_only(id);
   change.enter(MirrorPhase::accepting);
-  state.mirrors.at(name).copies.at(id).was_detached = false;
+  state.mirrors.at(name).copies.at(id).is_unproven = false;
   if (may_be_newer) change.mark(peer, CopyState::diverged);
   return std::nullopt;
 }

@@ -147,6 +147,14 @@ class MirrorReporter {
                               : notice::mirror_undecided(name_);
       return Condition{MirrorCondition::preparing, unreported().value_or(step)};
     }
+    for (const auto& [node, copy] : mirror_.copies) {
+      // M8: no verification can clear the only copy.
+      if (!copy.is_unproven || mirror_.mismatch != 0 || !is_usable(state_, mirror_, node)) continue;
+      const NodeId other = peer_of(mirror_, node);
+      if (is_usable(state_, mirror_, other) || serves_guest(node) || serves_guest(other)) continue;
+      return Condition{MirrorCondition::unavailable,
+                       notice::mirror_copy_unverified(name_, node_name(state_, node))};
+    }
     if (is_usable(state_, mirror_, primary) || is_usable(state_, mirror_, peer)) {
       return std::nullopt;
     }

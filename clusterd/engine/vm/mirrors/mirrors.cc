@@ -89,11 +89,9 @@ std::set<std::string> probed_mirrors(const ClusterState& state, const Devices& d
 
 // M8: returns why a guest must not begin to use a usable copy that may have been rolled back.
 std::optional<Notice> rollback_blocker(const ClusterState& state, const std::string& name,
-                                       NodeId node, bool migrates) {
+                                       NodeId node) {
   const Mirror& mirror = state.mirrors.at(name);
-  const bool blocks =
-      is_doubted(state, mirror, node) || (migrates && awaits_verification(state, mirror, node));
-  if (!blocks || is_in_use_on(state, mirror, node)) return std::nullopt;
+  if (!is_doubted(mirror, node) || is_in_use_on(state, mirror, node)) return std::nullopt;
   if (mirror.mismatch != 0) return notice::mirror_copy_suspect(name, node_name(state, node));
   return notice::mirror_copy_unverified(name, node_name(state, node));
 }
@@ -190,6 +188,10 @@ MirrorSetup mirror_setup(const ClusterState& state, const std::string& name, Nod
   if (seen && seen->facts.size != 0 && !is_current(mirror, node)) {
     setup.size = std::max(is_current(mirror, peer) ? 0 : setup.size, seen->facts.size);
   }
+  const auto& own = mirror.copies.at(node).observed;
+  if (seen && own && own->facts.size != 0 && own->facts.size < seen->facts.size) {
+    setup.peer_size = seen->facts.size;
+  }
   return setup;
 }
 
@@ -218,14 +220,12 @@ bool is_redundant(const ClusterState& state, const Mirror& mirror) {
 
 bool awaits_verification(const ClusterState& state, const Mirror& mirror, NodeId node) {
   return is_usable(state, mirror, node) && is_usable(state, mirror, peer_of(mirror, node)) &&
-         mirror.copies.at(node).was_detached && mirror.mismatch == 0 &&
+         mirror.copies.at(node).is_unproven && mirror.mismatch == 0 &&
          (mirror.verification || mirror.verify_by);
 }
 
-bool is_doubted(const ClusterState& state, const Mirror& mirror, NodeId node) {
-  if (!is_current(mirror, node) || !mirror.copies.at(node).was_detached) return false;
-  return mirror.mismatch != 0 || (awaits_verification(state, mirror, node) &&
-                                  !mirror.copies.at(peer_of(mirror, node)).was_detached);
+bool is_doubted(const Mirror& mirror, NodeId node) {
+  return is_current(mirror, node) && mirror.copies.at(node).is_unproven;
 }
 
 std::uint64_t differing_bytes(const ClusterState& state, const Mirror& mirror) {
@@ -320,7 +320,7 @@ std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm
 std::optional<Notice> mirror_blocker(const ClusterState& state, const VmState& vm, NodeId node) {
   for (const std::string& name : mirrors_of(state, vm)) {
     if (auto reason = unusable_copy(state, name, node)) return reason;
-    if (auto reason = rollback_blocker(state, name, node, false)) return reason;
+    if (auto reason = rollback_blocker(state, name, node)) return reason;
   }
   return std::nullopt;
 }
@@ -332,7 +332,7 @@ std::optional<Notice> mirror_migration_blocker(const ClusterState& state, const 
     if (!state.mirrors.at(name).copies.at(target).observed->facts.is_connected()) {
       return notice::mirror_not_connected(name);
     }
-    if (auto reason = rollback_blocker(state, name, target, true)) return reason;
+    if (auto reason = rollback_blocker(state, name, target)) return reason;
   }
   return std::nullopt;
 }

@@ -76,9 +76,8 @@ namespace clusterd {
 [[nodiscard]] bool awaits_verification(const ClusterState& state, const Mirror& mirror,
                                        NodeId node);
 
-// Returns whether the node has a current copy that may have been rolled back, and that either
-// differs, or awaits its verification while the other copy has stayed attached (M8).
-[[nodiscard]] bool is_doubted(const ClusterState& state, const Mirror& mirror, NodeId node);
+// Returns whether the node has a current copy that may have been rolled back (M8).
+[[nodiscard]] bool is_doubted(const Mirror& mirror, NodeId node);
 
 // Returns the bytes in which a verification has found the copies to differ, until they are
 // repaired. This includes what DRBD has counted during a verification that has not completed.
@@ -111,8 +110,7 @@ namespace clusterd {
 [[nodiscard]] std::optional<Notice> mirror_blocker(const ClusterState& state, const VmState& vm,
                                                    NodeId node);
 
-// Like mirror_blocker(), and also blocks unless `target` is connected to its peer (M5). It also
-// blocks while that copy awaits its verification, because the guest has worked with its own (M8).
+// Like mirror_blocker(), and also blocks unless `target` is connected to its peer (M5).
 [[nodiscard]] std::optional<Notice> mirror_migration_blocker(const ClusterState& state,
                                                              const VmState& vm, NodeId target);
 

@@ -13,7 +13,7 @@ namespace clusterd {
 namespace {
 
 constexpr Duration kVerificationRetry = std::chrono::hours(6);
-// Migrations wait for the verification of a volume that was attached again (M8).
+// Guests wait for the verification of a volume that may have been rolled back (M8).
 constexpr Duration kAwaitedVerificationRetry = std::chrono::minutes(1);
 
 // Returns when the next verification is due, or nullopt if none is planned.
@@ -62,7 +62,7 @@ void settle_verification(ClusterState& state, const std::string& name, Mirror& m
     mirror.verify_from = state.time;
     const bool is_awaited =
         mirror.mismatch == 0 && std::ranges::any_of(mirror.copies, [](const auto& copy) {
-          return copy.second.was_detached;
+          return copy.second.is_unproven;
         });
     if (next_verification(state, name)) {
       mirror.verify_by = state.time + (is_awaited ? kAwaitedVerificationRetry : kVerificationRetry);

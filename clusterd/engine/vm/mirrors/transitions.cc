@@ -1,10 +1,20 @@
 #include "clusterd/engine/vm/mirrors/transitions.h"
 
+#include <algorithm>
+
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
+namespace {
+
+// How long a copy may have been current after its last stamp. This includes the fencing of its
+// node.
+constexpr Duration kStampTolerance = std::chrono::minutes(5);
+constexpr Duration kOldestStamp = std::chrono::hours(1000000);  // prevents an overflow
+
+}  // namespace
 
 // After one change, no facts are fresh, so the later steps do nothing.
 void MirrorTransitions::follow_reports() {
@@ -38,7 +48,8 @@ void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& s
                                                bool was_detached) {
   if (seen.disk <= MirrorDisk::diskless || !seen.volume_id) return;
   MirrorCopy& copy = mirror_.copies.at(node);
-  if (is_exchanged(mirror_, node, seen)) {
+  const bool is_other_volume = is_exchanged(mirror_, node, seen);
+  if (is_other_volume) {
     copy.stale_since.reset();
     require_comparison();
     // Another program has attached the volume. A primary may already have given it to a guest.
@@ -49,11 +60,39 @@ void MirrorTransitions::follow_attached_volume(NodeId node, const MirrorFacts& s
   }
   // An earlier image of this volume has the same device UUID, and often the same generation.
   if (was_detached && copy.volume_id && mirror_.phase != MirrorPhase::creating) {
-    // A difference that is already known is not evidence against this copy.
-    if (mirror_.mismatch == 0) copy.was_detached = true;
-    require_comparison();
+    follow_stamps(node, is_other_volume ? std::nullopt : seen.stamp_age);
   }
   copy.volume_id = seen.volume_id;
+}
+
+// M8. The node's record of its stamps may have been rolled back with them, so their time must also
+// fit what the cluster knows.
+void MirrorTransitions::follow_stamps(NodeId node, std::optional<Duration> age) {
+  MirrorCopy& copy = mirror_.copies.at(node);
+  copy.stamped.reset();
+  if (!age) return doubt(node);
+  copy.stamped = state_.time + -std::clamp(*age, Duration(0), kOldestStamp);
+  const auto ends_before = [](const MirrorCopy& one, std::optional<ClusterTime> time) {
+    return one.stamped && time && *one.stamped + kStampTolerance < *time;
+  };
+  const NodeId peer = peer_of(mirror_, node);
+  const MirrorCopy& other = mirror_.copies.at(peer);
+  if (ends_before(copy, copy.stale_since)) doubt(node);
+  // After both nodes were down, two current copies must have been in use for equally long.
+  const CopyObservation* waiting = last_observation(state_, mirror_, peer);
+  if (mirror_.phase == MirrorPhase::mirrored && waiting != nullptr &&
+      waiting->facts.disk == MirrorDisk::consistent) {
+    if (ends_before(copy, other.stamped)) doubt(node);
+    if (ends_before(other, copy.stamped)) doubt(peer);
+  }
+  // No stamp covers the last seconds of a node that was in service.
+  if (!state_.nodes.at(node).maintenance && !state_.shut_down) mirror_.verify_by = state_.time;
+}
+
+void MirrorTransitions::doubt(NodeId node) {
+  // A difference that is already known is not evidence against this copy.
+  if (mirror_.mismatch == 0) mirror_.copies.at(node).is_unproven = true;
+  require_comparison();
 }
 
 void MirrorTransitions::follow_marked_blocks(NodeId node, const MirrorFacts& seen,
@@ -74,7 +113,7 @@ void MirrorTransitions::follow_marked_blocks(NodeId node, const MirrorFacts& see
 
 void MirrorTransitions::forget_difference() {
   mirror_.mismatch = 0;
-  for (auto& [node, copy] : mirror_.copies) copy.was_detached = false;
+  for (auto& [node, copy] : mirror_.copies) copy.is_unproven = false;
 }
 
 void MirrorTransitions::assign_roles(NodeId primary, bool both) {
@@ -132,7 +171,7 @@ void MirrorTransitions::mark(NodeId node, CopyState next, bool expendable) {
 void MirrorTransitions::begin_rebuild(NodeId node, bool expendable) {
   mirror_.copies.at(node).needs_rebuild = true;
   mirror_.copies.at(node).volume_id.reset();
-  mirror_.copies.at(node).was_detached = false;
+  mirror_.copies.at(node).is_unproven = false;
   mark(node, CopyState::stale, expendable);
 }
 

@@ -48,6 +48,8 @@ class MirrorTransitions {
   [[nodiscard]] const MirrorFacts* facts(NodeId node) const;
   [[nodiscard]] bool are_equal() const;
   [[nodiscard]] bool is_newest(NodeId node) const;
+  void follow_stamps(NodeId node, std::optional<Duration> age);
+  void doubt(NodeId node);
   void revise();
   void keep_both();
   void isolate(NodeId node);

@@ -18,11 +18,11 @@ namespace {
 constexpr Duration kPromotionTimeout{60000};
 
 // Returns the node whose copy is the likelier to be right. A verification does not show that, but a
-// guest has worked with its own, and only a detached volume can have been rolled back.
+// guest has worked with its own, and only an unproven volume can have been rolled back.
 NodeId trusted_copy(const Mirror& mirror, const VmState& vm) {
   if (const std::optional<NodeBoot> host = active_on(vm)) return host->node;
   for (const auto& [node, copy] : mirror.copies) {
-    if (!copy.was_detached && mirror.copies.at(peer_of(mirror, node)).was_detached) return node;
+    if (!copy.is_unproven && mirror.copies.at(peer_of(mirror, node)).is_unproven) return node;
   }
   return vm.last_host ? vm.last_host->node : mirror.primary;
 }

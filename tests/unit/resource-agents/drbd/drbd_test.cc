@@ -178,21 +178,23 @@ TEST_CASE("A volume stamp reveals an earlier image of its volume, also after a r
   const std::string unstamped(2 * kStampSize, 'x');
   restore(unstamped);
   VolumeStamp stamp(record);
-  CHECK_FALSE(stamp.is_rolled_back(place).value());
+  CHECK_FALSE(stamp.check(place).value().is_rolled_back);
   const std::string first = stamp_once();
   const std::string second = stamp_once();
   CHECK(second.size() == unstamped.size());
   CHECK(second.starts_with(unstamped.substr(0, kStampSize)));
   for (const std::string& bytes : {unstamped, first, second}) {
     restore(bytes);
-    CHECK(stamp.is_rolled_back(place).value() == (bytes != second));
+    CHECK(stamp.check(place).value().is_rolled_back == (bytes != second));
+    CHECK(stamp.check(place).value().age.has_value() == (bytes == second));
   }
   REQUIRE(stamp.revoke().ok());
-  CHECK(stamp.is_rolled_back(place).value());
-  CHECK_FALSE(stamp.is_rolled_back({place.device, place.offset, VolumeId(8)}).value());
-  CHECK_FALSE(stamp.is_rolled_back({place.device, 0, place.volume}).value());
+  CHECK(stamp.check(place).value().is_rolled_back);
+  CHECK_FALSE(stamp.check({place.device, place.offset, VolumeId(8)}).value().is_rolled_back);
+  CHECK_FALSE(stamp.check({place.device, 0, place.volume}).value().is_rolled_back);
   REQUIRE(stamp.forget().ok());
-  CHECK_FALSE(stamp.is_rolled_back(place).value());
+  CHECK_FALSE(stamp.check(place).value().age.has_value());
+  CHECK_FALSE(stamp.check(place).value().is_rolled_back);
 }
 
 TEST_CASE("A volume stamp that could not be written is not recorded") {

@@ -312,6 +312,21 @@ TEST_CASE("A volume that another program has attached is isolated, and has no kn
   }
 }
 
+TEST_CASE("Of two current copies that are attached again, one with much older stamps is doubted") {
+  Mirrored bench;
+  const NodeId older = GENERATE(false, true) ? n1 : n2;
+  const int minutes = GENERATE(1, 60);
+  for (const NodeId id : {n1, n2}) bench.report(id, on_volume(1, secondary()));
+  for (const NodeId id : {n1, n2}) bench.report(id, on_volume(1, secondary(diskless, unknown)));
+  for (const NodeId id : {n1, n2}) {
+    MirrorFacts facts = on_volume(1, secondary(consistent, unknown));
+    facts.stamp_age = std::chrono::minutes(id == older ? minutes : 0);
+    bench.report(id, facts);
+  }
+  CHECK(is_doubted(bench.mirror(), older) == (minutes == 60));
+  CHECK_FALSE(is_doubted(bench.mirror(), peer_of(bench.mirror(), older)));
+}
+
 TEST_CASE("A guest continues alone if another volume is attached in place of its second copy") {
   Mirrored bench;
   bench.report(n2, on_volume(1, secondary()));
