@@ -31,7 +31,7 @@ bool was_just_forced(const ClusterState& state, VmId vm) {
   return false;
 }
 
-// Forgets each switch after which an operator has declared its place or its image anew.
+// Forgets each switch after which an operator has declared its place or its image again.
 void follow_switches(SimLatestDevices& latest, const DomainFacts* domain) {
   if (domain == nullptr) return latest.switched.clear();
   for (auto one = latest.switched.begin(); one != latest.switched.end();) {

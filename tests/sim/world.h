@@ -160,9 +160,9 @@ struct SimLatestDevices {
   // By key: the declared source of each disk that the guest has ejected, while that is declared.
   std::map<std::string, std::string> ejected{};
   std::map<std::string, std::string> detached{};  // by key: the last disk that was removed there
-  std::map<std::string, SimSwitchedDisk> switched{};  // by key, until that disk is declared anew
+  std::map<std::string, SimSwitchedDisk> switched{};  // by key, until that disk is declared again
   // The keys whose last change was a switch. Simulated disks have no backing chains, so this also
-  // stands for that evidence, which outlasts a daemon.
+  // stands for that evidence, which survives a daemon.
   std::set<std::string> block_jobs{};
 };
 

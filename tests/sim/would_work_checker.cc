@@ -124,7 +124,7 @@ bool WouldWorkChecker::has_fault(const Failover& failover, const ClusterState& s
 }
 
 // The order waits for the silence of the other site (P5). The check is repeated meanwhile, because
-// a delta that is under way can still change its result.
+// a delta that is in progress can still change its result.
 WouldWorkChecker::Progress WouldWorkChecker::await_claim(Failover& failover) const {
   const SimNode& via = *failover.via;
   const bool has_daemon = via.process() == failover.process;

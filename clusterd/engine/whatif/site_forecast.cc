@@ -16,10 +16,11 @@
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
-#include "clusterd/engine/vm/conditions/conditions.h"
+#include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
+#include "clusterd/notices/conditions.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/site_operations.h"
@@ -102,10 +103,11 @@ void add_doubts(const ClusterState& state, const ClusterState& after, const VmSt
                 FailoverFindings& findings) {
   const auto host = active_on(vm);
   if (!host) return;
-  if (const auto key = network_condition(state, vm, host->node)) {
-    const Notice reason = describe(*key, state.nodes.at(host->node).conditions.at(*key));
+  const Fitness fit = fitness({state, vm}, {state, host->node, state.time}, NodePurpose::start,
+                              Detail::full, Fit::avoid);
+  if (fit.reason && fit.reason->detail && *fit.reason->detail == notice::excluded_condition) {
     findings.doubts.push_back(
-        notice::plan_vm_unready(vm.name, node_name(state, host->node), reason));
+        notice::plan_vm_unready(vm.name, node_name(state, host->node), *fit.reason->detail));
   }
   for (const Notice& reason : describe_problems(after, vm, host->node)) {
     auto& list = reason == notice::need_check_timeout ? findings.problems : findings.doubts;

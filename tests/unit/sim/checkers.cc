@@ -137,7 +137,8 @@ TEST_CASE("checkers: R31 catches an unrecorded disk switch, and a start with oth
   }
 }
 
-TEST_CASE("checkers: R31 catches a start that omits a switched disk, unless it was declared anew") {
+TEST_CASE(
+    "checkers: R31 catches a start that omits a switched disk, unless it was declared again") {
   Bench bench;
   ClusterState applied;
   applied.vms[vm_id(1)].name = "vm1";
