@@ -4,10 +4,13 @@
 #include <sys/stat.h>
 
 #include <cerrno>
+#include <vector>
 
 #include "clusterd/base/units.h"
+#include "clusterd/domain/domain.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/free_space.h"
+#include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/replica_activation.h"
 #include "resource-agents/site/journal/replica_places.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
@@ -31,6 +34,23 @@ Status check_replica_disk(const ReplicaJob& job, const ReplicaDisk& disk, std::u
   return block::check_unlocked(disk.destination(true));
 }
 
+// Fails if the domain `xml` has a read-only disk at the place of a replica, whose content is that
+// of another time (V10).
+Status check_reads_no_replica(const ReplicaJob& job, const std::string& xml) {
+  if (!job.plan.declaration.received) return ok_status();
+  const ReplicaRecord record = job.journal.record();
+  std::vector<DiskClaim> replicas = record.spare;
+  for (const auto& claim : record.claims) replicas.push_back(claim.second);
+  const Signatures devices = domain::read(xml).facts.signatures;
+  for (const DiskClaim& replica : replicas) {
+    if (!is_only_read(devices, replica)) continue;
+    return Error{replica.location +
+                 " is the outdated replica of a disk that is read-only at this point. Map that "
+                 "disk to another location and copy it there, or choose another --point"};
+  }
+  return ok_status();
+}
+
 // Fails unless everything that the point `number` consists of can be used.
 Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64_t number,
                    bool is_pinned) {
@@ -41,6 +61,7 @@ Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64
   if (!files) return files.error();
   const auto recovered = recovered_point(job.vm, point.layout, files.value(), disks);
   if (!recovered) return recovered.error();
+  if (Status fresh = check_reads_no_replica(job, recovered.value().xml); !fresh) return fresh;
   for (const auto& [id, disk] : disks) {
     if (!point.disks.contains(id)) continue;
     const Status usable = check_replica_disk(job, disk, point.disks.at(id), is_pinned);

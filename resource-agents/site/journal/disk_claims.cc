@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "clusterd/domain/recovered_domain.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/block/image/overlay.h"
 
@@ -61,6 +62,13 @@ Error missing_replica_disk(const std::string& location, const std::string& journ
   return Error{fmt::format(
       "the replica disk {} is missing. If it is lost, remove {} and the VM's other replica disks",
       location, journal)};
+}
+
+bool is_only_read(const Signatures& devices, const DiskClaim& claim) {
+  return std::ranges::any_of(devices, [&](const auto& device) {
+    return device.first.starts_with(kDiskKey) && !device.second.written &&
+           !device.second.source.empty() && is_same_disk(device.second.source, claim.source);
+  });
 }
 
 Status DiskClaims::provide(const std::string& id, const ReplicaDisk& disk,

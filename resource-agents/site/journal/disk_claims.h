@@ -15,6 +15,9 @@ namespace clusterd::site {
 // The error for a disk that recovery points need. `journal` is the path of their journal.
 [[nodiscard]] Error missing_replica_disk(const std::string& location, const std::string& journal);
 
+// Returns whether one of a domain's `devices` is a read-only or transient disk at `claim`.
+[[nodiscard]] bool is_only_read(const Signatures& devices, const DiskClaim& claim);
+
 class DiskClaims {
  public:
   // `job` must outlive the object.
@@ -39,6 +42,10 @@ class DiskClaims {
   // At the recovery site, their files are removed.
   [[nodiscard]] Status release_unused(const std::set<std::string>& awaited) const;
 
+  // Renames the replica of the disk `id`, which keeps its points. Fails unless it is a file at the
+  // recovery site, and leaves it in place then.
+  [[nodiscard]] Status move_aside(const std::string& id) const;
+
   // Fails if the claim cannot be described, for example because libvirt lacks its secret.
   [[nodiscard]] Result<ReplicaDisk> open(const DiskClaim& claim) const;
 
@@ -47,7 +54,6 @@ class DiskClaims {
                                const std::function<Status()>& claim) const;
   [[nodiscard]] Status assign(const std::string& id, const DiskClaim& claim) const;
   [[nodiscard]] Status move(const std::string& id, const ReplicaDisk& to) const;
-  [[nodiscard]] Status move_aside(const std::string& id) const;
   [[nodiscard]] Status give_up(const std::string& id) const;
   [[nodiscard]] Status copy(const std::string& id, const ReplicaDisk& from,
                             const ReplicaDisk& to) const;

@@ -3,9 +3,11 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <map>
 #include <set>
 #include <utility>
 
+#include "clusterd/domain/domain.h"
 #include "clusterd/model/data/own_disks.h"
 #include "clusterd/os/mounts.h"
 #include "resource-agents/block/image/restored_devices.h"
@@ -227,6 +229,27 @@ Status follow_newest_point(const ReplicaJob& job) {
   });
 }
 
+// A disk that has become read-only is no longer replicated, so its replica must not stay where the
+// guest would read it (V10). The checks then report the missing file.
+void vacate_read_only_places(const ReplicaJob& job) {
+  std::map<std::string, DiskClaim> former;
+  const std::string standby = job.journal.read([&](const DeltaLog& log) {
+    const JournalContent& content = log.content();
+    for (const auto& [id, claim] : content.record.claims) {
+      const bool stays = claim.is_precious || needs_replica(content, id);
+      if (stays && !content.newest().disks.contains(id)) former[id] = claim;
+    }
+    return log.newest_files().standby;
+  });
+  if (former.empty()) return;
+  const Signatures devices =
+      domain::read(standby.empty() ? job.vm.vm.xml : standby).facts.signatures;
+  for (const auto& [id, claim] : former) {
+    // Replication continues after a failure, and check_activation() reports the replica.
+    if (is_only_read(devices, claim)) (void)DiskClaims(job).move_aside(id);
+  }
+}
+
 // Returns the claimed disks. The journal stays if a disk of the newest point is missing, because
 // its storage may only be unmounted. The loss of any other disk costs the points that have it.
 Result<ReplicaDisks> open_claimed_disks(const ReplicaJob& job, const PreparationRequest& request) {
@@ -331,6 +354,9 @@ Result<ReplicaDisks> prepare_replica(const ReplicaJob& job, const PreparationReq
     done = give_up_foreign_disks(job);
     // An activation uses the disks where they are, so no failure to move one can prevent it.
     if (done && job.vm.receives && !request.activates) done = follow_newest_point(job);
+  }
+  if (done && job.plan.declaration.received && !journal.record().activated) {
+    vacate_read_only_places(job);
   }
   auto disks = done ? open_claimed_disks(job, request) : done.error();
   if (!disks) return disks;

@@ -375,6 +375,39 @@ TEST_CASE("An ejected disk does not stop replication, and its replica stays") {
   }
 }
 
+TEST_CASE("A disk that has become read-only is not recovered from its former replica") {
+  Recorded bench;
+  bench.declare({"vda", "vdb"}, "raw");
+  bench.add({{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(kBlock)}});
+  std::string& xml = bench.kept().vm.xml;
+  xml.insert(xml.find("<target dev='vdb'/>"), "<readonly/>");
+  bench.configure();
+  bench.add({{"vda", bench.noise(kBlock)}});
+  const std::string aside =
+      bench.folder.path + "/replicas/moved-" + test::key_of_disk("vdb") + "-vdb";
+  SECTION("the replica makes way") {
+    CHECK(bench.recovers(1));
+    CHECK_FALSE(fs::exists(bench.path("vdb")));
+  }
+  SECTION("an earlier point keeps the disk") {
+    CHECK(bench.activate(bench.times[0]).point == bench.times[0]);
+    CHECK((Recorded::read(aside) == bench.versions[0].at("vdb")));
+  }
+}
+
+TEST_CASE("A read-only disk whose former replica cannot make way prevents the activation") {
+  Recorded bench;
+  bench.declare({"vda", "vdb"}, "raw");
+  bench.add({{"vda", bench.noise(kBlock)}, {"vdb", bench.noise(kBlock)}});
+  fs::create_directory(bench.folder.path + "/replicas/moved-" + test::key_of_disk("vdb") + "-vdb");
+  std::string& xml = bench.kept().vm.xml;
+  xml.insert(xml.find("<target dev='vdb'/>"), "<readonly/>");
+  bench.configure();
+  bench.add({{"vda", bench.noise(kBlock)}});
+  CHECK(bench.activate().error.has_value());
+  CHECK(bench.recovers(0));
+}
+
 TEST_CASE("A missing disk that no point has does not stop replication") {
   Recorded bench;
   bench.plan.site.journal_size = 1;
