@@ -23,6 +23,7 @@ namespace {
 constexpr Duration kSupervisionInterval{100};
 constexpr Duration kMoverExitTimeout{1500};  // a stop or a migration waits for this (D7)
 constexpr Duration kLibvirtConnectTimeout{3000};
+constexpr Duration kUnrecordedDiskPause{500};
 
 // A step returns the job's result if the job ends with it.
 using EarlyEnd = std::optional<BackupResult>;
@@ -51,14 +52,21 @@ class BackupRun {
         firmware_(context.options.firmware, context.options.state_dir, context.log),
         options_(mover_options(context)) {
     if (job.quiesce == Quiesce::never) return;
-    freeze_.emplace(context.session, context.options.uri, job.vm.id, [&hooks, vm = job.vm.id] {
-      hooks.post(GuestThawed{vm, true, ""});
+    freeze_.emplace(context.session, context.options.uri, job.vm.id, [this] {
+      // The repetition of the job needs the freeze intent.
+      if (!is_unrecorded_) hooks_.post(GuestThawed{job_.vm.id, true, ""});
     });
   }
 
   BackupResult run() {
-    if (EarlyEnd end = end_unless(describe_vm(), BackupError::capture_failed)) return *end;
-    if (EarlyEnd end = job_.active ? capture_guest() : open_images()) return *end;
+    EarlyEnd unopened = end_unless(describe_vm(), BackupError::capture_failed);
+    if (!unopened) unopened = job_.active ? capture_guest() : open_images();
+    if (unopened) {
+      // BackupExecutor repeats an untouched capture at once, with the disks that it knows by then.
+      unopened->untouched = is_unrecorded_;
+      if (is_unrecorded_) std::this_thread::sleep_for(kUnrecordedDiskPause);
+      return *unopened;
+    }
     if (EarlyEnd end = end_unless(add_firmware(), BackupError::capture_failed)) return *end;
     request_.point.consistency = !job_.active       ? "stopped"
                                  : result_.quiesced ? "quiesced"
@@ -125,9 +133,15 @@ class BackupRun {
   }
 
   // A backup can wait long for its capture. The point must not describe other disks than it has.
-  [[nodiscard]] Status check_disks_are_those_of(const std::string& xml) const {
+  [[nodiscard]] Status check_disks_are_those_of(const std::string& xml) {
     const auto described = block::identified_disks(job_.vm.disks, xml_);
     const auto found = block::identified_disks(job_.vm.disks, xml);
+    for (const auto& [target, disk] : found) {
+      // Only the record distinguishes a switched disk from another one under the same target.
+      if (disk.source.empty() || find_disk(job_.vm.disks, disk.source) != nullptr) continue;
+      is_unrecorded_ = true;
+      return Error{"the cluster has not recorded the disk " + disk.source + " yet"};
+    }
     const auto is_same = [](const auto& a, const auto& b) {
       return a.first == b.first && a.second.id == b.second.id;
     };
@@ -278,6 +292,7 @@ class BackupRun {
   const RunBackupJob& job_;
   const BackupHooks& hooks_;
   libvirt::FirmwareStore firmware_;
+  bool is_unrecorded_ = false;  // a disk of the guest is unknown; `freeze_` reads this at its end
   std::optional<GuestFreeze> freeze_;
   std::string xml_;  // of the running domain, or else the declared one
   std::set<std::string> targets_;

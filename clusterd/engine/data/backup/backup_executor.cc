@@ -44,6 +44,13 @@ bool is_durable(const StepContext& context, const OpId& intent) {
          context.durable_everywhere(intent.index);
 }
 
+// Such a backup has ended before its freeze, and has left the freeze intent open. The record of the
+// disk follows within seconds, so the job is repeated (V10).
+bool has_found_unrecorded_disk(const BackupTask& task, const BackupResult& result) {
+  return task.kind == BackupJobKind::backup && result.error == BackupError::capture_failed &&
+         result.untouched;
+}
+
 }  // namespace
 
 void BackupExecutor::on(StepContext&, const BackupJobProgressed& event) {
@@ -56,10 +63,19 @@ void BackupExecutor::on(StepContext&, const DisksRead& event) {
   if (job != jobs_.end()) job->second.disks_read = true;
 }
 
-void BackupExecutor::on(StepContext&, const BackupJobEnded& event) {
+void BackupExecutor::on(StepContext& context, const BackupJobEnded& event) {
   const auto job = jobs_.find(event.job);
   if (job == jobs_.end()) return;
   LocalJob& local = job->second;
+  if (has_found_unrecorded_disk(local.task, event.result)) {
+    const BackupJob* logged = own_job(context, event.job);
+    if (logged != nullptr && !local.cancelled && !reason_to_end(context, *logged) &&
+        context.now() < local.since + kStuckJobTimeout) {
+      context.emit(job_request(context.state(), event.job));
+      return;
+    }
+    if (local.freezes) thawer_.on_job_skipped(*local.task.vm, event.job);
+  }
   local.running = false;
   local.end = EndBackupJob{event.job, event.result};
   if (event.result.error && local.cancelled) local.end->result.error = local.cancelled;

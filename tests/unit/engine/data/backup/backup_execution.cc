@@ -81,6 +81,25 @@ TEST_CASE("A freeze intent outlives its job until the agent confirms the thaw") 
   CHECK_FALSE(bench.may_be_frozen());
 }
 
+TEST_CASE("A backup that finds an unrecorded disk is repeated for a limited time") {
+  Bench bench;
+  const OpId job = bench.run_job();
+  BackupJobEnded refused{job, {BackupError::capture_failed}};
+  refused.result.untouched = true;
+  bench.step();
+  bench.executor.on(bench, refused);
+  CHECK(bench.only<RunBackupJob>().quiesce == Quiesce::attempt);
+  bench.step(kStuckJobTimeout);
+  CHECK(bench.none<EndBackupJob>());
+  CHECK(bench.none<ThawGuest>());
+
+  bench.executor.on(bench, refused);
+  CHECK(bench.none<RunBackupJob>());
+  bench.step();
+  CHECK(bench.only<EndBackupJob>().result.error == BackupError::capture_failed);
+  CHECK(bench.only<ReportThawed>().job == job);
+}
+
 TEST_CASE("A new daemon thaws the guest of its predecessor, even without quorum") {
   Bench bench;
   bench.run_job();
