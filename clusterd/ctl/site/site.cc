@@ -114,7 +114,7 @@ int run_site_operation(const Options& options, SiteCommand request) {
   if (!differences.empty() && !options.json) {
     for (const Notice& difference : differences) print_text(render(difference) + "\n");
     request.accept_disks = ask_to_confirm(options, "Start the VMs with those disks?");
-    // The daemon requires no confirmation for a larger device, which loses no data.
+    // The daemon would let a failover proceed onto a larger device.
     if (!request.accept_disks && options.terminal) {
       const ControlReply declined{ReplyCode::rejected,
                                   {notice::plan_disks_unconfirmed(differences.back())}};

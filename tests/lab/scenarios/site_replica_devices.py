@@ -61,6 +61,8 @@ def body(scenario):
     scenario.step("the home site knows the sizes before a switchover")
     wait_until(lambda: sites.command(home, "switchover", PLAN, "--dry-run")
                .has("plan_devices_larger"), DEADLINE, "the larger devices are named", 0.5)
+    reply = sites.command(home, "switchover", PLAN)
+    expect(reply.rejected("plan_disks_unconfirmed"), f"a script must confirm them: {reply}")
 
     scenario.step("the home site is lost")
     sites.power_cut(home)

@@ -354,6 +354,15 @@ void RequestTracker::request_plan(StepContext& context, const ClientRequest& eve
   if (difference && !request.accept_disks && !request.dry_run) {
     return reject_request(context, event.client, notice::plan_disks_unconfirmed(*difference));
   }
+  // The confirmation that the other site is down covers the larger devices of a failover (V10).
+  if (!request.accept_disks && !request.dry_run && request.kind != SiteOpKind::failover) {
+    SiteCommand trial = request;
+    trial.dry_run = true;
+    const auto sizes = site_command_blocker(state, trial)
+                           ? std::optional<Notice>()
+                           : size_difference(state, request, replication);
+    if (sizes) return reject_request(context, event.client, notice::plan_disks_unconfirmed(*sizes));
+  }
   if (!request.dry_run || !context.may_act()) {
     Command* command = enqueue(context, event, order_of(state, request, context.cluster_now()),
                                follow_task(request.wait));

@@ -375,6 +375,21 @@ TEST_CASE_METHOD(TwoSites, "requests: a plan does not move while its replication
   CHECK(outcome() == notice::plan_operation_possible);
 }
 
+TEST_CASE_METHOD(TwoSites, "requests: a move onto a larger device needs a confirmation (V10)") {
+  ProposingNode node(north.state(), 1);
+  VmReplication& observed = node.replication[north.web];
+  observed.generation = north.plan().generation;
+  observed.disks.push_back({DiskId(7), "vda", 512});
+  observed.enlarged.insert(DiskId(7));
+  SiteCommand command = north.request(SiteOpKind::switchover);
+  command.accept_disks = GENERATE(false, true);
+  node.request(command);
+  const bool is_refused = node.reply && !node.reply->notices.empty() &&
+                          node.reply->notices.at(0) == notice::plan_disks_unconfirmed;
+  CHECK(is_refused == !command.accept_disks);
+  CHECK(node.outbox.empty() == is_refused);
+}
+
 TEST_CASE_METHOD(TwoSites, "requests: a late first point voids the instant of a failover (V9)") {
   south.state().config.recovery_plans.at("shop").instant_every = Duration(60000);
   ProposingNode node(south.state(), 1);
