@@ -32,6 +32,17 @@ std::set<std::string> differing_targets(const Signatures& one, const Signatures&
   return targets;
 }
 
+// The home site keeps its own read-only disks, so one that was attached here does not return there.
+void add_own_read_only_disks(const VmState& vm, std::set<std::string>& targets) {
+  for (const auto& [key, device] : vm.definition.changes) {
+    if (!device || !key.starts_with(kDiskKey) || device->signature.written ||
+        device->signature.hotplug == Hotplug::medium) {
+      continue;
+    }
+    if (targets.size() < kMaxPendingDisks) targets.insert(key.substr(kDiskKey.size()));
+  }
+}
+
 bool is_replicated_by_storage(const ClusterState& state, const std::string& name) {
   const auto declared = state.config.recovery_plans.find(name);
   return declared != state.config.recovery_plans.end() && !declared->second.storage_adapter.empty();
@@ -58,12 +69,14 @@ TargetsByVm pending_disks(const ClusterState& state, const PlanState& plan) {
   TargetsByVm pending;
   for (const auto& [id, member] : plan.vms) {
     const auto vm = state.vms.find(id);
-    if (member.disks != DiskRole::live || vm == state.vms.end() || vm->second.holders.empty()) {
-      continue;
-    }
+    if (member.disks != DiskRole::live || vm == state.vms.end()) continue;
     const DomainFacts* next = effective_domain(state, vm->second);
     if (next == nullptr) continue;
-    auto targets = differing_targets(vm->second.definition.running, next->signatures);
+    std::set<std::string> targets;
+    if (!vm->second.holders.empty()) {
+      targets = differing_targets(vm->second.definition.running, next->signatures);
+    }
+    if (!plan.home) add_own_read_only_disks(vm->second, targets);
     if (!targets.empty()) pending[id] = std::move(targets);
   }
   return pending;

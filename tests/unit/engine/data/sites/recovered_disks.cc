@@ -118,6 +118,15 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: a switchover names a pending change
   CHECK(disk_difference(north.state(), switchover, {}) == notice::plan_disks_pending);
 }
 
+TEST_CASE_METHOD(TwoSites, "recovered disks: the way home names a read-only disk that stays") {
+  activate_with(south, {});
+  RunningDevice added{{.source = "/san/tables"}};
+  const bool is_medium = GENERATE(false, true);
+  if (is_medium) added.signature.hotplug = Hotplug::medium;
+  south.vm_state("web").definition.changes["disk/vdc"] = added;
+  CHECK(pending_disks(south.state(), south.plan()).contains(south.web) == !is_medium);
+}
+
 TEST_CASE_METHOD(TwoSites, "recovered disks: a move names a replica on a larger device") {
   std::map<VmId, VmReplication> observed;
   observed[south.web].disks.push_back({DiskId(7), "vda", 512});
