@@ -191,6 +191,7 @@ Status LocalCopy::examine_volume(bool is_attached) {
     if (!probe_->metadata.is_readable()) return ok_status();
   } else {
     probe_.reset();
+    was_in_service_ = false;
     if (Clock::now() >= examine_at_) {
       examined_ = examine_detached();
       examine_at_ = Clock::now() + kRetryInterval;
@@ -256,14 +257,18 @@ Status LocalCopy::stamp_volumes() {
   const auto spare = volume_->spare_block();
   if (!spare) return spare.error();
   if (!spare.value()) return ok_status();
+  const auto device = read_device();
+  if (!device) return ok_status();  // inspect() reports this
+  // M8: a new stamp would make the next daemon trust the volume. The engine puts a copy into
+  // service only when the log has the result of its earlier stamps.
+  if (device.value().state.primary || device.value().state.is_connected()) was_in_service_ = true;
+  if (!was_in_service_) return ok_status();
   const BackingDevices& paths = volume_->devices();
   const Status stamped =
       metadata_stamp_.poll({paths.metadata, *spare.value(), *volume_id_}, Clock::now());
   if (!stamped) return stamped;
   const auto end = volume_->capacity();
   if (!end) return end.error();
-  const auto device = read_device();
-  if (!device) return ok_status();  // inspect() reports this
   // `drbdadm attach` and `drbdadm resize` lift the limit, which gives the block to the guest.
   const std::uint64_t limit = size_limit_of(device.value().settings);
   if (limit == 0 || std::max(limit, device_size(setup_.minor)) > end.value()) return ok_status();

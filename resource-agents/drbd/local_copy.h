@@ -109,6 +109,7 @@ class LocalCopy {
   Result<MirrorVolume> examined_ = MirrorVolume::unknown;
   std::optional<VolumeId> volume_id_;
   std::optional<Duration> stamp_age_;  // determined with `volume_id_`
+  bool was_in_service_ = false;        // connected or primary since the disk was attached
   Clock::time_point examine_at_;
   Status loaded_ = ok_status();
   Clock::time_point load_at_;

@@ -60,6 +60,16 @@ bool is_unproven(const StepContext& context, const MirrorObserved& event, Mirror
          !facts.primary && facts.peer_disk <= MirrorDisk::diskless;
 }
 
+// M8: a copy in service gets new stamps, so the log must first have the result of its old ones.
+bool awaits_attachment_record(const StepContext& context, const Mirror& mirror,
+                              const MirrorFacts& facts) {
+  if (facts.disk <= MirrorDisk::diskless || facts.primary || facts.link != MirrorLink::standalone) {
+    return false;
+  }
+  const CopyObservation* logged = last_observation(context.state(), mirror, context.self().node);
+  return logged == nullptr || logged->facts.disk <= MirrorDisk::diskless;
+}
+
 void run_first_due(StepContext& context, const std::string& name, LocalMirror& local,
                    const std::vector<MirrorAction>& actions) {
   for (const MirrorAction action : actions) {
@@ -123,7 +133,8 @@ void operate_copy(StepContext& context, const std::string& name, const Mirror& m
   if (!local.running) {
     const auto needed = next_actions(context.state(), mirror, local.watch.setup, local.seen);
     select_failure(local, needed);
-    if (is_committed(context, mirror.revision) && !context.stopping()) {
+    if (is_committed(context, mirror.revision) && !context.stopping() &&
+        !awaits_attachment_record(context, mirror, local.seen.facts)) {
       run_first_due(context, name, local, needed);
     }
     if (local.running == MirrorAction::verify) local.beginning = mirror.verification->task;
