@@ -87,17 +87,19 @@ void release_member(ClusterState& state, const PlanState& plan, const VmId& id,
 }
 
 // Returns whether the site has answered that it has the VM in no plan that this site has dissolved.
-bool cannot_fail_over(const ClusterState& state, const PeerState& peer, const VmId& id) {
+bool cannot_fail_over(const ClusterState& state, const std::string& site, const VmId& id) {
+  const PeerState& peer = state.sites.peers.at(site);
   if (!is_answered(peer)) return false;
   return std::ranges::all_of(peer.view->plans, [&](const auto& theirs) {
     const PlanState* own = plan_state(state, theirs.first);
-    return !theirs.second.vms.contains(id) || (own != nullptr && own->vms.contains(id));
+    return !theirs.second.vms.contains(id) ||
+           (own != nullptr && own->site == site && own->vms.contains(id));
   });
 }
 
-void follow_former_members(ClusterState& state, PeerState& peer) {
-  std::erase_if(peer.former_members, [&](const VmId& id) {
-    if (cannot_fail_over(state, peer, id)) return true;
+void follow_former_members(ClusterState& state, const std::string& site) {
+  std::erase_if(state.sites.peers.at(site).former_members, [&](const VmId& id) {
+    if (cannot_fail_over(state, site, id)) return true;
     if (state.vms.contains(id) && !std::as_const(state).vms.at(id).tombstone) return false;
     note_departure(state, id);
     return true;
@@ -170,7 +172,7 @@ void remove_undeclared_members(ClusterState& state, const std::string& name, boo
 }
 
 void follow_departures(ClusterState& state) {
-  for (auto& [site, peer] : state.sites.peers) follow_former_members(state, peer);
+  for (const auto& [site, peer] : state.sites.peers) follow_former_members(state, site);
   std::vector<VmId> held;
   for (const auto& [id, vm] : state.vms.in(VmSet::tombstone)) {
     if (vm.hold && vm.hold->cause == HoldCause::left_plan) held.push_back(id);

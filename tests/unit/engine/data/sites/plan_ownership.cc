@@ -263,6 +263,15 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a cold start holds the VMs of a diss
     north.power_cycle();
     CHECK_FALSE(north.vm_state("web").hold);
   }
+  SECTION("a plan of the same name protects the VM at a third site") {
+    north.state().config.sites["east"].addresses = {"east"};
+    north.state().config.recovery_plans["shop"] = {.site = "east", .vms = {"web"}};
+    update_plans(north.state());
+    north.state().sites.credentials = credentials;
+    exchange();
+    north.power_cycle();
+    CHECK(north.vm_state("web").hold);
+  }
   SECTION("the deletion of the site needs a confirmation of its own") {
     ChangeConfiguration change;
     change.deletions = {{ConfigSection::sites, "south"}};
