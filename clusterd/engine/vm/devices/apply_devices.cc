@@ -202,6 +202,16 @@ void omit_moved_disks(VmState& vm, const VmDeclaration& declaration) {
   }
 }
 
+// A node repeats a change until its log has it. The repetition of an ejection would look like an
+// administrator's removal.
+ReportDevices without_repetitions(ReportDevices report, const Signatures& running) {
+  std::erase_if(report.changes, [&](const auto& change) {
+    return change.first != kMemoryKey &&
+           is_same_device(find_device(running, change.first), signature_of(change.second));
+  });
+  return report;
+}
+
 void record_changes(ClusterState& state, NodeId node, const ReportDevices& report, VmState& vm) {
   VmDefinition& definition = vm.definition;
   const VmDeclaration* declaration = vm_declaration(state, vm);
@@ -302,7 +312,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body) {
     return notice::node_not_holder(vm.name, node_name(state, host.node));
   }
   if (!body.late || last_ran_on_lost_boot(vm, host.node)) {
-    record_changes(state, host.node, body, vm);
+    record_changes(state, host.node, without_repetitions(body, vm.definition.running), vm);
   } else {
     record_missed(state, host.node, body, vm);
   }

@@ -681,6 +681,14 @@ TEST_CASE_METHOD(IdBench, "ejection: the next start and every point need the dis
   CHECK(plan_reconfigurations(state()).size() == 1);
 }
 
+TEST_CASE_METHOD(IdBench, "ejection: a repeated report is no removal") {
+  report({{"disk/vdb", std::nullopt}});
+  report({{"disk/vdb", std::nullopt}, {"disk/vdc", disk("/san/extra")}});
+  CHECK(effective().signatures.contains("disk/vdb"));
+  CHECK(effective().signatures.contains("disk/vdc"));
+  CHECK(missing() == std::vector{data});
+}
+
 TEST_CASE_METHOD(IdBench, "ejection: a disk that virsh has moved is started once, and is kept") {
   report({{"disk/vdb", std::nullopt}});
   report({{"disk/vdc", disk("/san/data")}});
