@@ -216,20 +216,21 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   }
   const std::vector<Notice> shown = with_device_sizes(kept, order, content.manifest);
   if (arguments.dry_run) return describe_order(vm, order, shown);
-  // --overwrite is given in advance, and so cannot confirm a disk that the operator has not seen.
-  const bool confirmed = arguments.overwrite
+  // An option is given in advance, and so cannot confirm a disk that the operator has not seen.
+  const bool in_advance = arguments.overwrite || options.yes;
+  const bool confirmed = in_advance
                              ? plan.unconfirmed.empty()
                              : confirm_overwrite(options, vm, content.point, order, domain, shown);
   if (!confirmed) {
     ControlReply refused{ReplyCode::rejected};
-    if (!arguments.overwrite) refused.notices.push_back(notice::ctl_restore_not_confirmed(vm));
+    if (!in_advance) refused.notices.push_back(notice::ctl_restore_not_confirmed(vm));
     for (const std::string& target : plan.unconfirmed) {
       refused.notices.push_back(notice::ctl_restore_keep_unconfirmed(vm, target));
     }
     refused.notices = with_device_sizes(refused.notices, order, content.manifest);
     return refused;
   }
-  if (arguments.overwrite || options.yes) announce_device_sizes(options, order, content.manifest);
+  if (in_advance) announce_device_sizes(options, order, content.manifest);
   for (auto& [target, disk] : order.disks) disk.overwrite = true;
   order.overwrite_firmware = !order.keep_firmware;
   ControlReply reply =

@@ -96,8 +96,9 @@ def body(scenario):
     later = os.urandom(MIB)
     added = lab.image("added.raw", later)
     lab.declare(hda=second, hdb=odd, sdc=third, hdd=added)
-    reply = lab.restore("--overwrite")
-    expect(reply.rejected("ctl_restore_keep_unconfirmed", target="hdd"), f"{reply}")
+    for option in ("--overwrite", "--yes"):
+        reply = lab.restore(option)
+        expect(reply.rejected("ctl_restore_keep_unconfirmed", target="hdd"), f"{reply}")
     reply = lab.restore("--overwrite", "--keep", "hdd")
     expect(reply.returncode == 0 and reply.has("ctl_restore_disk_retargeted"), f"{reply}")
     expect(lab.seen() == {**saved, "hda": saved["hdb"], "hdb": saved["hda"], "hdd": later},
