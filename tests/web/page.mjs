@@ -281,7 +281,8 @@ try {
   await checkDetails(browser, "lost", "/nodes/n1",
     ["#node [data-code=alarm_node_fencing]", "[data-device=bmc-n1]"]);
   await checkDetails(browser, "duplicate", "/vms", ["#vms tr:first-child#vm-db2"]);
-  await checkDetails(browser, "healthy", "/runbooks/ClusterdBackupFailing", [".runbook table >> nth=0"]);
+  await checkDetails(browser, "healthy", "/runbooks/ClusterdBackupFailing",
+    [".runbook table >> nth=0"]);
   await checkDetails(browser, "healthy", "/confirm/nodes/n1/drain", ["#forecast"]);
   await checkDetails(browser, "standby", "/confirm/plans/shop/failover",
     ["#points div:has-text('shop2')", "[name=confirm]", "#confirm [data-needs=administrator]"]);

@@ -88,8 +88,11 @@ def intact(lab):
     other.shell(f"systemctl stop clusterd; drbdsetup down {MIRROR}")
     lab.wait_alone(stale=other)
     other.shell("systemctl start clusterd")
-    status = lab.wait(lambda: [m.get("state") for m in (now := lab.status()).get("mirrors", ())]
-                      == ["healthy"] and now, "the mirror is healthy")
+
+    def healthy_status():
+        now = lab.status()
+        return [mirror.get("state") for mirror in now.get("mirrors", ())] == ["healthy"] and now
+    status = lab.wait(healthy_status, "the mirror is healthy")
     expect(not notices.find(status["alarms"], "alarm_mirror_uncompared"), "there is no alarm")
     expect(lab.mirror()["size"] == SIZE, "the device does not include the stamp")
 
