@@ -107,7 +107,15 @@ void Checkers::check_evacuation_stop(const SimHost& host, VmId vm) {
 }
 
 // Checks a migration at its own entry, because its target may get a condition at any later one.
+// A change just before that entry may also have come after the migration was planned.
 void Checkers::check_evacuation_targets(const ClusterState& state) {
+  const auto has_just_changed = [&] {
+    for (auto one = state.history.rbegin(); one != state.history.rend(); ++one) {
+      if (state.time - one->second.at > Duration(10)) break;
+      if (one->second.kind == EventKind::condition) return true;
+    }
+    return false;
+  };
   for (const auto& [id, vm] : state.vms.in(VmSet::busy)) {
     const auto& operation = vm.operation;
     if (!operation || operation->cause != Cause::evacuation || !operation->migration) continue;
@@ -117,7 +125,7 @@ void Checkers::check_evacuation_targets(const ClusterState& state) {
     for (const auto& [key, condition] : state.nodes.at(target).conditions) {
       if (key.kind == ConditionKind::guest_network && !has_bridge) continue;
       if (configured_policy(state, key) < ConditionPolicy::avoid) continue;
-      if (most_members_have(state, key)) continue;
+      if (most_members_have(state, key) || has_just_changed()) continue;
       fail("R36", name_of(id) + " is evacuated to " + name_of(target) + ", which has a condition");
     }
   }

@@ -90,6 +90,12 @@ void change_disks(SimCluster& cluster, VmId vm, Prng& prng) {
   } while (prng.chance(300));
   ApplyConfiguration change = redeclare(config, name, devices);
   VmDeclaration& declared = change.upsert.vms[name];
+  // After a recovery, the new XML can equal the one that the point's has replaced.
+  auto& expected = cluster.env().world.backups.expected;
+  if (expected.contains(vm) && declared.domain.xml != config.vms.at(name).domain.xml) {
+    std::set<Digest>& unchanged = expected.at(vm).declared;
+    if (unchanged.size() > 1) unchanged.erase(declared.domain.xml);
+  }
   const SimDiskSources disks = disks_of(devices);
   if (!disks.empty() && prng.chance(150)) {
     const std::string target = any_target_of(disks, prng);

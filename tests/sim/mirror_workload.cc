@@ -464,9 +464,10 @@ void MirrorWorkload::unblock() {
       if (!is_usable(state, mirror, id)) {
         if (is_usable(state, mirror, peer) || !drbd.ends.at(id).has_disk()) continue;
         if (is_current(mirror, peer) && !is_current(mirror, id) && is_sound(drbd, other)) continue;
-        // The stale copy of a replica is not accepted, so the operator puts the other disk back.
+        // A replica would lose its points, so the operator prefers to put the other disk back.
+        const auto& removed = mirrors_.at(name).removed;
         if (copy.stale_since && receiving_plan(state, mirror) != nullptr && !other.volume &&
-            mirrors_.at(name).removed.contains(peer)) {
+            removed.contains(peer) && removed.at(peer)) {
           mirrors_.replace_disk(name, peer, true);
           break;
         }
