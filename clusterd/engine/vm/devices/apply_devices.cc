@@ -202,6 +202,20 @@ void omit_moved_disks(VmState& vm, const VmDeclaration& declaration) {
   }
 }
 
+// The next start must have each disk once. A declared place counts unless a change overrides it.
+void prefer_declared_targets(DeviceChanges& changes, const Signatures& declared) {
+  const auto is_declared_elsewhere = [&](const auto& change) {
+    const DeviceSignature* disk = signature_of(change.second);
+    return disk != nullptr && disk->written &&
+           std::ranges::any_of(declared, [&](const auto& other) {
+             return other.second.written && !changes.contains(other.first) &&
+                    is_same_disk(other.second.source, disk->source);
+           });
+  };
+  while (std::erase_if(changes, is_declared_elsewhere) != 0) {
+  }
+}
+
 // A node repeats a change until its log has it. The repetition of an ejection would look like an
 // administrator's removal.
 ReportDevices without_repetitions(ReportDevices report, const Signatures& running) {
@@ -258,6 +272,7 @@ void record_changes(ClusterState& state, NodeId node, const ReportDevices& repor
   });
   if (declaration != nullptr) {
     omit_moved_disks(vm, *declaration);
+    prefer_declared_targets(definition.changes, declared);
     update_effective_domain(vm, declaration->domain);
   }
   find_shared_disks(state);
@@ -425,17 +440,7 @@ void merge_declaration(const ClusterState& state, VmState& vm, const DomainFacts
     return is_redeclared(change.first) ||
            is_same_device(find_device(after.signatures, change.first), signature_of(change.second));
   });
-  // The next start must have each disk once. A declared place counts unless a change overrides it.
-  const auto is_declared_elsewhere = [&](const auto& change) {
-    const DeviceSignature* disk = signature_of(change.second);
-    return disk != nullptr && disk->written &&
-           std::ranges::any_of(after.signatures, [&](const auto& other) {
-             return other.second.written && !changes.contains(other.first) &&
-                    is_same_disk(other.second.source, disk->source);
-           });
-  };
-  while (std::erase_if(changes, is_declared_elsewhere) != 0) {
-  }
+  prefer_declared_targets(changes, after.signatures);
   std::erase_if(vm.definition.missed, [&](const auto& missed) {
     return writes_disk(after.signatures, missed.second.source);
   });

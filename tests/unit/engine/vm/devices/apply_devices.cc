@@ -681,6 +681,13 @@ TEST_CASE_METHOD(IdBench, "ejection: the next start and every point need the dis
   CHECK(plan_reconfigurations(state()).size() == 1);
 }
 
+TEST_CASE_METHOD(IdBench, "devices: an attached disk that is declared elsewhere is started once") {
+  cluster.must(with_disks({{"disk/hdb", "/san/data"}}));
+  report({{"disk/vdb", std::nullopt}, {"disk/vdc", disk("/san/data")}});
+  CHECK(effective().signatures.contains("disk/hdb"));
+  CHECK_FALSE(effective().signatures.contains("disk/vdc"));
+}
+
 TEST_CASE_METHOD(IdBench, "ejection: a repeated report is no removal") {
   report({{"disk/vdb", std::nullopt}});
   report({{"disk/vdb", std::nullopt}, {"disk/vdc", disk("/san/extra")}});
