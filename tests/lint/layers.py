@@ -384,6 +384,7 @@ def check_python(text):
     """Yields (line, rule, message) for one Python file."""
     try:
         tree = ast.parse(text)
+        compile(tree, "", "exec")  # the parser alone accepts some invalid programs
     except SyntaxError as error:
         yield error.lineno or 1, "python-syntax", str(error.msg)
         return

@@ -38,8 +38,12 @@ class Volume:
         return b"".join(self._disk.read(*extent) for extent in self._extents)
 
     def write(self, offset, data):
-        """Changes bytes in the first extent, without the knowledge of the host."""
-        self._disk.write(self._extents[0][0] + offset, data)
+        """Changes bytes of the volume, without the knowledge of the host."""
+        for start, length in self._extents:
+            part = data[:max(length - offset, 0)]
+            if part:
+                self._disk.write(start + offset, part)
+            data, offset = data[len(part):], max(offset - length, 0)
 
 
 def create_resource(cluster, name, minor, mebibytes, sections=""):
