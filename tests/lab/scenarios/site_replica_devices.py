@@ -37,7 +37,7 @@ def body(scenario):
         devices.append(guests.attach_loop(str(blank)))
     paths = [str(image) for image in images.values()]
     vm = BareReplica(sites, {target: (str(image), "raw") for target, image in images.items()},
-                     standby={"allow_paths": devices}, protected=False)
+                     standby={"allow_paths": ["/dev/"]}, protected=False)
 
     def map_to(places):
         path = os.path.join(home.topology.directory, "plan.yaml")
