@@ -59,14 +59,11 @@ class BackupRun {
   }
 
   BackupResult run() {
-    EarlyEnd unopened = end_unless(describe_vm(), BackupError::capture_failed);
+    EarlyEnd unopened = end_unless_described(describe_vm());
     if (!unopened) unopened = job_.active ? capture_guest() : open_images();
-    if (unopened) {
-      // BackupExecutor repeats an untouched capture at once, with the disks that it knows by then.
-      unopened->untouched = is_unrecorded_;
-      if (is_unrecorded_) std::this_thread::sleep_for(kUnrecordedDiskPause);
-      return *unopened;
-    }
+    // BackupExecutor repeats such a job at once, with the disks that it knows by then.
+    if (is_unrecorded_) std::this_thread::sleep_for(kUnrecordedDiskPause);
+    if (unopened) return *unopened;
     if (EarlyEnd end = end_unless(add_firmware(), BackupError::capture_failed)) return *end;
     request_.point.consistency = !job_.active       ? "stopped"
                                  : result_.quiesced ? "quiesced"
@@ -149,6 +146,11 @@ class BackupRun {
     return Error{"the domain's disks have changed while the backup was prepared"};
   }
 
+  EarlyEnd end_unless_described(const Status& described) const {
+    return end_unless(described,
+                      is_unrecorded_ ? BackupError::disk_unrecorded : BackupError::capture_failed);
+  }
+
   EarlyEnd capture_guest() {
     while (freeze_ && agent_is_starting(context_.session, job_.vm.id)) {
       if (context_.cancelled()) return failed_job(BackupError::cancelled, "");
@@ -162,8 +164,7 @@ class BackupRun {
         block::CaptureRequest{job_.vm.id, context_.directory, kBackupBitmapPrefix, job_.point,
                               targets_, shared_, context_.options.scratch_reserve});
     if (EarlyEnd end = end_unless(capture.inspect(), BackupError::capture_failed)) return end;
-    const Status same = check_disks_are_those_of(capture.xml());
-    if (EarlyEnd end = end_unless(same, BackupError::capture_failed)) return end;
+    if (EarlyEnd end = end_unless_described(check_disks_are_those_of(capture.xml()))) return end;
     if (EarlyEnd end = end_unless(capture.reserve(), BackupError::scratch_full)) return end;
     if (EarlyEnd end = end_unless(capture.track(), BackupError::capture_failed)) return end;
     if (context_.cancelled()) return failed_job(BackupError::cancelled, "");

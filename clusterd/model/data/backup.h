@@ -77,13 +77,15 @@ enum class BackupError : std::uint8_t {
   test_failed,         // the copy did not boot, or did not pass its checks
   destination_exists,  // a restore would overwrite a disk or a firmware file unasked (D8)
   overlay_missing,     // the writes of an instantly restored guest are not on this node
+  disk_unrecorded,     // the guest has a disk that the cluster has not recorded yet (V10)
 };
 constexpr auto yaml_values(BackupError) {
-  return schema::values_up_to<BackupError::overlay_missing>(
+  return schema::values_up_to<BackupError::disk_unrecorded>(
       "other", "cancelled", "preempted", "interrupted", "timed_out", "repository_unreachable",
       "repository_missing", "repository_full", "repository_locked", "repository_damaged",
       "wrong_password", "secret_unreadable", "point_not_found", "freeze_failed", "scratch_full",
-      "capture_failed", "disk_failed", "test_failed", "destination_exists", "overlay_missing");
+      "capture_failed", "disk_failed", "test_failed", "destination_exists", "overlay_missing",
+      "disk_unrecorded");
 }
 
 // Why a backup has read a disk in full (D5).

@@ -44,13 +44,6 @@ bool is_durable(const StepContext& context, const OpId& intent) {
          context.durable_everywhere(intent.index);
 }
 
-// Such a backup has ended before its freeze, and has left the freeze intent open. The record of the
-// disk follows within seconds, so the job is repeated (V10).
-bool has_found_unrecorded_disk(const BackupTask& task, const BackupResult& result) {
-  return task.kind == BackupJobKind::backup && result.error == BackupError::capture_failed &&
-         result.untouched;
-}
-
 }  // namespace
 
 void BackupExecutor::on(StepContext&, const BackupJobProgressed& event) {
@@ -67,7 +60,9 @@ void BackupExecutor::on(StepContext& context, const BackupJobEnded& event) {
   const auto job = jobs_.find(event.job);
   if (job == jobs_.end()) return;
   LocalJob& local = job->second;
-  if (has_found_unrecorded_disk(local.task, event.result)) {
+  if (event.result.error == BackupError::disk_unrecorded) {
+    // The backup has ended before its freeze, and has left the freeze intent open. The record of
+    // the disk follows within seconds, so the job is repeated (V10).
     const BackupJob* logged = own_job(context, event.job);
     if (logged != nullptr && !local.cancelled && !reason_to_end(context, *logged) &&
         context.now() < local.since + kStuckJobTimeout) {

@@ -84,8 +84,7 @@ TEST_CASE("A freeze intent outlives its job until the agent confirms the thaw") 
 TEST_CASE("A backup that finds an unrecorded disk is repeated for a limited time") {
   Bench bench;
   const OpId job = bench.run_job();
-  BackupJobEnded refused{job, {BackupError::capture_failed}};
-  refused.result.untouched = true;
+  const BackupJobEnded refused{job, {BackupError::disk_unrecorded}};
   bench.step();
   bench.executor.on(bench, refused);
   CHECK(bench.only<RunBackupJob>().quiesce == Quiesce::attempt);
@@ -96,7 +95,7 @@ TEST_CASE("A backup that finds an unrecorded disk is repeated for a limited time
   bench.executor.on(bench, refused);
   CHECK(bench.none<RunBackupJob>());
   bench.step();
-  CHECK(bench.only<EndBackupJob>().result.error == BackupError::capture_failed);
+  CHECK(bench.only<EndBackupJob>().result.error == BackupError::disk_unrecorded);
   CHECK(bench.only<ReportThawed>().job == job);
 }
 
