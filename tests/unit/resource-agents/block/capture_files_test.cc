@@ -9,6 +9,7 @@
 #include <fstream>
 
 #include "clusterd/os/tool.h"
+#include "resource-agents/backup/backup_job.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/capture/capture_group.h"
@@ -153,6 +154,56 @@ TEST_CASE("only writable disks are captured") {
   REQUIRE(disks.size() == 2);
   CHECK((disks[0].target == "vda" && !disks[0].shared && !disks[0].passthrough));
   CHECK((disks[1].target == "sda" && disks[1].shared && disks[1].passthrough));
+}
+
+TEST_CASE("a backup requests no capture while the guest has an unrecorded disk (V10)") {
+  const auto xml_with = [](const std::map<std::string, std::string>& sources) {
+    std::string xml =
+        "<domain type='test'><name>unrecorded</name><memory>8192</memory>"
+        "<uuid>c1057e00-0000-4000-8000-0000000000d1</uuid><os><type>hvm</type></os><devices>";
+    for (const auto& [target, source] : sources) {
+      xml += "<disk type='file' device='disk'><source file='" + source + "'/><target dev='" +
+             target + "'/></disk>";
+    }
+    return xml + "</devices></domain>";
+  };
+  // The new disk has replaced the declared one, or was attached beside it.
+  const std::string target = GENERATE("vda", "vdb");
+  const bool is_recorded = GENERATE(false, true);
+  CAPTURE(target, is_recorded);
+  std::map<std::string, std::string> sources{{"vda", "/san/old"}};
+  RunBackupJob job;
+  job.vm.xml = xml_with(sources);
+  job.vm.disks.disks = {{DiskId(1), "/san/old", "vda", !is_recorded || target != "vda"}};
+  if (is_recorded) job.vm.disks.disks.push_back({DiskId(2), "/san/new", target, true});
+  job.point = "0123456789abcdef";
+  job.active = true;
+  job.quiesce = Quiesce::attempt;
+
+  Bench bench;
+  REQUIRE(bench.session.ensure(libvirt::Clock::now() + std::chrono::seconds(30)));
+  sources[target] = "/san/new";
+  const libvirt::Domain guest(
+      virDomainCreateXML(bench.session.connection(), xml_with(sources).c_str(), 0));
+  REQUIRE(guest != nullptr);
+  REQUIRE(virDomainGetUUID(guest.get(), job.vm.id.uuid.bytes.data()) == 0);
+  bool has_requested_capture = false;
+  bench.context.await_capture = [&](VmId, const std::string&, std::optional<Duration>) -> Status {
+    has_requested_capture = true;
+    return Error{"libvirt's test driver has no QEMU"};
+  };
+  bool has_closed_intent = false;
+  const auto post = [&](const BackupEvent& event) {
+    if (std::holds_alternative<GuestThawed>(event)) has_closed_intent = true;
+  };
+  const BackupResult result = backup::run_backup(bench.context, job, {post, [] { return true; }});
+  CHECK(virDomainDestroy(guest.get()) == 0);
+
+  CAPTURE(result.detail);
+  CHECK(result.error == (is_recorded ? BackupError::capture_failed : BackupError::disk_unrecorded));
+  CHECK(result.point.empty());
+  CHECK(has_requested_capture == is_recorded);
+  CHECK(has_closed_intent == is_recorded);  // the repetition needs the freeze intent (D3)
 }
 
 TEST_CASE("a stopped disk is served with its bitmaps, and does not lock out a writer") {
