@@ -97,6 +97,29 @@ def intact(lab):
     expect(lab.mirror()["size"] == SIZE, "the device does not include the stamp")
 
 
+def first_stamp(lab):
+    """The idle copy is attached again, and its volumes get new stamps only when it is connected."""
+    _, other = lab.pair
+    port = f"/run/clusterd/mirrors/{MIRROR}.port"
+
+    def records():
+        return other.shell(f"cd /var/lib/clusterd/mirrors; cat {MIRROR}.stamp {MIRROR}.data-stamp")
+    wait_for_stamp(lab, other, "data-stamp")
+    lab.cut(drbd.STORAGE_LINK)
+    lab.wait_alone(stale=other)
+    other.shell(f"systemctl stop clusterd; drbdsetup down {MIRROR}")
+    before = records()
+    other.shell("systemctl start clusterd")
+    lab.wait(lambda: "cs:WFConnection" in drbd.state(other, MINOR), "the copy awaits its peer")
+    # The periodic call that restores this file also writes the stamps that are due.
+    other.shell(f"rm {port}")
+    lab.wait(lambda: other.run(["test", "-e", port], check=False).returncode == 0,
+             "the daemon has supervised the attached copy")
+    expect(records() == before, "neither volume has a new stamp")
+    lab.cluster.heal()
+    wait_for_stamp(lab, other, "data-stamp")
+
+
 def disk_image(lab):
     """Both hosts lose power, and the VM's host boots with an earlier image of its disk."""
     home, other = lab.pair
@@ -157,5 +180,5 @@ def flap(lab, stale):
 
 
 if __name__ == "__main__":
-    run_cases(intact, difference, replaced_key, filtered_port, rolled_back, disk_image,
-              merged_snapshot, hung_data)
+    run_cases(intact, difference, replaced_key, filtered_port, rolled_back, first_stamp,
+              disk_image, merged_snapshot, hung_data)

@@ -2,10 +2,12 @@
 // deliver reports in orders that the scenarios can produce only by chance.
 
 #include "clusterd/engine/vm/mirrors/apply_mirrors.h"
+#include "clusterd/engine/vm/mirrors/mirror_manager.h"
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/engine/vm/mirrors/next_actions.h"
 #include "clusterd/notices/mirrors.h"
 #include "tests/support/catch.h"
+#include "tests/support/component_bench.h"
 #include "tests/support/logged_cluster.h"
 
 namespace mirror_transitions_test {
@@ -325,6 +327,31 @@ TEST_CASE("Of two current copies that are attached again, one with much older st
   }
   CHECK(is_doubted(bench.mirror(), older) == (minutes == 60));
   CHECK_FALSE(is_doubted(bench.mirror(), peer_of(bench.mirror(), older)));
+}
+
+// A connected copy gets new stamps, which would hide a rollback from the next daemon (M8).
+TEST_CASE("A secondary connects only after the log has its attachment") {
+  Alone bench;
+  bench.report(n1, primary(up_to_date, outdated));
+  bench.report(n2, on_volume(1, secondary(diskless, unknown)));
+  const bool has_no_report = GENERATE(false, true);
+  if (has_no_report) bench.state().mirrors.at("m").copies.at(n2).observed.reset();
+  const MirrorFacts attached = on_volume(1, secondary(consistent, unknown));
+  REQUIRE(bench.would(n2, MirrorAction::connect, attached));
+
+  FakeContext node(bench.state(), {n2, bench.node_state("n2").machine, bench.host("n2").boot,
+                                   bench.state().view.members.at(n2).incarnation});
+  MirrorManager manager;
+  manager.reconcile(node);
+  manager.on(node, MirrorObserved{"m", node.only<WatchMirror>().serial, attached});
+  node.next_step();
+  manager.reconcile(node);
+  CHECK(node.none<RunMirrorAction>());
+
+  bench.must(node.only<ReportMirror>(), n2);
+  node.next_step();
+  manager.reconcile(node);
+  CHECK(node.only<RunMirrorAction>().action == MirrorAction::connect);
 }
 
 TEST_CASE("A guest continues alone if another volume is attached in place of its second copy") {
