@@ -2,13 +2,14 @@
 # ctest: full timeout=3000
 """A mirrored disk is verified, repaired, grown, backed up, restored and accepted when stale."""
 
+import json
 import os
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, bare_guest, configs, drbd, hosts  # noqa: E402
+from clusterlab import backups, bare_guest, configs, drbd, hosts, notices  # noqa: E402
 from clusterlab.mirrors import MINOR, MIRROR, SIZE, VM, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.sector_guest import RECORDS_END, WRITER  # noqa: E402
@@ -17,9 +18,17 @@ BLOCK = 4096
 
 
 def doctor(lab):
-    """`clusterctl doctor` finds the host ready for mirrors."""
+    """`clusterctl doctor` finds the host ready for mirrors, but not without nft."""
     reply = lab.ctl_json("doctor")
     expect(reply.has("doctor_mirroring_ok"), f"{reply}")
+    # Only this command loses the program, so the daemon keeps its filter.
+    script = 'mount --bind /dev/null "$(command -v nft)"; clusterctl --json doctor'
+    result = lab.home.run(["unshare", "--mount", "sh", "-ec", script], check=False, timeout=60.0)
+    expect(result.returncode == 1, f"doctor fails: {result}")
+    checks = json.loads(result.stdout.splitlines()[-1])["checks"]
+    problems = [check for check in checks if check["result"] == "problem"]
+    expect(notices.has(problems, "doctor_drbd_filter_unusable")
+           and not notices.has(checks, "doctor_mirroring_ok"), f"the filter is missing: {checks}")
 
 
 def verify(lab):

@@ -1,12 +1,15 @@
 // The parts of the DRBD adapter that need no kernel module. The lab tests cover the rest.
+#include <stdlib.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 
 #include "clusterd/os/child_process.h"
 #include "clusterd/os/file.h"
 #include "resource-agents/drbd/drbd_mirrors.h"
+#include "resource-agents/drbd/host_check.h"
 #include "resource-agents/drbd/local_copy.h"
 #include "resource-agents/drbd/proc_status.h"
 #include "resource-agents/drbd/settings.h"
@@ -133,6 +136,27 @@ TEST_CASE("drbd: an error of drbdadm is not quoted, because it may contain a sec
   const Status installed = install_resource_file({folder.path, "m"}, {1, 7789, 0, end, end});
   REQUIRE_FALSE(installed.ok());
   CHECK(installed.error().message.find("hidden") == std::string::npos);
+}
+
+TEST_CASE("The check of a host finds a problem if nft is missing or fails") {
+  const test::TemporaryFolder folder;
+  const auto has_filter_problem = [&] {
+    const std::string path = ::getenv("PATH");
+    ::setenv("PATH", folder.path.c_str(), 1);
+    const HostFindings found = check_host("");
+    ::setenv("PATH", path.c_str(), 1);
+    return std::ranges::any_of(found.problems, [](const Notice& problem) {
+      return problem.code() == "doctor_drbd_filter_unusable";
+    });
+  };
+  CHECK(has_filter_problem());
+  // The result of the real program depends on the kernel and on the user's privileges.
+  const std::string nft = folder.path + "/nft";
+  for (const int status : {1, 0}) {
+    std::ofstream(nft) << "#!/bin/sh\nexit " << status << "\n";
+    std::filesystem::permissions(nft, std::filesystem::perms::owner_all);
+    CHECK(has_filter_problem() == (status != 0));
+  }
 }
 
 TEST_CASE("A disk probe reports a read that hangs, without waiting for it or calling it failed") {
