@@ -232,6 +232,18 @@ void add_undeclared(Session& session, const AgentCache& agents, virDomainPtr dom
   }
 }
 
+// If a domain stops during a block job, as for a snapshot revert, libvirt can save even a transient
+// domain as a persistent definition, and loads that at its own next start. Returns whether `domain`
+// was such a copy of one of the cluster's runs, and is now undefined. One with snapshots stays.
+bool remove_saved_run(Session& session, virDomainPtr domain) {
+  if (virDomainIsActive(domain) != 0) return false;
+  const Text xml(virDomainGetXMLDesc(domain, VIR_DOMAIN_XML_INACTIVE));
+  if (!xml || !read_domain_facts(xml.get()).started_by) return false;
+  constexpr unsigned kFlags = VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | VIR_DOMAIN_UNDEFINE_KEEP_TPM;
+  return session.call("virDomainUndefineFlags",
+                      [&] { return virDomainUndefineFlags(domain, kFlags); }) == 0;
+}
+
 Status fill_listing(Session& session, const AgentCache& agents, const ListRequest& request,
                     Listing& listing) {
   const std::set<VmId>& known = request.query.known;
@@ -257,7 +269,13 @@ Status fill_listing(Session& session, const AgentCache& agents, const ListReques
   const auto persistent = all_domains(session, VIR_CONNECT_LIST_DOMAINS_PERSISTENT);
   if (!persistent) return persistent.error();
   for (const Domain& domain : persistent.value()) {
-    listing.reply.defined[virDomainGetName(domain.get())] = id_of(domain.get());
+    const std::string name = virDomainGetName(domain.get());
+    const VmId vm = id_of(domain.get());
+    if (request.protected_vms.contains(vm) && remove_saved_run(session, domain.get())) {
+      add_to_list(listing.note, "Removed the definition of an earlier run of " + name, "; ");
+    } else {
+      listing.reply.defined[name] = vm;
+    }
   }
   Status orphans = add_orphans(session, agents, wanted, details, facts.problem);
   if (!orphans) return orphans;

@@ -45,6 +45,13 @@ def body(scenario):
         n2.run(["virsh", "undefine", "--managed-save", "--keep-nvram", "--keep-tpm", uuid])
         wait_until(lambda: not vms(cluster, "n1")["vm1"]["defined_on"], DEADLINE, "n2 is usable")
 
+    scenario.step("libvirt on n2 finds a saved run of vm1, which the daemon removes")
+    saved = n2.disk("/etc/libvirt/qemu/vm1.xml")
+    write_file(saved, cluster.node("n1").run(["virsh", "dumpxml", "--inactive", "vm1"]).stdout)
+    n2.kill_service("libvirtd")
+    wait_until(lambda: not os.path.exists(saved), DEADLINE, "the definition is removed")
+    wait_until(lambda: not excluded(cluster, "vm1"), DEADLINE, "n2 is usable")
+
     scenario.step("both guests power themselves off")
     for name in ("vm1", "vm2"):
         in_guest(cluster, name, "poweroff -f", wait=False)
