@@ -289,10 +289,12 @@ def test_hostile_entries(server):
     """No path, type or size stops the quarantine, and it reports what it cannot move."""
     with server.serving():
         _, content = server.add_point("real")
+        for path in server.files():
+            os.utime(path, (time.time() - 60,) * 2)
+        since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        # restic quotes this id in its error, which then resembles that of a full disk.
+        server.forge("index", {"packs": [{"id": "no space left"}]})
     root = server.local.location
-    for path in server.files():
-        os.utime(path, (time.time() - 60,) * 2)
-    since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     directory = os.open(f"{root}/snapshots", os.O_RDONLY)
     for _ in range(30):  # more than PATH_MAX in all
         os.mkdir("d" * 200, dir_fd=directory)
@@ -317,7 +319,7 @@ def test_hostile_entries(server):
     unhandled = [notice["args"]["file"] for notice in result["notices"]
                  if notice["code"] == "server_file_unhandled"]
     expect(result["result"] == "rejected" and unhandled == ["data/busy"], result)
-    expect(len(result["files"]) == 6, result)
+    expect(len(result["files"]) == 7, result)
     expect(server.command("quarantine", "--since", since)["files"] == ["data/busy"], "not moved")
     expect("server_pruned" in server.prune()["codes"], "the prune still fails")
     with server.serving():

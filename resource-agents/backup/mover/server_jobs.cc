@@ -40,11 +40,21 @@ std::optional<Failure> verify_indexes(const Restic& restic, const ServerDirector
   view.location = std::get<std::string>(location);
   const auto opened = Restic::open(view);
   if (const auto* failed = std::get_if<Failure>(&opened)) return *failed;
-  const auto checked = std::get<Restic>(opened).run(
-      {.arguments = {"check", "--read-data", "--no-lock", "--no-cache"},
-       .on_line = [](std::string_view) {},
-       .may_retry = false});
-  if (const auto* failed = std::get_if<Failure>(&checked)) return *failed;
+  const auto failure_of = [&](const char* command, const char* argument) {
+    const auto ended =
+        std::get<Restic>(opened).run({.arguments = {command, argument, "--no-lock", "--no-cache"},
+                                      .on_line = [](std::string_view) {},
+                                      .may_retry = false});
+    const auto* failed = std::get_if<Failure>(&ended);
+    return failed != nullptr ? std::optional(*failed) : std::nullopt;
+  };
+  if (const auto failure = failure_of("check", "--read-data")) {
+    // restic quotes what it cannot decode, so a node can choose the words of the message.
+    if (is_about_content(*failure) || !failure_of("list", "blobs") || failure_of("cat", "config")) {
+      return failure;
+    }
+    return Failure{FailureCode::repository_damaged, "an index file cannot be decoded"};
+  }
   if (auto failure = directory.check_server_stopped()) return failure;
   for (const ServerFile& index : indexes) {
     if (auto failure = directory.accept(index.path)) return failure;
