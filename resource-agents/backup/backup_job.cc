@@ -104,6 +104,7 @@ class BackupRun {
     }
     request_.point.disks = disks_of_point(
         job_.vm.disks, block::identified_disks(job_.vm.disks, xml_), job_.exclude_disks);
+    exclude_passthrough_disks();
     const auto stored = targets_of(request_.point.disks, PointDiskState::stored);
     for (const block::WritableDisk& disk : block::writable_disks(xml_)) {
       if (!stored.contains(disk.target)) continue;
@@ -127,6 +128,18 @@ class BackupRun {
     request_.seal = job_.active;
     request_.comparison = job_.comparison;
     return ok_status();
+  }
+
+  // An exclusion does not bind to a disk that virsh has attached later, so that no backups are lost
+  // unnoticed. A passthrough disk has no backups to lose.
+  void exclude_passthrough_disks() {
+    for (const block::WritableDisk& disk : block::writable_disks(xml_)) {
+      if (!disk.passthrough || !job_.exclude_disks.contains(disk.target)) continue;
+      for (PointDisk& listed : request_.point.disks) {
+        if (listed.target != disk.target || listed.state != PointDiskState::stored) continue;
+        listed.state = PointDiskState::excluded;
+      }
+    }
   }
 
   // A backup can wait long for its capture. The point must not describe other disks than it has.

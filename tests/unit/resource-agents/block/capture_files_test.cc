@@ -206,6 +206,39 @@ TEST_CASE("a backup requests no capture while the guest has an unrecorded disk (
   CHECK(has_closed_intent == is_recorded);  // the repetition needs the freeze intent (D3)
 }
 
+TEST_CASE("an exclusion covers a passthrough disk that was attached after it") {
+  const std::string head =
+      "<domain type='test'><name>passthrough</name><memory>8192</memory>"
+      "<uuid>c1057e00-0000-4000-8000-0000000000d2</uuid><os><type>hvm</type></os><devices>"
+      "<disk type='file'><source file='/san/system'/><target dev='vda'/></disk>";
+  const std::string lun =
+      "<disk type='block' device='lun'><source dev='/dev/tape'/><target dev='sdb'/></disk>";
+  RunBackupJob job;
+  job.vm.xml = head + lun + "</devices></domain>";
+  job.vm.disks.disks = {{DiskId(1), "/san/system", "vda", true},
+                        {DiskId(2), "/dev/tape", "sdb", true}};
+  job.active = true;
+  job.quiesce = Quiesce::never;
+  if (GENERATE(false, true)) job.exclude_disks = {"sdb"};
+
+  Bench bench;
+  REQUIRE(bench.session.ensure(libvirt::Clock::now() + std::chrono::seconds(30)));
+  const libvirt::Domain guest(
+      virDomainCreateXML(bench.session.connection(), job.vm.xml.c_str(), 0));
+  REQUIRE(guest != nullptr);
+  REQUIRE(virDomainGetUUID(guest.get(), job.vm.id.uuid.bytes.data()) == 0);
+  bool has_requested_capture = false;
+  bench.context.await_capture = [&](VmId, const std::string&, std::optional<Duration>) -> Status {
+    has_requested_capture = true;
+    return Error{"libvirt's test driver has no QEMU"};
+  };
+  const BackupResult result =
+      backup::run_backup(bench.context, job, {[](const BackupEvent&) {}, [] { return true; }});
+  CHECK(virDomainDestroy(guest.get()) == 0);
+  CAPTURE(result.detail);
+  CHECK(has_requested_capture == job.exclude_disks.contains("sdb"));
+}
+
 TEST_CASE("a stopped disk is served with its bitmaps, and does not lock out a writer") {
   Bench bench;
   const std::string path = bench.folder.path + "/a,b.qcow2";
