@@ -129,6 +129,9 @@ CLUSTERD_NOTICE(ctl_restore_disk_retargeted, (target, now),
 CLUSTERD_NOTICE(ctl_restore_device_size, (source, size),
                 "If {source} is a raw disk of more than {size}, the guest sees a larger disk than "
                 "at the point, and the rest is overwritten with zeros");
+CLUSTERD_NOTICE(ctl_restore_disk_grows, (target, size, declared),
+                "The disk {target} had {size} at the point, and grows to the {declared} of its "
+                "`disk_sizes` when the VM runs");
 CLUSTERD_NOTICE(ctl_restore_read_only_differs, (target),
                 "The read-only disk {target} was added, removed or replaced since the point");
 CLUSTERD_NOTICE(ctl_restore_point_incomplete, (vm, point, disks),

@@ -80,11 +80,18 @@ std::variant<NextStart, ControlReply> fetch_next_start(const Options& options,
   return NextStart{xml.value(), exported.disks};
 }
 
+// Returns the disk of the point that `order` writes to its disk `target`, or nullptr.
+const mover::ManifestDisk* saved_disk(const RestoreOrder& order, const std::string& target,
+                                      const mover::Manifest& manifest) {
+  const std::string& from = order.disks.at(target).from;
+  return manifest.find_disk(from.empty() ? target : from);
+}
+
 // Only the node that writes a device knows its size, and the result of the restore names it.
 std::vector<Notice> with_device_sizes(std::vector<Notice> notices, const RestoreOrder& order,
                                       const mover::Manifest& manifest) {
   for (const auto& [target, disk] : order.disks) {
-    const mover::ManifestDisk* saved = manifest.find_disk(disk.from.empty() ? target : disk.from);
+    const mover::ManifestDisk* saved = saved_disk(order, target, manifest);
     if (saved == nullptr || !disk.source.starts_with("/dev/")) continue;
     notices.push_back(notice::ctl_restore_device_size(disk.source, Bytes{saved->size}));
   }
@@ -189,7 +196,8 @@ std::optional<ControlReply> parse_sources(const RestoreArguments& arguments,
 }
 
 ControlReply restore_in_place(const Options& options, const RestoreArguments& arguments,
-                              const mover::PointContent& content, RestoreOrder order) {
+                              const VmDeclaration& declared, const mover::PointContent& content,
+                              RestoreOrder order) {
   const std::string& vm = arguments.vm;
   DiskChoice choice{arguments.skip, arguments.keep};
   if (auto invalid = parse_sources(arguments, choice.named)) return *invalid;
@@ -213,6 +221,12 @@ ControlReply restore_in_place(const Options& options, const RestoreArguments& ar
   std::vector<Notice>& kept = plan.differences;
   if (order.keep_firmware && domain.firmware_state) {
     kept.push_back(notice::ctl_restore_keeps_firmware(vm));
+  }
+  for (const auto& [target, size] : declared.disk_sizes) {
+    if (!order.disks.contains(target)) continue;
+    const mover::ManifestDisk* saved = saved_disk(order, target, content.manifest);
+    if (saved == nullptr || saved->size >= size) continue;
+    kept.push_back(notice::ctl_restore_disk_grows(target, Bytes{saved->size}, Bytes{size}));
   }
   const std::vector<Notice> shown = with_device_sizes(kept, order, content.manifest);
   if (arguments.dry_run) return describe_order(vm, order, shown);
@@ -406,9 +420,10 @@ ControlReply restore_vm(const Options& options, const RestoreArguments& argument
                            .origin = VmId{*origin},
                            .point = content.point.id,
                            .instant = arguments.instant};
-  ControlReply reply = arguments.copy.empty() && config.vms.contains(arguments.vm)
-                           ? restore_in_place(options, arguments, content, order)
-                           : restore_new_vm(options, arguments, config, content, order, details);
+  ControlReply reply =
+      arguments.copy.empty() && config.vms.contains(arguments.vm)
+          ? restore_in_place(options, arguments, config.vms.at(arguments.vm), content, order)
+          : restore_new_vm(options, arguments, config, content, order, details);
   if (!missing.empty())
     reply.notices.push_back(notice::backup_point_incomplete(order.point, missing));
   return reply;

@@ -46,7 +46,7 @@ class Lab:
             file.write(content)
         return path
 
-    def declare(self, **disks):
+    def declare(self, disk_sizes="{}", **disks):
         """IDE disks, which are named hd*, change only with a restart."""
         elements = "".join(
             f"<disk type='{kind}'><driver name='qemu' type='raw' cache='none'/>"
@@ -58,7 +58,8 @@ class Lab:
         system.write_file(f"{stem}.xml",
                           DOMAIN.format(uuid=uuid.uuid5(guests.NAMESPACE, VM), disks=elements))
         policy = self.vault.policy(quiesce="never", keep={"last": 1})
-        system.write_file(f"{stem}.yaml", f"vms:\n  {VM}:\n    domain: {VM}.xml\n    {policy}\n")
+        system.write_file(f"{stem}.yaml", f"vms:\n  {VM}:\n    domain: {VM}.xml\n    {policy}\n"
+                          f"    disk_sizes: {disk_sizes}\n")
         self.cluster.ctl("n1", "apply", "-f", f"{stem}.yaml")
 
     def seen(self, vm=VM):
@@ -129,6 +130,12 @@ def body(scenario):
     expect(points == [(first["id"], True), (newest["id"], False)], f"{points} remain")
     expect(lab.restore("--overwrite").rejected("ctl_restore_point_incomplete"),
            "the point must be named")
+
+    lab.step("a restore names a disk that will grow beyond its size at the point")
+    lab.declare(hda=odd, hdb=device, sdc=third, disk_sizes="{ hda: 4MiB, sdc: 1MiB }")
+    reply = lab.restore(first["id"], "--dry-run", "--disk", f"hdb={device}")
+    expect(reply.has("ctl_restore_disk_grows", target="hda")
+           and not reply.has("ctl_restore_disk_grows", target="sdc"), f"{reply}")
 
 
 if __name__ == "__main__":
