@@ -33,10 +33,15 @@ bool is_switched_off(Duration was, Duration is) {
 // Compares the declarations of one VM.
 class VmRemovals {
  public:
-  // `running` is the declaration `old` with the changes that were made while the VM ran.
+  // `vm` is nullptr if only the declarations are known.
   VmRemovals(const std::string& name, const VmDeclaration& old, const VmDeclaration& now,
-             const DomainFacts& running, std::vector<FoundRemoval>& found)
-      : name_(name), old_(old), now_(now), running_(running), found_(found) {}
+             const VmState* vm, std::vector<FoundRemoval>& found)
+      : name_(name),
+        old_(old),
+        now_(now),
+        vm_(vm),
+        running_(vm != nullptr ? effective_domain(*vm, old) : old.domain),
+        found_(found) {}
 
   // `forced` means that the change discards the recorded changes.
   void compare(const Configuration& before, const Configuration& after, bool forced) {
@@ -154,6 +159,11 @@ class VmRemovals {
         if (!old.written || !is_same_disk(old.source, disk->source)) continue;
         loses = !was.contains(old_key.substr(kDiskKey.size()));
       }
+      // A disk that virsh has put under an excluded target is backed up until it is declared.
+      const KnownDisk* known = vm_ == nullptr ? nullptr : find_disk(vm_->disks.known, disk->source);
+      if (known != nullptr && known->attached && !known->excluded && is_redeclared(key)) {
+        loses = true;
+      }
       if (loses)
         add_policy("backup." + key, notice::removal_disk_backups(name_, key, disk->source));
     }
@@ -162,7 +172,8 @@ class VmRemovals {
   const std::string& name_;
   const VmDeclaration& old_;
   const VmDeclaration& now_;
-  const DomainFacts& running_;
+  const VmState* vm_;
+  const DomainFacts& running_;  // `old_` with the changes that were made while the VM ran
   std::vector<FoundRemoval>& found_;
 };
 
@@ -176,6 +187,7 @@ class RemovalFinder {
 
   std::vector<FoundRemoval> find() && {
     compare_fencing(before_.cluster, after_.cluster);
+    compare_conditions(before_.cluster.conditions, after_.cluster.conditions);
     compare_reserve(before_.cluster, after_.cluster);
     for_each_section([&](const auto& row) {
       this->compare_section(row, before_.*row.stored, after_.*row.stored);
@@ -216,6 +228,20 @@ class RemovalFinder {
       if (is.storage_heartbeats.contains(storage)) continue;
       add("cluster.storage_heartbeats." + storage, notice::removal_heartbeats(storage));
     }
+  }
+
+  void compare_conditions(const ConditionSettings& was, const ConditionSettings& is) {
+    const auto remove = [&](const std::string& key) {
+      add("cluster.conditions." + key, notice::removal_fencing_setting(key));
+    };
+    for (const std::string& bridge : was.probe_bridges) {
+      if (is.probe_bridges.contains(bridge)) continue;
+      add("cluster.conditions.probe_bridges." + bridge,
+          notice::removal_health_check("the nodes", bridge));
+    }
+    if (!has_vms()) return;
+    if (is.on_storage_loss < was.on_storage_loss) remove("on_storage_loss");
+    if (is.on_stuck_start < was.on_stuck_start) remove("on_stuck_start");
   }
 
   // D1: the holds for a site's failover end with its declaration. This has a name of its own,
@@ -269,9 +295,7 @@ class RemovalFinder {
         return add(object_path({section.id, name}), notice::removal_object(section.kind, name));
       }
       const bool known = state_ != nullptr && state_->vms.contains(old->domain.uuid);
-      const DomainFacts& running =
-          known ? effective_domain(state_->vms.at(old->domain.uuid), *old) : old->domain;
-      VmRemovals(name, *old, *now, running, found_)
+      VmRemovals(name, *old, *now, known ? &state_->vms.at(old->domain.uuid) : nullptr, found_)
           .compare(before_, after_, forced_.contains(name));
     };
     if (forced_.empty() && before_.profiles == after_.profiles &&
@@ -326,6 +350,9 @@ class RemovalFinder {
   }
   void compare(Text path, Text name, const Repository& was, const Repository& is) {
     compare_schedule(path, name, "check_every", was.check_every, is.check_every);
+    if (was.location != is.location) {
+      add(path + ".location", notice::removal_points(name, "location"));
+    }
     if (!was.append_only || is.append_only) return;
     add(path + ".append_only", notice::removal_append_only(name));
   }
@@ -343,9 +370,13 @@ class RemovalFinder {
       add(path + ".journal_dir", notice::removal_journal(name));
     }
   }
-  // An earlier address or outlet may switch nothing, or another machine.
+  // An earlier address or outlet may switch nothing, or another machine. A secret may change.
   void compare(Text path, Text name, const FenceDevice& was, const FenceDevice& is) {
-    if (was.agent == is.agent && std::ranges::includes(is.options, was.options)) return;
+    const auto stays = [&](const auto& secret) { return is.secrets.contains(secret.first); };
+    if (was.agent == is.agent && std::ranges::includes(is.options, was.options) &&
+        std::ranges::all_of(was.secrets, stays)) {
+      return;
+    }
     add(path + ".options", notice::removal_fence_target(name));
   }
   // With an earlier device, the paths of the VMs lead to outdated disks.

@@ -97,6 +97,19 @@ TEST_CASE_METHOD(Change, "removals: so do retention, guards, schedules and fence
                            "mirrors.m.verify_every"});
 }
 
+TEST_CASE_METHOD(Change, "removals: so do a password, responses to conditions and a location") {
+  before.fence_devices["bmc"].secrets = {{"password", "/etc/clusterd/bmc"}};
+  after.fence_devices["bmc"] = {};
+  before.cluster.conditions.probe_bridges = {"br0"};
+  before.cluster.conditions.on_stuck_start = OnStuckStart::fence;
+  after.cluster.conditions.on_storage_loss = OnStorageLoss::evacuate;
+  before.repositories["vault"].location = "/mnt/new";
+  after.repositories["vault"].location = "/mnt/old";
+  CHECK(removed() == Names{"fence_devices.bmc.options", "cluster.conditions.probe_bridges.br0",
+                           "cluster.conditions.on_stuck_start",
+                           "cluster.conditions.on_storage_loss", "repositories.vault.location"});
+}
+
 TEST_CASE_METHOD(Change, "removals: so do a resource, and the move of backups or replicas") {
   before.vms["a"].policy.resources = std::vector<std::string>{"volume", "mount"};
   after.vms["a"].policy.resources = std::vector<std::string>{"mount"};

@@ -1,6 +1,7 @@
 #include "clusterd/engine/vm/devices/apply_devices.h"
 
 #include "clusterd/engine/admin/commands/apply_admin.h"
+#include "clusterd/engine/admin/commands/removals.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
@@ -610,12 +611,14 @@ TEST_CASE_METHOD(IdBench, "disk ids: a moved or returning disk must be the same 
     cluster.must(checked, n1);
     CHECK(changed_files(state(), web_state(), n1, results).empty());
   };
-  stop_web();
-  web_state().last_host = self_boot();
-  declare_file("/san/data", Digest(1));
   const bool renamed = GENERATE(false, true);
   const std::string path = GENERATE("/san/moved", "/san/data");
+  const bool is_pending = path == "/san/data" && GENERATE(false, true);
+  if (!is_pending) stop_web();
+  web_state().last_host = self_boot();
+  declare_file("/san/data", Digest(1));
   if (path == "/san/data") cluster.must(with_disks({}));
+  if (is_pending) stop_web();
   declare_file(path, Digest(renamed ? 1 : 2));
   CHECK((disk_at(path).id == data) == renamed);
   const DiskId id = disk_at(path).id;
@@ -634,6 +637,17 @@ TEST_CASE_METHOD(IdBench, "disk ids: adopted ids stay distinct, and few old disk
   CHECK(web_state().disks.known.disks.size() == 2 + kRememberedDisks);
   CHECK(parse_disk_id(to_string(data)) == data);
   CHECK_FALSE(parse_disk_id(to_string(DiskId())));
+}
+
+TEST_CASE_METHOD(IdBench, "disk ids: declaring a disk under an excluded target asks first") {
+  exclude("vdc");
+  cluster.declaration("web").policy.backup->repository = "vault";
+  report({{"disk/vdc", disk("/san/new")}});
+  REQUIRE_FALSE(disk_at("/san/new").excluded);
+  Configuration next = state().config;
+  next.vms["web"].domain.signatures["disk/vdc"] = disk("/san/new").signature;
+  const std::vector<Removal> removals = find_removals(state(), next);
+  CHECK(std::ranges::count(removals, "vms.web.backup.disk/vdc", &Removal::name) == 1);
 }
 
 TEST_CASE_METHOD(IdBench, "disk ids: an exclusion passes to an overlay, but not to other data") {
