@@ -432,6 +432,14 @@ void MirrorWorkload::unblock() {
       if (copy.is_unproven && mirror.mismatch == 0 && !mirror.verification && !mirror.verify_by) {
         command_mirror(cluster_, best->id(), MirrorCommandKind::verify, name);
       }
+      // M8: such a copy is not connected to an intact one. No seed rolls a volume back.
+      if (is_doubted(mirror, id) && copy.stamped && !end.is_connected() && is_sound(drbd, end) &&
+          cluster_.active_nodes().size() >= drbd.ends.size()) {
+        attended_.insert(name);
+        if (is_usable(state, mirror, id)) {
+          command_mirror(cluster_, best->id(), MirrorCommandKind::accept, name, id);
+        }
+      }
       // M6: after a reboot, nothing shows that this generation has no writes of its own.
       const bool lacks_evidence = end.split_brain && end.has_disk() &&
                                   end.metadata().uuids.current == end.released_in_earlier_boot;

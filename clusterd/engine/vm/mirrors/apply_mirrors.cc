@@ -234,7 +234,8 @@ std::optional<Notice> accept_copy(ApplyContext& entry, const std::string& name, 
   if (!gone && fresh_facts(state, mirror, peer) == nullptr) {
     return notice::mirror_peer_unconfirmed(name, node_name(state, peer));
   }
-  const bool may_be_better = copy.state == CopyState::diverged || mirror.mismatch != 0;
+  const bool may_be_better =
+      copy.state == CopyState::diverged || mirror.mismatch != 0 || is_doubted(mirror, peer);
   if (offers_current_copy(state, mirror, peer) && !may_be_better) {
     return notice::mirror_accept_needless(name, node_name(state, peer));
   }

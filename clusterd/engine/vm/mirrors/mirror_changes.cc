@@ -11,6 +11,7 @@
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/mirror_config.h"
+#include "clusterd/notices/mirrors.h"
 
 namespace clusterd {
 namespace {
@@ -135,6 +136,11 @@ class MirrorChangeChecker {
       return error(key, notice::config_mirror_move_unsafe(from, *reason));
     }
     if (mirror.mismatch != 0) return error(key, notice::config_mirror_move_differing(name, from));
+    // M8: a verification against its own successor would prove nothing.
+    if (!reason && is_doubted(mirror, kept) && !is_in_use_on(state_, mirror, kept)) {
+      const Notice doubt = notice::mirror_copy_unverified(name, node_name(state_, kept));
+      return error(key, notice::config_mirror_move_unsafe(from, doubt));
+    }
     // The dropped copy would stay connected, and have the only data if the other disk then failed.
     if (auto blocker = view_blocker(state_)) return error(key, std::move(*blocker));
     // DRBD would hold the I/O of a program that has the device open there.

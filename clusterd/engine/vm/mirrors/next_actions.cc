@@ -190,8 +190,21 @@ class CopyPlanner {
     return own_.two_primaries ? MirrorAction::promote : MirrorAction::allow_two_primaries;
   }
 
+  // M8: DRBD could copy from a volume whose stamps are too old to one that is known to be intact.
+  // Missing stamps are no evidence, and must not keep an adopted mirror from starting.
+  [[nodiscard]] bool may_spread_rollback() const {
+    const auto endangers = [&](NodeId source, NodeId target) {
+      const MirrorCopy& intact = mirror_.copies.at(target);
+      return is_doubted(mirror_, source) && mirror_.copies.at(source).stamped &&
+             !intact.is_unproven && !intact.needs_rebuild;
+    };
+    return (endangers(self_, peer_) || endangers(peer_, self_)) &&
+           !is_in_use_on(state_, mirror_, self_) && !is_in_use_on(state_, mirror_, peer_);
+  }
+
   [[nodiscard]] bool may_connect() const {
     if (copy_.is_isolated() || mirror_.copies.at(peer_).is_isolated()) return false;
+    if (may_spread_rollback()) return false;
     if (drops_peer() || (mirror_.mismatch != 0 && !has_diskless_primary())) return false;
     // M4: a guest that runs on the peer's copy does not depend on the peer's daemon.
     if (own_.primary && copy_.claim && copy_.state == CopyState::stale) return true;

@@ -78,6 +78,8 @@ void MirrorTransitions::follow_stamps(NodeId node, std::optional<Duration> age) 
   const NodeId peer = peer_of(mirror_, node);
   const MirrorCopy& other = mirror_.copies.at(peer);
   if (ends_before(copy, copy.stale_since)) doubt(node);
+  // A current copy was still in service when the other one became stale.
+  if (copy.state == CopyState::current && ends_before(copy, other.stale_since)) doubt(node);
   // After both nodes were down, two current copies must have been in use for equally long.
   const CopyObservation* waiting = last_observation(state_, mirror_, peer);
   if (mirror_.phase == MirrorPhase::mirrored && waiting != nullptr &&
