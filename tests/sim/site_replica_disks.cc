@@ -85,6 +85,8 @@ std::optional<std::string> SimReplication::place_disks(VmId vm, const Receiver& 
       occupant->second += "-moved-" + to_string(occupant->first);
       if (same == nullptr) rename_image(images, place, occupant->second);
     } else if (same == nullptr && images.contains(place)) {
+      // The guest was switched at this site, which has left the former image behind.
+      if (claim != own.claims.end() && receiver.vm.live_disks.contains(claim->second)) continue;
       own.in_the_way.insert(place);
       return place + " exists, and is not the replica of " + disk.target;
     }

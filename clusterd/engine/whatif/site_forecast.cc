@@ -291,6 +291,11 @@ Forecast forecast_site_loss(const ClusterState& state, const std::string& site,
       if (!state.vms.contains(id)) continue;
       assumed.vms.at(id).guest_off = false;
       has_point[id] = is_replica(member.disks) && member.has_point;
+      // The activation replaces the declared disks, which may be outdated, by those of the point.
+      if (state.config.recovery_plans.contains(name) &&
+          state.config.recovery_plans.at(name).storage_adapter.empty()) {
+        assumed.former_disks.erase(id);
+      }
     }
   }
   Forecast outcome = forecast_failure(assumed, down, now, drained, quorate);

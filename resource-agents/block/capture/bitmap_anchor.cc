@@ -13,26 +13,6 @@
 namespace clusterd::block {
 namespace {
 
-// Returns the names of an image's backing files, from the top. Below the layers that the domain's
-// XML lists, the headers name them.
-Result<std::vector<std::string>> find_backing_files(const JobContext& context, DiskImage layer) {
-  std::vector<std::string> files;
-  while (layer.options.contains("backing")) {
-    layer.options = nlohmann::json(layer.options.at("backing"));
-    if (layer.options.is_null()) return files;
-    files.push_back(layer.options.at("file").value("filename", ""));
-  }
-  if (layer.options.at("driver") != "qcow2") return files;
-  const auto chain =
-      query_qemu_img(context, layer, "info", {"--force-share", "--backing-chain", layer.name()});
-  if (!chain) return chain.error();
-  for (const nlohmann::json& image : chain.value()) {
-    if (!image.contains("full-backing-filename")) break;
-    files.push_back(image.value("full-backing-filename", ""));
-  }
-  return files;
-}
-
 // QEMU's tools show the content of a bitmap only over NBD, where a marked block appears as a hole.
 Result<bool> has_marked_block(const JobContext& context, const DiskServer& server,
                               const std::string& bitmap) {
@@ -51,6 +31,24 @@ bool has_modification_time(const std::string& file) {
 }
 
 }  // namespace
+
+Result<std::vector<std::string>> find_backing_files(const JobContext& context, DiskImage layer) {
+  std::vector<std::string> files;
+  while (layer.options.contains("backing")) {
+    layer.options = nlohmann::json(layer.options.at("backing"));
+    if (layer.options.is_null()) return files;
+    files.push_back(layer.options.at("file").value("filename", ""));
+  }
+  if (layer.options.at("driver") != "qcow2") return files;
+  const auto chain =
+      query_qemu_img(context, layer, "info", {"--force-share", "--backing-chain", layer.name()});
+  if (!chain) return chain.error();
+  for (const nlohmann::json& image : chain.value()) {
+    if (!image.contains("full-backing-filename")) break;
+    files.push_back(image.value("full-backing-filename", ""));
+  }
+  return files;
+}
 
 std::uint64_t bitmap_granularity(const std::string& bitmap, std::uint64_t size) {
   constexpr std::uint64_t kFinest = 4096;

@@ -28,6 +28,11 @@ inline constexpr std::uint64_t kAnchorGranularity = 64 * 1024;
 // of 512 GiB. Above that they become coarser, so that each needs at most 16 MiB up to 8 TiB.
 [[nodiscard]] std::uint64_t bitmap_granularity(const std::string& bitmap, std::uint64_t size);
 
+// Returns the names of an image's backing files, from the top. Below the layers that the domain's
+// XML lists, the headers name them. Blocks, and fails if a header cannot be read.
+[[nodiscard]] Result<std::vector<std::string>> find_backing_files(const JobContext& context,
+                                                                  DiskImage layer);
+
 // Returns a digest that changes when one of these backing files is modified, and that is the same
 // on every node. Of a device it covers only the path. Can block on the storage.
 [[nodiscard]] std::string digest_backing_files(const std::vector<std::string>& files);

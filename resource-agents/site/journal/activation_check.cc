@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <vector>
@@ -51,9 +52,34 @@ Status check_reads_no_replica(const ReplicaJob& job, const std::string& xml) {
   return ok_status();
 }
 
+// The nodes check only what the declaration needs. While the removal of a read-only disk waits for
+// a restart, the domain `xml` of a point needs more, and the VM would not start without it (V12).
+Status check_undeclared_disks(const ReplicaJob& job, const std::string& xml) {
+  const auto declared = declared_vm(job.vm);
+  if (!declared) return declared.error();
+  const Signatures checked = domain::read(declared.value().xml).facts.signatures;
+  const DomainFacts facts = domain::read(xml).facts;
+  for (const auto& [key, disk] : facts.signatures) {
+    if (!key.starts_with(kDiskKey) || disk.written || disk.hotplug == Hotplug::medium ||
+        is_same_device(find_device(checked, key), &disk) || !facts.devices.contains(key)) {
+      continue;
+    }
+    for (const Need& need : facts.devices.at(key).needs) {
+      if (need.kind != NeedKind::readable_path || ::access(need.name.c_str(), F_OK) == 0) continue;
+      // The root of an NFS client may be denied a file that QEMU's user can read.
+      if (errno != ENOENT) continue;
+      return Error{
+          fmt::format("the guest still has the read-only disk {}, but {} does not exist. "
+                      "Copy it there, or restart the VM without it",
+                      key.substr(kDiskKey.size()), need.name)};
+    }
+  }
+  return ok_status();
+}
+
 // Fails unless everything that the point `number` consists of can be used.
 Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64_t number,
-                   bool is_pinned) {
+                   const ActivationMeans& means) {
   if (Status usable = job.journal.change(&DeltaLog::probe); !usable) return usable;
   const auto [point, files] = job.journal.read([&](const DeltaLog& log) {
     return std::pair(log.content().at(number), log.files_at(number));
@@ -64,10 +90,13 @@ Status check_point(const ReplicaJob& job, const ReplicaDisks& disks, std::uint64
   if (Status fresh = check_reads_no_replica(job, recovered.value().xml); !fresh) return fresh;
   for (const auto& [id, disk] : disks) {
     if (!point.disks.contains(id)) continue;
-    const Status usable = check_replica_disk(job, disk, point.disks.at(id), is_pinned);
+    const Status usable = check_replica_disk(job, disk, point.disks.at(id), means.is_pinned);
     if (!usable) return usable.error().in("cannot use " + disk.identity.location);
   }
-  return check_point_firmware(job, files.value().firmware, recovered.value().xml);
+  const Status firmware = check_point_firmware(job, files.value().firmware, recovered.value().xml);
+  // An activation needs no read-only disk, and the operator can still supply one after it.
+  if (!firmware || !means.is_rehearsal) return firmware;
+  return check_undeclared_disks(job, recovered.value().xml);
 }
 
 // Returns whether the deltas up to the point `number` should be applied to prove that they fit.
@@ -118,8 +147,7 @@ Status check_activation(const ReplicaJob& job, const ReplicaWriter& writer,
     if (journal.record().activated) return ok_status();
     const std::uint64_t number = point.value();
     if (is_first) {
-      if (Status usable = check_point(job, writer.disks(), number, means.is_pinned); !usable)
-        return usable;
+      if (Status usable = check_point(job, writer.disks(), number, means); !usable) return usable;
     }
     const ReplicaRecord before = journal.record();
     if (number < before.touched) return ok_status();  // undo deltas lead to the point

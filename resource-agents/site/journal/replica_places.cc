@@ -12,6 +12,7 @@
 #include "clusterd/domain/standby_domain.h"
 #include "clusterd/model/data/own_disks.h"
 #include "clusterd/notices/render.h"
+#include "resource-agents/block/capture/bitmap_anchor.h"
 #include "resource-agents/site/journal/disk_claims.h"
 #include "resource-agents/site/journal/rules/journal_rules.h"
 
@@ -46,17 +47,30 @@ Result<ReplicaDisk> mapped_place(const ReplicaJob& job, const std::string& xml,
   return Error{standby.problems.empty() ? "it is invalid" : render(standby.problems.front())};
 }
 
-// A snapshot at this site has put an overlay on the file to which the other site's disk is mapped.
-bool has_backing_file(const ReplicaJob& job, const DiskClaim& claim, const std::string& path) {
-  if (claim.location == path) return false;
+// Fails if a snapshot at this site has put the replica `claim` on top of the file `path`, to which
+// the other site's disk is mapped. Only the image's header may show that.
+Status check_not_backing_file(const ReplicaJob& job, const DiskClaim& claim,
+                              const std::string& path) {
+  if (claim.location == path) return ok_status();
+  // DiskClaims::move() deals with a replica that cannot be found.
   const auto disk = DiskClaims(job).open(claim);
-  if (!disk) return false;
-  for (const nlohmann::json* layer = &disk.value().image.options;
-       layer->contains("backing") && layer->at("backing").contains("file");) {
-    layer = &layer->at("backing");
-    if (layer->at("file").value("filename", "") == path) return true;
+  if (!disk || !block::destination_exists(job.context, disk.value().destination(true))) {
+    return ok_status();
   }
-  return false;
+  const auto files = block::find_backing_files(job.context, disk.value().image);
+  if (!files) return files.error();
+  if (std::ranges::count(files.value(), path) == 0) return ok_status();
+  return Error{path + " is a backing file of the replica"};
+}
+
+// Returns whether `place` has data that no disk claims, as does the source of a block copy.
+bool is_left_behind(const ReplicaJob& job, const ReplicaRecord& record, const ReplicaDisk& place) {
+  const auto is_there = [&](const auto& claim) {
+    return claim.second.location == place.identity.location;
+  };
+  if (std::ranges::any_of(record.claims, is_there)) return false;
+  const DiskClaim* spare = find_claim(record, place.identity);
+  return (spare == nullptr || spare->is_precious) && !check_disk_unused(job.context, place);
 }
 
 // A device or an RBD image cannot be moved aside. The points of its occupant expire only while
@@ -140,9 +154,13 @@ Result<ReplicaDisk> find_place(const ReplicaJob& job, const std::string& id,
   }
   const ReplicaRecord record = job.journal.record();
   const auto claim = record.claims.find(id);
-  if (place && claim != record.claims.end() &&
-      has_backing_file(job, claim->second, place.value().identity.location)) {
-    place = Error{place.value().identity.location + " is a backing file of the replica"};
+  if (place && claim != record.claims.end()) {
+    const Status free = check_not_backing_file(job, claim->second, place.value().identity.location);
+    if (!free) place = free.error();
+  }
+  if (place && claim != record.claims.end() && claim->second.is_precious &&
+      is_left_behind(job, record, place.value())) {
+    place = Error{place.value().identity.location + " has other data"};
   }
   if (place && is_occupied_device(job, record, id, place.value())) {
     place = Error{place.value().identity.location + " is the replica of another disk"};

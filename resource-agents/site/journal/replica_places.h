@@ -22,7 +22,8 @@ struct DeclaredVm {
 // site has no place for it. In this order, it is:
 //  1. the declared disk that own_disk() selects;
 //  2. at the recovery site, the location in the point's domain, mapped as in an offer, unless the
-//     replica would have to move to a device that another disk occupies;
+//     replica would have to move to a device that another disk occupies, or to the file from which
+//     the guest was switched at this site;
 //  3. at the home site, a declared image with the same target that does not exist yet;
 //  4. where its replica is already;
 //  5. at the home site, a new file beside another disk, or else a blank device with that target.

@@ -13,9 +13,11 @@
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/shared_instant.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
+#include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/point_guard.h"
@@ -89,7 +91,11 @@ void report_point_disks(const ClusterState& state, const VmId& id, const VmRepli
         notice::alarm_replica_incomplete(replica.plan, replica.vm, missing, latest.complete);
   }
   if (!state.vms.contains(id)) return;
-  for (const std::string& key : disks_omitted_by(state, state.vms.at(id), latest)) {
+  const VmState& vm = state.vms.at(id);
+  for (const std::string& key : disks_omitted_by(state, vm, latest)) {
+    // The other site still declares the file from which the guest was switched here.
+    const std::string& source = effective_domain(state, vm)->signatures.at(key).source;
+    if (find_outdated(state, id, source) != nullptr) continue;
     replica.omitted.push_back(key.substr(kDiskKey.size()));
   }
 }

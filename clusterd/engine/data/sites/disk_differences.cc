@@ -8,6 +8,7 @@
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/plan_queries.h"
+#include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/limits.h"
@@ -35,10 +36,7 @@ std::set<std::string> differing_targets(const Signatures& one, const Signatures&
 // The home site keeps its own read-only disks, so one that was attached here does not return there.
 void add_own_read_only_disks(const VmState& vm, std::set<std::string>& targets) {
   for (const auto& [key, device] : vm.definition.changes) {
-    if (!device || !key.starts_with(kDiskKey) || device->signature.written ||
-        device->signature.hotplug == Hotplug::medium) {
-      continue;
-    }
+    if (!device || !is_read_only_disk(key, device->signature)) continue;
     if (targets.size() < kMaxPendingDisks) targets.insert(key.substr(kDiskKey.size()));
   }
 }
@@ -118,6 +116,10 @@ std::set<std::string> disks_omitted_by(const ClusterState& state, const VmState&
   for (const auto& [key, disk] : domain->signatures) {
     const auto is_it = [&own = disk.source](const auto& one) { return is_same_disk(one, own); };
     if (disk.written && key.starts_with(kDiskKey) && std::ranges::none_of(latest.sources, is_it)) {
+      keys.insert(key);
+    }
+    // Only a point from the home site has a size.
+    if (latest.size && is_read_only_disk(key, disk) && vm.definition.changes.contains(key)) {
       keys.insert(key);
     }
   }

@@ -20,9 +20,9 @@ namespace clusterd {
 void follow_pending_disks(const ClusterState& state, const std::string& name, PlanState& plan);
 void follow_offered_disks(ClusterState& state, const std::string& name, const VmDeclarations& next);
 
-// Returns the device keys of the writable disks that a standby VM declares, but that a recovery
-// from its newest point would leave out. Returns none if `latest` does not name the point's
-// replicas.
+// Returns the device keys of the disks that a standby VM has, but that a recovery from its newest
+// point would leave out: declared writable ones, and read-only ones that were attached at this
+// site. Returns none if `latest` does not name the point's replicas.
 [[nodiscard]] std::set<std::string> disks_omitted_by(const ClusterState& state, const VmState& vm,
                                                      const VmReplication& latest);
 

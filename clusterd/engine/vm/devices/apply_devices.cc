@@ -358,6 +358,10 @@ void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
   }
 }
 
+bool is_read_only_disk(const std::string& key, const DeviceSignature& device) {
+  return key.starts_with(kDiskKey) && !device.written && device.hotplug != Hotplug::medium;
+}
+
 void record_recovered_disks(ClusterState& state, const VmId& id, const RecoveredVm& recovered,
                             bool is_home) {
   VmState& vm = state.vms.at(id);
@@ -367,9 +371,13 @@ void record_recovered_disks(ClusterState& state, const VmId& id, const Recovered
   const Signatures before = effective_domain(vm, *declaration).signatures;
   attach_known_disks(state, vm);  // a disk whose addition was pending is expected from now on
   DeviceChanges& changes = vm.definition.changes;
+  // The domain of a point from the home site also determines the read-only disks.
+  const bool has_all_disks = !is_home && recovered.domain;
   std::erase_if(changes, [&](const auto& change) {
-    const DeviceSignature* disk = find_device(declared, change.first);
-    return change.second ? change.second->signature.written : disk != nullptr && disk->written;
+    const DeviceSignature* disk =
+        change.second ? &change.second->signature : find_device(declared, change.first);
+    return disk != nullptr &&
+           (disk->written || (has_all_disks && is_read_only_disk(change.first, *disk)));
   });
   for (auto& [key, disk] : changes_for_disks(declared, recovered.disks)) {
     if (disk && recorded_xml_size(state) + disk->xml.size() > kRecordedXmlLimit) disk->xml.clear();
@@ -383,6 +391,8 @@ void record_recovered_disks(ClusterState& state, const VmId& id, const Recovered
   const DomainFacts& next = effective_domain(vm, *declaration);
   for (const auto& [key, disk] : before) {
     if (!disk.written || writes_disk(next.signatures, disk.source)) continue;
+    const FormerDisk* outdated = find_outdated(state, id, disk.source);
+    if (outdated != nullptr && writes_disk(next.signatures, outdated->successor)) continue;
     record(state, EventKind::alarm, std::nullopt, id,
            notice::plan_vm_disk_omitted(vm.name, disk.source));
   }

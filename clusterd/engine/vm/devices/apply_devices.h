@@ -12,6 +12,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportDevices& body);
 void record_restored_devices(ClusterState& state, const VmId& id, NodeId node,
                              const DeviceChanges& devices);
 
+// Returns whether the device with this key is a disk that the guest only reads, and not a medium.
+[[nodiscard]] bool is_read_only_disk(const std::string& key, const DeviceSignature& device);
+
 // Records the changes that give every later start exactly the disks of a recovery point, and their
 // ids. With `is_home`, a file that held one of these disks before is recorded as outdated. At both
 // sites, later points are incomplete while they lack a disk that the home site declares (V11).

@@ -65,6 +65,17 @@ bool keeps_switches(const ClusterState& state, const DomainFacts& before,
          });
 }
 
+// Returns whether an activation will log the disks of the VM before it can start (V10).
+bool awaits_recovered_disks(const ClusterState& state, const VmId& id) {
+  const std::string* plan = plan_of(state, id);
+  if (plan == nullptr) return false;
+  const auto declared = state.config.recovery_plans.find(*plan);
+  const DiskRole role = plan_state(state, *plan)->vms.at(id).disks;
+  return declared != state.config.recovery_plans.end() &&
+         declared->second.storage_adapter.empty() &&
+         (is_replica(role) || role == DiskRole::activating);
+}
+
 }  // namespace
 
 bool writes_disk(const Signatures& devices, const std::string& disk) {
@@ -160,16 +171,18 @@ std::vector<Finding> check_outdated_disks(const ClusterState& state,
     const std::string path = "vms." + name + ".domain";
     const VmId id = declaration.domain.uuid;
     const auto stored = state.config.vms.find(name);
-    const bool unchanged = stored != state.config.vms.end() &&
-                           (stored->second.domain.xml == declaration.domain.xml ||
-                            (purpose == Purpose::offer &&
-                             keeps_switches(state, stored->second.domain, declaration.domain)));
+    // No operator can force an offer, and the other site does not know this site's switches.
+    const bool is_harmless = stored != state.config.vms.end() &&
+                             (stored->second.domain.xml == declaration.domain.xml ||
+                              (purpose == Purpose::offer &&
+                               (awaits_recovered_disks(state, id) ||
+                                keeps_switches(state, stored->second.domain, declaration.domain))));
     const FormerDisk* outdated = first_outdated(state, id, declaration.domain.signatures);
     if (outdated == nullptr) continue;
     if (change.force_vms.contains(name)) {
       findings.push_back(
           {path, notice::config_outdated_disk_forced(name, outdated->source), Severity::warning});
-    } else if (unchanged) {
+    } else if (is_harmless) {
       findings.push_back(
           {path, notice::config_outdated_disk_ignored(outdated->source, name), Severity::warning});
     } else {

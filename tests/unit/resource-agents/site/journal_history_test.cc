@@ -231,6 +231,19 @@ TEST_CASE("The check of a replica finds what makes its activation fail, and cost
   CHECK(bench.recovers(0));
 }
 
+TEST_CASE("The check of a replica finds a missing read-only disk that only the point has") {
+  Recorded bench;
+  std::string& running = bench.running.emplace(bench.kept().vm.xml);
+  running.insert(running.find("</devices>"),
+                 "<disk type='file'><driver type='raw'/><source file='" + bench.path("tables") +
+                     "'/><target dev='vdc'/><readonly/></disk>");
+  bench.add({{"vda", bench.noise(kBlock)}});
+  Recorded::await([&] { return bench.observed()->obstacle.has_value(); });
+  std::ofstream(bench.path("tables")) << "copied";
+  Recorded::await([&] { return !bench.observed()->obstacle; });
+  CHECK(bench.recovers(0));
+}
+
 TEST_CASE("A delta whose undo would not fit waits, and the history stays") {
   Recorded bench;
   bench.plan.site.journal_size = 1;

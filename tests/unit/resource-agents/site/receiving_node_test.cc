@@ -587,6 +587,27 @@ TEST_CASE("Disks that were live become a replica by their differences") {
     REQUIRE_FALSE(bench.activate(bench.kept().since).error);
     CHECK((fs::remove(base) && history.matches(bench, 2)));
   }
+  SECTION("an overlay or a copy stays in place, although the point names the former file") {
+    const std::string base = bench.path("vda");
+    const std::string top = bench.path("top");
+    if (GENERATE(false, true)) {
+      Bench::run({"qemu-img", "convert", "-f", format, "-O", "qcow2", base, top});
+    } else {
+      Bench::run({"qemu-img", "create", "-f", "qcow2", "-b", base, "-F", format, top});
+    }
+    bench.running = bench.kept().vm.xml;
+    bench.kept().vm.changes["disk/vda"].emplace().xml =
+        "<disk><driver type='qcow2'/><source file='" + top + "'/><target dev='vda'/></disk>";
+    bench.kept().live_disks = {top};
+    bench.kept().origin = ReplicaOrigin::handed_over;
+    bench.configure();
+    bench.replicate({{"vda", history.disks[1]}});
+    bench.kept().vm.changes.clear();  // as when the new file is declared
+    bench.configure();
+    bench.replicate({{"vda", history.disks[0]}});
+    REQUIRE(bench.ask(QueryReplica{}).code == DataCode::ok);
+    CHECK(bench.activate().recovered.value().ids.contains(top));
+  }
   SECTION("after a failover, they are not") {
     bench.kept().origin = ReplicaOrigin::reprotected;
     bench.configure();

@@ -1,6 +1,7 @@
 // The disks with which a VM starts after a change of site (V10).
 #include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/vm/devices/apply_devices.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/notices/site_operations.h"
@@ -125,6 +126,23 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: the way home names a read-only disk
   if (is_medium) added.signature.hotplug = Hotplug::medium;
   south.vm_state("web").definition.changes["disk/vdc"] = added;
   CHECK(pending_disks(south.state(), south.plan()).contains(south.web) == !is_medium);
+}
+
+TEST_CASE_METHOD(TwoSites, "recovered disks: a read-only disk of an earlier stay does not return") {
+  south.vm_state("web").definition.changes["disk/vdc"] = RunningDevice{{.source = "/san/tables"}};
+  const DomainFacts declared = south.state().config.vms.at("web").domain;
+  update_effective_domain(south.vm_state("web"), declared);
+  VmReplication latest{.sources = {"/san/replica"}};
+  RecoveredVm recovered;
+  const bool is_from_home = GENERATE(false, true);
+  if (is_from_home) {
+    latest.size = declared.size;
+    recovered.domain = declared;
+  }
+  CHECK(disks_omitted_by(south.state(), south.vm_state("web"), latest).contains("disk/vdc") ==
+        is_from_home);
+  activate_with(south, recovered);
+  CHECK(south.vm_state("web").definition.changes.contains("disk/vdc") == !is_from_home);
 }
 
 TEST_CASE_METHOD(TwoSites, "recovered disks: a move names a replica on a larger device") {
