@@ -303,9 +303,14 @@ class DiskChanges:
 
     def read_disk(self, path=None):
         """Returns what the guest would read from the disk, or from the image at `path`."""
+        return self._read("-f", self.top.format, path or self.top.path)
+
+    def _read(self, *arguments):
         flat = os.path.join(self.home.topology.directory, "flat")
-        run(["qemu-img", "convert", "-U", "-T", "none", "-O", "raw", "-f", self.top.format,
-             path or self.top.path, flat])
+        command = ["qemu-img", "convert", "-U", "-T", "none", "-O", "raw", *arguments, flat]
+        # Without a lock, the open fails if a capture rewrites the image's bitmaps at that moment.
+        if run(command, check=False).returncode != 0:
+            run(command)
         with open(flat, "rb") as file:
             return file.read()
 

@@ -122,12 +122,6 @@ class DiskSets(DiskChanges):
         attached = self._attached().values()
         return {target for target, path in self.declared.items() if path not in attached}
 
-    def _read(self, *arguments):
-        flat = os.path.join(self.home.topology.directory, "flat")
-        run(["qemu-img", "convert", "-U", "-T", "none", "-O", "raw", *arguments, flat])
-        with open(flat, "rb") as file:
-            return file.read()
-
     def _read_image(self, path):
         return self._read("-f", image_format(path), path)
 
