@@ -89,6 +89,7 @@ class DiskSets(DiskChanges):
         self.declared = {}  # {target: path}, without vda
         self.excluded = set()  # paths
         self.once_excluded = set()
+        self.outdated = set()  # images that `apply` rejects, because a failback has replaced them
         self.ejected = set()  # targets
         self.restore_points = []
         self.forecasts = []  # whether `site check` has passed before each failover
@@ -264,7 +265,7 @@ class DiskSets(DiskChanges):
         self._add(PENDING_TARGETS, self._new_image())
 
     def add_former_disk(self):
-        used = {*self.declared.values(), *self._attached().values()}
+        used = {*self.declared.values(), *self._attached().values(), *self.outdated}
         former = [path for path in self._images() if path not in used]
         self._add(TARGETS, self.random.choice(former or [self._new_image()]))
 
@@ -502,6 +503,7 @@ class DiskSets(DiskChanges):
         # A disk that is no longer declared has come back as a new file, and its former image counts
         # as another disk from now on.
         replaced = set(held) - set(self.declared.values())
+        self.outdated |= replaced
         self.restore_points = [point for point in self.restore_points
                                if replaced.isdisjoint(point.paths.values())]
         self._stop()
