@@ -47,8 +47,8 @@ Result<ReplicaDisk> mapped_place(const ReplicaJob& job, const std::string& xml,
   return Error{standby.problems.empty() ? "it is invalid" : render(standby.problems.front())};
 }
 
-// Fails if a snapshot at this site has put the replica `claim` on top of the file `path`, to which
-// the other site's disk is mapped. Only the image's header may show that.
+// Fails if a snapshot at this site has put the replica `claim` on top of the file `path`, so that
+// it cannot move there. Only the image's header may show that.
 Status check_not_backing_file(const ReplicaJob& job, const DiskClaim& claim,
                               const std::string& path) {
   if (claim.location == path) return ok_status();
@@ -133,13 +133,17 @@ Result<ReplicaDisk> find_place(const ReplicaJob& job, const std::string& id,
   if (!declared) return declared.error();
   const DiskId disk_id = parse_disk_id(id).value_or(DiskId());
   const bool is_home = !job.plan.declaration.received;
+  const ReplicaRecord record = job.journal.record();
+  const auto claim = record.claims.find(id);
   if (const KnownDisk* own = own_disk(job.plan, job.vm, declared.value().disks, disk_id)) {
     auto found =
         find_replica_disk(job.context.session, job.plan, declared.value().xml, own->target);
     if (!found) return found;
     ReplicaDisk place = std::move(found).value();
     place.is_own = is_home;
-    return place;
+    const bool is_free = claim == record.claims.end() ||
+                         check_not_backing_file(job, claim->second, place.identity.location);
+    return is_free ? Result<ReplicaDisk>(place) : DiskClaims(job).open(claim->second);
   }
   const auto disk = std::ranges::find(layout, disk_id, &PointDisk::id);
   const bool is_sent = disk != layout.end() && !files.is_local;
@@ -152,8 +156,6 @@ Result<ReplicaDisk> find_place(const ReplicaJob& job, const std::string& id,
   if (place && is_foreign_disk(job.plan, place.value().identity)) {
     place = Error{place.value().identity.location + " belongs to another VM"};
   }
-  const ReplicaRecord record = job.journal.record();
-  const auto claim = record.claims.find(id);
   if (place && claim != record.claims.end()) {
     const Status free = check_not_backing_file(job, claim->second, place.value().identity.location);
     if (!free) place = free.error();

@@ -20,7 +20,7 @@ struct DeclaredVm {
 
 // Returns where the disk `id` of the point with `layout` and `files` belongs. Blocks. Fails if this
 // site has no place for it. In this order, it is:
-//  1. the declared disk that own_disk() selects;
+//  1. the declared disk that own_disk() selects, unless it is a backing file of the replica;
 //  2. at the recovery site, the location in the point's domain, mapped as in an offer, unless the
 //     replica would have to move to a device that another disk occupies, or to the file from which
 //     the guest was switched at this site;

@@ -129,7 +129,8 @@ TEST_CASE_METHOD(TwoSites, "recovered disks: the way home names a read-only disk
 }
 
 TEST_CASE_METHOD(TwoSites, "recovered disks: a read-only disk of an earlier stay does not return") {
-  south.vm_state("web").definition.changes["disk/vdc"] = RunningDevice{{.source = "/san/tables"}};
+  south.vm_state("web").definition.changes["disk/vdc"] =
+      RunningDevice{{.source = "/san/tables"}, {}, "<disk/>"};
   const DomainFacts declared = south.state().config.vms.at("web").domain;
   update_effective_domain(south.vm_state("web"), declared);
   VmReplication latest{.sources = {"/san/replica"}};
