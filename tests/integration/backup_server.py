@@ -264,7 +264,8 @@ def test_forgeries(server):
             ("server_file_misplaced",
              [lambda: server.upload("data", data, os.path.basename(pack).upper())]),
             ("server_point_empty", [add_empty_point]),
-            ("server_key_added", [lambda: server.upload("keys", b"{}", "0" * 64), block])):
+            # After this key, restic may no longer open the repository, which a forgery needs.
+            ("server_key_added", [block, lambda: server.upload("keys", b"{}", "0" * 64)])):
         print(f"  {code}", flush=True)
         since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         for path in server.files():
