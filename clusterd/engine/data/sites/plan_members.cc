@@ -137,6 +137,13 @@ void add_declared_members(ClusterState& state) {
       plan.cleared = plan.home && std::ranges::any_of(members, [&](const VmId& id) {
                        return has_run_here(state, id);
                      });
+      // D1: the other site may still have this plan, and may believe that it owns it.
+      const auto former = state.sites.dissolved.find(name);
+      if (former != state.sites.dissolved.end() && former->second.site == plan.site &&
+          former->second.home == plan.home) {
+        plan.generation = former->second.generation;
+        plan.shared = true;
+      }
     }
     for (const VmId& id : members) {
       PlanMember member;
@@ -202,7 +209,9 @@ void follow_departures(ClusterState& state) {
     const auto peer = state.sites.peers.find(one.second.site);
     const bool forgotten = peer != state.sites.peers.end() && is_answered(peer->second) &&
                            !peer->second.view->plans.contains(one.first);
-    return forgotten || state.config.recovery_plans.contains(one.first);
+    const auto declared = state.config.recovery_plans.find(one.first);
+    return forgotten || (declared != state.config.recovery_plans.end() &&
+                         declared->second.site == one.second.site);
   });
 }
 

@@ -267,10 +267,13 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a cold start holds the VMs of a diss
     north.state().config.sites["east"].addresses = {"east"};
     north.state().config.recovery_plans["shop"] = {.site = "east", .vms = {"web"}};
     update_plans(north.state());
+    const bool is_forgotten = GENERATE(false, true);  // so that the other site keeps its plan
+    if (is_forgotten) north.state().sites.dissolved.clear();
     north.state().sites.credentials = credentials;
     exchange();
     north.power_cycle();
-    CHECK(north.vm_state("web").hold);
+    CHECK(south.state().config.recovery_plans.contains("shop") == is_forgotten);
+    CHECK(north.vm_state("web").hold.has_value() == is_forgotten);
   }
   SECTION("the deletion of the site needs a confirmation of its own") {
     ChangeConfiguration change;
@@ -308,6 +311,26 @@ TEST_CASE_METHOD(TwoSites, "plan ownership: a plan that its owner has dissolved 
   exchange();
   CHECK_FALSE(north.may_start_web());
   CHECK(north.disks() == DiskRole::diverged);
+}
+
+TEST_CASE_METHOD(TwoSites, "plan ownership: declaring a dissolved plan again clears no site") {
+  fail_over();
+  north.power_cycle();
+  exchange();
+  // The home site takes the plan back while the recovery site is off.
+  north.state().sites.plans.at("shop").generation = PlanGeneration(2);
+  south.power_cycle();
+  const auto credentials = north.state().sites.credentials;
+  RecoveryPlan declared = north.state().config.recovery_plans.at("shop");
+  dissolve(north);
+  north.state().config.sites["east"].addresses = {"east"};
+  declared.site = GENERATE("south", "east");
+  north.state().config.recovery_plans["shop"] = declared;
+  update_plans(north.state());
+  if (GENERATE(false, true)) dissolve(north);
+  north.state().sites.credentials = credentials;
+  exchange();
+  CHECK_FALSE(south.may_start_web());
 }
 
 }  // namespace plan_ownership_test
