@@ -370,7 +370,8 @@ class RemovalFinder {
       add(path + ".journal_dir", notice::removal_journal(name));
     }
   }
-  // An earlier address or outlet may switch nothing, or another machine. A secret may change.
+  // An earlier address or outlet may switch nothing, or another machine. A secret may be
+  // replaced without a confirmation, but not removed.
   void compare(Text path, Text name, const FenceDevice& was, const FenceDevice& is) {
     const auto stays = [&](const auto& secret) { return is.secrets.contains(secret.first); };
     if (was.agent == is.agent && std::ranges::includes(is.options, was.options) &&

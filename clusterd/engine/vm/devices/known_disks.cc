@@ -121,7 +121,8 @@ void follow_disks(const ClusterState& state, VmState& vm, bool in_run) {
     const auto later = target_writing(next, disk.source);
     disk.target = now.value_or(later.value_or(disk.target));
     disk.attached = now.has_value();
-    if (!later) disk.was_removed = true;  // also if pending, since a stop does not come here
+    // A pending removal counts too, because the disks are not updated again when the VM stops.
+    if (!later) disk.was_removed = true;
     disk.awaited = disk.awaited && !later && !has_new_disk_at(known, next, disk.target);
     disk.expected =
         later ? now || disk.expected || vm.live.ejected.contains(std::string(kDiskKey) + *later)
