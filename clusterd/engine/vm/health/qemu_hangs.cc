@@ -34,7 +34,9 @@ bool may_storage_hang_qemu(const ClusterState& state, const VmId& id, const Node
   for (const auto& [other, guest] : state.vms.on(host.node)) {
     const auto held = guest.holders.find(host);
     if (held == guest.holders.end()) continue;
-    if (held->second.state == DomainState::paused_io_error) return true;
+    // Nothing resumes an unmanaged guest, so it stays paused after the fault has ended.
+    const bool managed = desired(guest) != DesiredState::unmanaged;
+    if (managed && held->second.state == DomainState::paused_io_error) return true;
     for (const auto& [name, disk] : current_disks(state, other)) {
       if (disk.io == DiskIo::hung || (disk.io == DiskIo::failing && other == id)) return true;
     }
