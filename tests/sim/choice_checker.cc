@@ -108,7 +108,7 @@ bool can_run_instead(const SimWorld& world, const ClusterState& state, VmId id, 
   const HostFacts& proven = state.nodes.at(chosen).facts;
   const bool has_failed = vm.stale_target || !vm.failures.starts.nodes.empty() ||
                           vm.failures.avoid_until.contains(node);
-  return !has_failed && !declared.exclusive &&
+  return !has_failed && !declared.exclusive && declared.role != NodeRole::quorum &&
          std::ranges::includes(declared.provides, rules.requires_) &&
          std::ranges::includes(facts.machines, proven.machines) &&
          std::ranges::includes(facts.cpu_models, proven.cpu_models) && !is_tied(state, vm, rules) &&

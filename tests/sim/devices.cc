@@ -210,7 +210,9 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   devices.erase(key);
   if (!source.empty()) {
     devices[key] = simulated_device(key, source);
-    latest.ejected.erase(key);
+    // An administrator may attach the ejected disk under another target.
+    std::erase_if(latest.ejected,
+                  [&](const auto& disk) { return disk.first == key || disk.second == source; });
   }
   latest.devices = devices;
   observer_.on_devices_changed(host_, vm);

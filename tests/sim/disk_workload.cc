@@ -26,7 +26,11 @@ std::string any_target_of(const SimDiskSources& disks, Prng& prng) {
 // Returns a new image, one that the VM had before, or one whose path both sites may use.
 std::string any_image(SimBackupWorld& images, const VmState& vm, Prng& prng) {
   const std::vector<KnownDisk>& known = vm.disks.known.disks;
-  if (!known.empty() && prng.chance(300)) return known[prng.below(known.size())].source;
+  if (!known.empty() && prng.chance(300)) {
+    // The record of a missing or replaced disk has a placeholder instead of a path.
+    const std::string& source = known[prng.below(known.size())].source;
+    if (source.starts_with('/')) return source;
+  }
   const std::string source =
       "/san/" + vm.name + "." + (prng.chance(300) ? "archive" : std::to_string(prng.next()));
   if (!images.disks.contains(source) && prng.chance(700)) images.fill(source);
