@@ -96,7 +96,9 @@ SimCluster::SimCluster(SimOptions options)
     const auto violation = choices_.check(node.id(), node.process(), state, body);
     if (violation) checkers_->fail(violation->rule, violation->detail);
     const auto* announcement = std::get_if<AnnounceFenceExit>(&body);
-    if (announcement != nullptr && announcement->cause == FenceExitCause::lost_storage) {
+    // A stalled ring holds back the reports on which the log then rejects the announcement.
+    if (announcement != nullptr && announcement->cause == FenceExitCause::lost_storage &&
+        network_.together_for(node.id(), node.id()) != SimTime(0)) {
       checkers_->on_exit_for_storage(node.host());
     }
   };

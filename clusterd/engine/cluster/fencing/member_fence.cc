@@ -82,9 +82,10 @@ std::optional<Notice> on(ApplyContext& entry, const AnnounceFenceExit& body) {
   if (member == nullptr) return notice::sender_not_synced();
   if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
   if (auto blocker = member_fence_blocker(state, entry.sender, state.time)) return blocker;
-  // A report that the storage has returned may have been logged since the sender decided.
-  if (body.cause == FenceExitCause::lost_storage && storage_losses(state, entry.sender).empty()) {
-    return notice::storage_loss_ended();
+  // Since the sender decided, the storage may have returned, and may even have been lost again.
+  if (body.cause == FenceExitCause::lost_storage) {
+    const std::vector<StorageLoss> losses = storage_losses(state, entry.sender);
+    if (losses.empty() || losses.front().due > state.time) return notice::storage_loss_ended();
   }
   state.nodes.at(entry.sender).announced_exit =
       AnnouncedExit{body.cause, member->boot, member->incarnation, state.time};
