@@ -210,9 +210,7 @@ bool SimHypervisor::change_device(VmId vm, const std::string& key, const std::st
   devices.erase(key);
   if (!source.empty()) {
     devices[key] = simulated_device(key, source);
-    // An administrator may attach the ejected disk under another target.
-    std::erase_if(latest.ejected,
-                  [&](const auto& disk) { return disk.first == key || disk.second == source; });
+    latest.ejected.erase(key);
   }
   latest.devices = devices;
   observer_.on_devices_changed(host_, vm);
@@ -348,6 +346,12 @@ void Checkers::on_devices_changed(const SimHost& host, VmId vm) {
     const bool alone = known.holders.size() == 1 && known.holders.contains({host.id, host.boot});
     return alone && !known.operation ? std::optional(known.generation) : std::nullopt;
   };
+  // An administrator may attach an ejected disk under another target, or revert to such a layout.
+  for (const auto& [key, device] : host.domains.at(vm).devices) {
+    const std::string& source = device.signature.source;
+    std::erase_if(env_.world.latest_devices[vm].ejected,
+                  [&](const auto& disk) { return disk.second == source; });
+  }
   const auto run = undisturbed_run();
   const std::uint64_t change = ++env_.world.latest_devices[vm].changes;
   if (!run) return;
