@@ -444,6 +444,8 @@ void MirrorWorkload::unblock() {
       const bool lacks_evidence = end.split_brain && end.has_disk() &&
                                   end.metadata().uuids.current == end.released_in_earlier_boot;
       if (lacks_evidence || is_overtaken(end, peer)) attended_.insert(name);
+      // M8: a copy whose disk has failed unrecorded has old stamps, like one that was rolled back.
+      if (is_doubted(mirror, id) && !is_sound(drbd, end)) attended_.insert(name);
       // The operator removes a disk again that was put back and is refused.
       const bool is_unrelated = end.primary && drbd.readable(end) != nullptr && copy.observed &&
                                 copy.observed->failure &&

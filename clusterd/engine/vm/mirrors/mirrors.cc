@@ -265,6 +265,10 @@ std::optional<Notice> unusable_copy(const ClusterState& state, const std::string
   if (seen->facts.hung) return notice::mirror_copy_hung(name, node);
   if (seen->facts.disk == MirrorDisk::consistent && mirror->phase != MirrorPhase::accepting) {
     if (mirror->mismatch != 0) return notice::mirror_copy_unchosen(name);
+    // M8: the copies stay apart, and the operator must not take them for equally good.
+    if (is_doubted(*mirror, id) && !is_doubted(*mirror, peer_of(*mirror, id))) {
+      return notice::mirror_copy_unverified(name, node);
+    }
     return notice::mirror_copy_unconfirmed(name, node, node_name(state, peer_of(*mirror, id)));
   }
   return notice::mirror_copy_not_up_to_date(name, node, yaml_value(seen->facts.disk));
