@@ -31,8 +31,12 @@ std::string any_image(SimBackupWorld& images, const VmState& vm, Prng& prng) {
     const std::string& source = known[prng.below(known.size())].source;
     if (source.starts_with('/')) return source;
   }
-  const std::string source =
+  std::string source =
       "/san/" + vm.name + "." + (prng.chance(300) ? "archive" : std::to_string(prng.next()));
+  // A replica may have been moved from this path. Only its inode would tell a new file from it.
+  if (!images.disks.contains(source) && find_disk(vm.disks.known, source) != nullptr) {
+    source += std::to_string(prng.next());
+  }
   if (!images.disks.contains(source) && prng.chance(700)) images.fill(source);
   images.image(source);
   return source;
