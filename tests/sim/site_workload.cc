@@ -63,7 +63,7 @@ void manage_commanded_vms(SimCluster& cluster) {
   if (best == nullptr) return;
   for (const auto& [id, vm] : best->state().vms) {
     if (vm.tombstone || !vm.commanded) continue;
-    if (desired(vm) == DesiredState::unmanaged) relax_admission(cluster, *best);
+    if (desired(vm) != DesiredState::running) relax_admission(cluster, *best);
     cluster.send(best->id(), VmCommand{vm.name, VmCommandKind::manage, false});
   }
 }
