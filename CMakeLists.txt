@@ -160,6 +160,10 @@ clusterd_layer(agent_backup resource-agents/backup
   DEPENDS ${edge} domain config os agent_libvirt block backup_protocol
   LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
 
+clusterd_layer(agent_volumes resource-agents/volumes
+  DEPENDS ${edge} domain os agent_libvirt agent_disks agent_drbd block
+  LIBS PkgConfig::libvirt PkgConfig::pugixml nlohmann_json::nlohmann_json Threads::Threads)
+
 clusterd_layer(site_pairing resource-agents/site/pairing DEPENDS base model LIBS PkgConfig::gnutls)
 clusterd_layer(site_https resource-agents/site/https DEPENDS base model site_pairing
   LIBS CURL::libcurl PkgConfig::microhttpd PkgConfig::gnutls Threads::Threads)
@@ -210,7 +214,7 @@ clusterd_layer(daemon clusterd/daemon
           adapters_qb adapters_control adapters_corosync adapters_history adapters_host
           adapters_http adapters_metrics os adapters_store agent_libvirt agent_ocf
           adapters_console adapters_credentials agent_backup agent_site site_link
-          agent_probes agent_disks agent_load agent_readiness agent_drbd
+          agent_probes agent_disks agent_load agent_readiness agent_drbd agent_volumes
           fencing_agent fencing_watchdog fencing_storage
   LIBS PkgConfig::systemd Threads::Threads EXCLUDE main.cc)
 target_compile_definitions(clusterd_daemon PRIVATE CLUSTERD_VERSION="${PROJECT_VERSION}")

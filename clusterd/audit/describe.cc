@@ -161,6 +161,15 @@ struct Describer {
             r.mirror,
             {{"node", r.node}, {"no_wait", shown(!r.wait)}}};
   }
+  AuditAction operator()(const GetStorage&) const { return {"storage list"}; }
+  // The cloud-init data may contain secrets.
+  AuditAction operator()(const VolumeCommand& r) const {
+    return {words("storage", yaml_value(r.order.action)),
+            r.order.volume.str(),
+            {{"vm", r.order.vm},
+             {"image", r.order.content.image},
+             {"reuse_volumes", shown(r.order.may_exist)}}};
+  }
   AuditAction operator()(const PairSite& r) const {
     return {r.credentials ? "site pair" : "site unpair", r.site};
   }

@@ -7,6 +7,7 @@
 #include "clusterd/codec/json_object.h"
 #include "clusterd/codec/json_schemas.h"
 #include "clusterd/model/api/failover_phases.h"
+#include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/alarms.h"
 
@@ -407,6 +408,43 @@ static void describe(JsonObject& out, const TaskListReport& list) {
   out("tasks", list.tasks);
 }
 
+// Storage.
+
+static void describe(JsonObject& out, const PoolReport::Problem& problem) {
+  out("node", problem.node);
+  out("detail", problem.detail);
+}
+
+static void describe(JsonObject& out, const PoolReport& pool) {
+  out("name", pool.name);
+  out("kind", pool.kind, "One of directory, rbd, luns and mirrors.");
+  out("location", or_null(pool.location));
+  out("size", pool.size, "In bytes. Null if no node reports it.");
+  out("free", pool.free);
+  out("provisioned", pool.provisioned, "The sum of the sizes of its volumes.");
+  out("reached_by", pool.reached_by);
+  out("problems", pool.problems);
+  out("unchecked", pool.unchecked, "The nodes that are absent, or have no result yet.");
+}
+
+static void describe(JsonObject& out, const VolumeReport& volume) {
+  out("storage", volume.name.storage);
+  out("name", volume.name.name);
+  out("source", volume.record.source);
+  out("size", volume.record.size, "In bytes, as the guest sees it.");
+  out("since", volume.record.since);
+  out("last_vm", volume.record.vm);
+  out("used_by", or_null(volume.used_by), "Null if no VM has the volume.");
+  out("deleting", volume.deleting);
+}
+
+static void describe(JsonObject& out, const StorageReport& report) {
+  out.component("Storage");
+  out("synced", report.synced, "False if the report may be outdated.");
+  out("storage", report.pools);
+  out("volumes", report.volumes);
+}
+
 // Forecasts.
 
 void describe(JsonObject& out, const MigrationReport& migration) {
@@ -726,6 +764,7 @@ template std::string to_json(const RebalanceReport&);
 template std::string to_json(const RecoveryPlanReport&);
 template std::string to_json(const ReserveReport&);
 template std::string to_json(const StatusReport&);
+template std::string to_json(const StorageReport&);
 template std::string to_json(const TaskListReport&);
 template std::string to_json(const TaskReport&);
 template std::string to_json(const std::vector<Finding>&);

@@ -175,6 +175,14 @@ class Validator {
     for (const auto& [vm, disks] : s.former_disks) not_empty(disks.empty(), "former_disks");
     for (const auto& [id, task] : s.tasks.open) not_empty(!task.status, "status");
     for (const Task& task : s.tasks.ended) not_empty(!task.result || !task.ended, "result");
+    const auto require_storage = [&](const std::string& storage) {
+      not_empty(!s.config.storage.contains(storage), "storage");
+    };
+    for (const auto& [volume, record] : s.volumes.records) require_storage(volume.storage);
+    for (const auto& [id, job] : s.volumes.jobs) require_storage(job.order.volume.storage);
+    for (const auto& [node, results] : s.volumes.access) {
+      for (const auto& [storage, access] : results) require_storage(storage);
+    }
   }
   void rules(const Bootstrap& f) {
     name(f.name);
@@ -234,6 +242,20 @@ class Validator {
     text(c.node, limits::kName);
   }
   void rules(const MirrorCommandEntry& c) { rules(MirrorCommand{c.mirror, c.kind, c.node}); }
+  // The name becomes that of a file.
+  void rules(const VolumeName& v) { not_empty(!is_name(v.storage) || !is_name(v.name), "volume"); }
+  void rules(const VolumeOrder& o) {
+    text(o.vm, limits::kName);
+    text(o.source, limits::kDetail);
+    not_empty(o.action == VolumeAction::create && o.source.empty(), "source");
+    at_most(o.size, limits::kMemory, "size");
+    at_most(encoded_size(o), kVolumeOrderLimit, "order");
+    for (const auto& [file, content] : o.content.seed) not_empty(!is_name(file), "seed");
+  }
+  void rules(const VolumeJobProgressed& p) { at_most(p.percent, 100, "percent"); }
+  void rules(const VolumeJobEnded& e) { text(e.detail, kVolumeDetailLimit); }
+  void rules(const PoolAccess& a) { text(a.problem, kVolumeDetailLimit); }
+  void rules(const PoolChecked& c) { name(c.storage); }
   void rules(const BackupTask& t) {
     for (const auto* part : {&t.repository, &t.copy_to, &t.point, &t.point_name}) {
       text(*part, limits::kName);

@@ -132,10 +132,31 @@ class Loader {
       if (file && reads_domains_) read_domain_file(name, *file, v, vm);
     };
     const bool is_map = read_section(value, vm, {{"domain", domain}});
-    if (is_map && purpose_ == Purpose::apply && !value.has("domain")) {
-      value.error("missing required key \"domain\": the file with the VM's libvirt XML");
-    }
+    if (is_map) check_source_of_xml(value, vm);
+    const auto resolve_path = [&](std::string& path) {
+      if (!path.empty() && reads_domains_)
+        path = fs::absolute(directory_ / path).lexically_normal();
+    };
+    for (auto& [target, disk] : vm.hardware.disks) resolve_path(disk.image);
+    std::ranges::for_each(vm.hardware.isos, resolve_path);
     return vm;
+  }
+
+  // The XML is either in a file or generated, so each key belongs to one of the two.
+  void check_source_of_xml(const YamlValue& value, VmDeclaration& vm) const {
+    if (value.has("domain")) {
+      schema::for_each_key(vm.hardware, [&](const auto& key) {
+        const auto found = value.find(key.path());
+        if (found)
+          found->error("with `domain`, the XML describes the hardware. Remove one of them");
+      });
+      vm.hardware = {};
+    } else if (vm.hardware.is_set()) {
+      const auto sizes = value.find("disk_sizes");
+      if (sizes) sizes->error("without `domain`, each disk has its own `size`");
+    } else if (purpose_ == Purpose::apply && !value.has("disks") && !value.has("isos")) {
+      value.error("the VM needs `disks`, or else `domain`: a file with its libvirt XML");
+    }
   }
 
   void read_domain_file(const std::string& vm, const std::string& relative_path,

@@ -32,7 +32,7 @@ inline constexpr const char* kDeclarationPathsHelp =
 // Loads files, directory trees (input_files.h) and, for "-", standard input. Never throws: the
 // result has all errors, sorted by file, line and column. `metadata` is called once for each agent;
 // if it is empty, the options of fence devices are not checked. With Purpose::plan, a VM may omit
-// its domain, and its UUID is then nil.
+// its domain, and its UUID is then nil. A VM with `disks` needs generate_domains() afterwards.
 [[nodiscard]] LoadedDeclarations load_declarations(const std::set<std::string>& paths,
                                                    const AgentMetadata& metadata,
                                                    Purpose purpose = Purpose::apply);

@@ -56,6 +56,7 @@ struct RootCommandFinder {
     found.push_back({path, with_options(resource.agent, resource.parameters)});
   }
   void add(const std::string&, const MirrorDeclaration&) {}
+  void add(const std::string&, const StoragePool&) {}
   void add(const std::string& path, const Repository& repository) {
     // A connection string of rclone can name a program.
     if (repository.location.starts_with("rclone:")) {

@@ -116,12 +116,16 @@ std::map<std::string, std::string> write_declarations(const Configuration& confi
   for (const auto& [name, vm] : config.vms) {
     if (received.contains(name)) continue;
     YAML::Node node(YAML::NodeType::Map);
-    if (const auto xml = config.domain_xml.find(vm.domain.xml); xml != config.domain_xml.end()) {
+    const auto xml = config.domain_xml.find(vm.domain.xml);
+    VmDeclaration written = vm;
+    if (vm.hardware.is_set()) {
+      written.disk_sizes.clear();
+    } else if (xml != config.domain_xml.end()) {
       const std::string file = "domains/" + name + ".xml";
       node["domain"] = file;
       files[file] = xml->second.text();
     }
-    put_changed_keys(node, vm);
+    put_changed_keys(node, written);
     vms.emplace(name, node);
   }
   YAML::Node root;
@@ -152,7 +156,14 @@ std::string write_vm_declaration(const Declarations& declarations) {
   root["repositories"] = to_yaml(declarations.repositories);
   root["resources"] = to_yaml(declarations.resources);
   root["profiles"] = to_yaml(declarations.profiles);
-  for (const auto& [name, vm] : declarations.vms) {
+  for (const auto& [name, declared] : declarations.vms) {
+    VmDeclaration vm = declared;
+    // The point has the XML that the guest was running with, whatever its source was.
+    if (vm.hardware.is_set()) {
+      vm.hardware = {};
+      vm.policy.memory.reset();
+      vm.policy.vcpus.reset();
+    }
     root["vms"][name]["domain"] = "domain.xml";
     put_changed_keys(root["vms"][name], vm);
   }

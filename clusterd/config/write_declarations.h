@@ -20,8 +20,8 @@ struct ExportScope {
 };
 
 // Returns the text of each file by its relative path: cluster.yaml, and domains/VM.xml with each
-// VM's XML as stored. Before writing the files, the caller must verify the VM names with is_name(),
-// because they are part of the paths.
+// VM's XML as stored, unless that is generated. Before writing the files, the caller must verify
+// the VM names with is_name(), because they are part of the paths.
 [[nodiscard]] std::map<std::string, std::string> write_declarations(const Configuration& config,
                                                                     const ExportScope& scope = {});
 

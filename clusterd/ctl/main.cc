@@ -16,6 +16,7 @@
 #include "clusterd/ctl/mirror/mirror_commands.h"
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
+#include "clusterd/ctl/storage/storage_commands.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -43,8 +44,8 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
     }
   };
   group("Status commands", {status_commands, history_commands, failover_commands, health_commands});
-  group("VM and node commands",
-        {vm_commands, node_commands, mirror_commands, task_commands, wait_commands});
+  group("VM and node commands", {vm_commands, node_commands, storage_commands, mirror_commands,
+                                 task_commands, wait_commands});
   group("Configuration commands",
         {apply_commands, edit_commands, export_commands, discover_commands, import_commands});
   group("Placement commands", {plan_commands, rebalance_commands});
@@ -103,6 +104,10 @@ void add_commands(CLI::App& parent, const std::string& heading, const Commands& 
       app->callback([&selected, &command] { selected = &command; });
     } else {
       add_commands(*app, "Subcommands", command.subcommands, selected);
+      if (!command.run) continue;
+      app->require_subcommand(0, 1)->callback([&selected, &command] {
+        if (selected == nullptr) selected = &command;  // the callback of a subcommand runs first
+      });
     }
   }
 }
@@ -132,7 +137,7 @@ std::string invocation(const CLI::App& app) {
 // Commands that users of other tools try, and their equivalents. The nearest spelling would
 // mislead, as `get` does for `vm set`.
 constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = {
-    {"clusterctl vm set", "clusterctl edit vm NAME --xml"},
+    {"clusterctl vm set", "clusterctl edit vm NAME"},
     {"clusterctl vm resize", "clusterctl edit vm NAME"},
     {"clusterctl vm snapshot", "virsh snapshot-create-as"},
     {"clusterctl vm config", "clusterctl vm export"},

@@ -537,6 +537,7 @@ Status Daemon::make_driver(const NodeIdentity& self) {
   ports.site_link = &node.site_link();
   ports.replication = &node.replication();
   ports.mirrors = &node.mirrors();
+  ports.volumes = &node.volumes();
   if (settings_.libvirt_uri != kNoLibvirt) {
     ports.load = &node.load_sampler();
     ports.backups = &node.backups();

@@ -27,6 +27,7 @@
 #include "resource-agents/readiness/checker_process.h"
 #include "resource-agents/site/link/link_adapter.h"
 #include "resource-agents/site/replication_adapter.h"
+#include "resource-agents/volumes/volume_adapter.h"
 
 namespace clusterd::node_daemon {
 
@@ -64,6 +65,7 @@ class NodeAdapters {
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
   [[nodiscard]] Mirrors& mirrors() { return mirrors_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }
+  [[nodiscard]] Volumes& volumes() { return volumes_; }
   [[nodiscard]] Replication& replication() { return replication_; }
   [[nodiscard]] site::LinkAdapter& site_link() { return site_link_; }
 
@@ -96,6 +98,7 @@ class NodeAdapters {
   const std::shared_ptr<block::JobRunner> jobs_ =
       std::make_shared<block::JobRunner>(job_options(), hypervisor_);
   backup::BackupAdapter backups_{jobs_, events_};
+  volumes::VolumeAdapter volumes_{jobs_, events_};
   site::ReplicationAdapter replication_{jobs_, backup::seed_disks, events_};
   site::LinkAdapter site_link_{loop_, link_options(), events_};
   load_sampler::LibvirtLoadSampler load_sampler_{

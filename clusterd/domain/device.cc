@@ -86,6 +86,8 @@ std::string read_interface(const Element& interface, DeviceFacts& facts) {
     Need bridge{NeedKind::bridge, attribute_of(source, "bridge")};
     if (attribute_of(interface.child("virtualport"), "type") == "openvswitch") {
       bridge.details[need_detail::kSwitch] = "openvswitch";
+    } else if (interface.child("vlan")) {
+      bridge.details[need_detail::kVlan] = "yes";
     }
     if (!bridge.name.empty()) facts.needs.insert(std::move(bridge));
   } else if (type == "direct" && attribute_of(source, "mode") == "passthrough") {

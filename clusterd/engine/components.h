@@ -45,6 +45,8 @@
 #include "clusterd/engine/vm/readiness/readiness_monitor.h"
 #include "clusterd/engine/vm/reconfigure/reconfigure_executor.h"
 #include "clusterd/engine/vm/resources/resource_manager.h"
+#include "clusterd/engine/vm/volumes/pool_monitor.h"
+#include "clusterd/engine/vm/volumes/volume_executor.h"
 #include "clusterd/engine/whatif/site_forecast.h"
 
 namespace clusterd {
@@ -89,6 +91,8 @@ struct Components {
   ReconfigureExecutor reconfigurations{domains};
   MirrorManager mirrors;
   StoreProbe store_probe;
+  VolumeExecutor volumes;
+  PoolMonitor pools;
   // Since the last reconcile(), only pings and load samples have arrived, and Acks that were not
   // the last missing one for any entry. The next round can then be skipped until the deadline.
   bool quiet = false;
@@ -100,7 +104,7 @@ struct Components {
                   s.firmware, s.readiness, s.disks, s.backups, s.messenger, s.replication,
                   s.site_tests, s.offers, s.after_start, s.auditor, s.load, s.calendar,
                   s.conditions, s.fence_exit, s.repositories, s.reconfigurations, s.mirrors,
-                  s.blocked_libvirt, s.store_probe);
+                  s.blocked_libvirt, s.store_probe, s.volumes, s.pools);
 };
 
 [[nodiscard]] std::string encode_checkpoint(const StepContext& context,

@@ -21,6 +21,8 @@ bool concerns_domains(const Event& event) {
          !std::holds_alternative<BackupJobProgressed>(event) &&
          !std::holds_alternative<RepositoryChecked>(event) &&
          !std::holds_alternative<MirrorObserved>(event) &&
+         !std::holds_alternative<VolumeJobProgressed>(event) &&
+         !std::holds_alternative<PoolChecked>(event) &&
          !std::holds_alternative<ReplicationObserved>(event) &&
          !std::holds_alternative<SiteContacted>(event) &&
          !std::holds_alternative<SiteUnreachable>(event) &&
@@ -129,6 +131,7 @@ class Controller::Impl final : public StepContext, public Components {
     migrations.cancel_without_quorum(*this);
     resources.reconcile(*this);
     mirrors.reconcile(*this);
+    volumes.reconcile(*this, cleanup.is_active());
     backups.reconcile(*this, cleanup.is_active());  // ends captures before their VMs move (D7)
     replication.reconcile(*this, cleanup.is_active());
     // A test needs the replicas that were just configured.
@@ -145,6 +148,7 @@ class Controller::Impl final : public StepContext, public Components {
     fences.dispatch(*this);
 
     repositories.reconcile(*this);
+    pools.reconcile(*this);
     load.reconcile(*this);
     coordinator.plan(*this, load);
     Coordinator::advance_time(*this, replica.time_advanced_at());
@@ -188,6 +192,9 @@ class Controller::Impl final : public StepContext, public Components {
   void on(const LocksReleased& event) { disks.on(*this, event); }
   void on(const ResourceAgentEnded& event) { resources.on(*this, event); }
   void on(const MirrorObserved& event) { mirrors.on(*this, event); }
+  void on(const VolumeJobProgressed& event) { volumes.on(event); }
+  void on(const VolumeJobEnded& event) { volumes.on(event); }
+  void on(const PoolChecked& event) { pools.on(event); }
   void on(const BackupJobProgressed& event) { backups.on(*this, event); }
   void on(const DisksRead& event) { backups.on(*this, event); }
   void on(const GuestThawed& event) { backups.on(*this, event); }
@@ -428,6 +435,7 @@ ClusterTime Controller::cluster_time(Instant now) const {
 
 LocalView Controller::local_view() const {
   LocalView local;
+  local.node = impl_->self().node;
   local.quorate = impl_->quorate();
   local.active = impl_->synced();
   local.coordinator = impl_->is_coordinator();

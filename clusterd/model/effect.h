@@ -8,6 +8,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/large_variant.h"
 #include "clusterd/model/event.h"
+#include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
 
@@ -35,18 +36,20 @@ struct LogLine {
 };
 
 struct EffectTypes {
-  using Variant = std::variant<
-      Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot, Protect,
-      DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains, DispatchPower,
-      CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest, UnwatchGuest, RepairGuest,
-      DispatchMigration, CancelMigration, AdmitMigration, FinishMigration, RenewWatchdog,
-      CloseWatchdog, ResumeGuest, ConfigureHeartbeat, ExcludeFromProbes, RunResourceAgent,
-      CaptureFirmware, ForgetFirmware, CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks,
-      KeepDevices, RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
-      ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask, RunInGuest,
-      RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead, RemoveBitmaps,
-      CheckRepository, CreateSiteCertificate, TrackGuestAddresses, DispatchReconfiguration,
-      UnblockLibvirt, WatchMirror, RunMirrorAction, ProbeStore, ConfigureRenewer>;
+  using Variant =
+      std::variant<Multicast, AppendToLog, SyncLog, InstallState, MoveStateAside, SendSnapshot,
+                   Protect, DispatchStart, DispatchStop, RevokeAndQuery, QueryDomain, ListDomains,
+                   DispatchPower, CancelPower, RunFenceTest, Reply, Exit, LogLine, WatchGuest,
+                   UnwatchGuest, RepairGuest, DispatchMigration, CancelMigration, AdmitMigration,
+                   FinishMigration, RenewWatchdog, CloseWatchdog, ResumeGuest, ConfigureHeartbeat,
+                   ExcludeFromProbes, RunResourceAgent, CaptureFirmware, ForgetFirmware,
+                   CheckResources, WatchDisks, UnwatchDisks, ReleaseLocks, KeepDevices,
+                   RunBackupJob, CancelBackupJob, SealPoint, ThawGuest, CleanUpBackups,
+                   ConfigureSiteLink, PublishSiteView, ConfigureReplication, RunReplicationTask,
+                   RunInGuest, RunSiteTest, EndSiteTest, SetLoadInterval, SkipShutdown, AcceptRead,
+                   RemoveBitmaps, CheckRepository, CreateSiteCertificate, TrackGuestAddresses,
+                   DispatchReconfiguration, UnblockLibvirt, WatchMirror, RunMirrorAction,
+                   ProbeStore, ConfigureRenewer, RunVolumeJob, CancelVolumeJob, CheckPool>;
 };
 using Effect = LargeVariant<EffectTypes>;
 extern template class LargeVariant<EffectTypes>;

@@ -111,6 +111,24 @@ auto backups() {
   };
 }
 
+auto volumes() {
+  return overloaded{
+      [](const VolumeCommandEntry& b) { return by_operator(b.command); },
+      [](const StartVolumeJob& b) {
+        return row(awaited, of_operation(volume_intent, b.job), kAny);
+      },
+      [](const VolumeJobProgressed& b) {
+        return row(logged, of_operation(volume_progress, b.op), kAny);
+      },
+      [](const VolumeJobEnded& b) {
+        return row(awaited, of_operation(operation_result, b.op), kAny);
+      },
+      [](const PoolChecked& b) {
+        return row(logged, {pool_report, digest_of(b.storage).value}, kAny);
+      },
+  };
+}
+
 auto sites(const DedupKey& by_type) {
   return overloaded{
       [by_type](const ShareReplication&) { return row(not_logged, by_type, kAny); },
@@ -185,7 +203,7 @@ auto commands() {
 MessageProperties properties_of(const Body& body) {
   using namespace message_rows;
   const DedupKey by_type{DedupScope::message_type, body.index()};
-  return std::visit(overloaded{group(by_type), vms(by_type), backups(), sites(by_type),
+  return std::visit(overloaded{group(by_type), vms(by_type), backups(), volumes(), sites(by_type),
                                fencing(by_type), tasks(), commands()},
                     body);
 }

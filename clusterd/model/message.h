@@ -35,6 +35,7 @@
 #include "clusterd/model/vm/reconfiguration.h"
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
+#include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
 
@@ -53,7 +54,8 @@ struct BodyTypes {
       SiteTestCommand, StartSiteTest, ReportSiteTest, ShareLoad, ReportAbsent, ReportCalendar,
       GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
-      ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit>;
+      ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
+      StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;
@@ -113,9 +115,12 @@ enum class DedupScope : std::uint8_t {
   command,
   task_end,
   mirror_report,
+  volume_intent,
+  volume_progress,
+  pool_report,
 };
 constexpr DedupScope enum_last(DedupScope) {
-  return DedupScope::mirror_report;
+  return DedupScope::pool_report;
 }
 
 // A daemon does not send a message while another one with an equal key is in flight.

@@ -43,6 +43,7 @@
 #include "clusterd/model/vm/resource.h"
 #include "clusterd/model/vm/vm.h"
 #include "clusterd/model/vm/vm_table.h"
+#include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
 
@@ -129,6 +130,7 @@ struct ClusterState {
   std::map<std::string, Mirror> mirrors;  // a copy stays stale whichever VM uses it
   std::map<std::string, SharedFileSystem> shared_file_systems;  // by mount point (R38)
   std::vector<Addition> additions;                              // oldest first
+  VolumeState volumes;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -142,7 +144,7 @@ struct ClusterState {
                   s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event,
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
-                  s.credentials, s.mirrors, s.shared_file_systems, s.additions);
+                  s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes);
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

@@ -22,6 +22,7 @@ constexpr Kinds kWriters = any_of({restore, merge});
 constexpr Kinds kMovers = any_of({migration, drain});  // a drain migrates the VMs of its node
 constexpr Kinds kExclusive = any_of({delete_point, prune, check});  // restic's exclusive lock
 constexpr Kinds kShared = any_of({backup, restore_test, copy});
+constexpr Kinds kVolumeJobs = any_of({create_volume, delete_volume});
 constexpr Kinds kPlanOperations =
     any_of({switchover, takeover, failover, resume, reprotect, failback});
 
@@ -63,6 +64,8 @@ constexpr Rule kRules[] = {
     // The target of a migration is not discarded, and DRBD grows only a mirror that is at rest.
     {kMovers, any_of({resync}), rejected},
     {any_of({resync, verify}), any_of({reconfigure}), waits},
+    // A volume has one job (V13).
+    {kVolumeJobs, kVolumeJobs, rejected},
 };
 
 }  // namespace conflict_rules

@@ -57,12 +57,15 @@ enum class TaskKind : std::uint8_t {
   restart,
   resync,
   verify,
+  create_volume,
+  delete_volume,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::verify>(
+  return schema::values_up_to<TaskKind::delete_volume>(
       "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
       "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
-      "migration", "drain", "reconfigure", "start", "stop", "restart", "resync", "verify");
+      "migration", "drain", "reconfigure", "start", "stop", "restart", "resync", "verify",
+      "create_volume", "delete_volume");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.
@@ -124,7 +127,7 @@ struct TaskResult {
 struct Task {
   TaskId id;
   TaskKind kind = TaskKind::backup;
-  std::string subject;     // the name of its VM, repository, plan, mirror or node
+  std::string subject;     // the name of its VM, repository, plan, mirror, volume or node
   std::optional<VmId> vm;  // if the subject is a VM, or one of its mirrors
   ClusterTime since;
   std::optional<TaskStatus> status{};     // nullopt only within the entry that opens the task

@@ -1,4 +1,4 @@
-// Notices of `clusterctl mirror` and `clusterctl vm create --mirrored`.
+// Notices of `clusterctl mirror`.
 #pragma once
 
 #include "clusterd/base/notice.h"
@@ -43,38 +43,5 @@ CLUSTERD_NOTICE(drbd_needs_one_volume, (resource),
 CLUSTERD_NOTICE(
     drbd_numbers_differ, (resource),
     "the DRBD resource {resource} must have the same minor and the same port on both hosts");
-
-// ---- vm create --mirrored ----
-
-CLUSTERD_NOTICE(create_mirrored_needs_new_disks, (),
-                "--mirrored needs at least one new disk, and cannot use a disk in place. Use "
-                "--image PATH or --disk SIZE");
-CLUSTERD_NOTICE(create_mirror_node_unusable, (node),
-                "{node} cannot get a copy of the disks. It must be online, not be drained, and be "
-                "declared with `mirroring`");
-CLUSTERD_NOTICE(create_mirror_needs_peer, (node),
-                "The second copy needs a node other than {node} that is online and is declared "
-                "with `mirroring`");
-CLUSTERD_NOTICE(create_mirror_taken, (mirror),
-                "The mirror {mirror} already exists with a VM, another size or other nodes. Delete "
-                "it, or choose another name for the VM");
-CLUSTERD_NOTICE(create_mirrors_changed, (),
-                "Another command has changed the declared mirrors meanwhile. Repeat this one");
-CLUSTERD_NOTICE(create_mirror_elsewhere, (mirror, node),
-                "The mirror {mirror} is primary on {node}. Repeat the command there");
-CLUSTERD_NOTICE(
-    create_mirror_has_data, (mirror, device),
-    "The mirror {mirror} contains data, and was not overwritten. Choose another name for the VM. "
-    "If you no longer need the data, erase it with `blkdiscard --force --zeroout {device}`");
-CLUSTERD_NOTICE(create_seed_too_large, (limit),
-                "With --mirrored, the cloud-init data must fit in {limit}");
-CLUSTERD_NOTICE(create_mirrors_kept, (mirrors),
-                "These mirrors stay declared: {mirrors}. Repeat the command to use them, or remove "
-                "them with `clusterctl delete mirror`");
-CLUSTERD_NOTICE(
-    create_mirrors_syncing, (vm),
-    "{vm} is protected once its second copy is complete. `clusterctl wait mirror` waits for that");
-CLUSTERD_NOTICE(create_iso_not_mirrored, (path),
-                "{path} is not mirrored. On a node that lacks the file, the VM has an empty drive");
 
 }  // namespace clusterd::notice

@@ -20,6 +20,7 @@
 #include "clusterd/ports/sink.h"
 #include "clusterd/ports/site_link.h"
 #include "clusterd/ports/store.h"
+#include "clusterd/ports/volumes.h"
 #include "clusterd/ports/watchdog.h"
 
 namespace clusterd {
@@ -37,6 +38,7 @@ class EventSink : public Sink<FencerEvent>,
                   public Sink<ReplicationEvent>,
                   public Sink<SiteLinkEvent>,
                   public Sink<StoreEvent>,
+                  public Sink<VolumeEvent>,
                   public Sink<WatchdogEvent> {
  public:
   // Has the same contract as Sink::post().
@@ -56,6 +58,7 @@ class EventSink : public Sink<FencerEvent>,
   void on_posted(ReplicationEvent event) final { post_alternative(event); }
   void on_posted(SiteLinkEvent event) final { post_alternative(event); }
   void on_posted(StoreEvent event) final { post_alternative(event); }
+  void on_posted(VolumeEvent event) final { post_alternative(event); }
   void on_posted(WatchdogEvent event) final { post_alternative(event); }
 
   template <class PortEvent>

@@ -426,6 +426,15 @@ void Driver::execute(const WatchMirror& effect) {
 void Driver::execute(const RunMirrorAction& effect) {
   if (ports_.mirrors != nullptr) ports_.mirrors->run(effect);
 }
+void Driver::execute(const RunVolumeJob& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->run(effect);
+}
+void Driver::execute(const CancelVolumeJob& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->cancel(effect);
+}
+void Driver::execute(const CheckPool& effect) {
+  if (ports_.volumes != nullptr) ports_.volumes->check(effect);
+}
 void Driver::execute(const ConfigureSiteLink& effect) {
   if (ports_.site_link != nullptr) ports_.site_link->configure(effect);
 }

@@ -32,6 +32,7 @@
 #include "clusterd/ports/resource_checker.h"
 #include "clusterd/ports/site_link.h"
 #include "clusterd/ports/store.h"
+#include "clusterd/ports/volumes.h"
 #include "clusterd/ports/watchdog.h"
 #include "clusterd/runtime/fifo.h"
 #include "clusterd/runtime/load.h"
@@ -59,6 +60,7 @@ struct DriverPorts {
   Replication* replication = nullptr;   // nullptr: no disk is replicated
   LoadSampler* load = nullptr;          // nullptr: the load is not measured
   Mirrors* mirrors = nullptr;           // nullptr: no mirror can be used
+  Volumes* volumes = nullptr;           // nullptr: no volume job ends, and no storage responds
 };
 
 // Work for another thread. It returns what remains to be done on the main loop's thread.
@@ -219,6 +221,9 @@ class Driver final : public GroupListener, public EventSink {
   void execute(const RunResourceAgent& effect);
   void execute(const WatchMirror& effect);
   void execute(const RunMirrorAction& effect);
+  void execute(const RunVolumeJob& effect);
+  void execute(const CancelVolumeJob& effect);
+  void execute(const CheckPool& effect);
   void execute(const RunBackupJob& effect);
   void execute(const CancelBackupJob& effect);
   void execute(const SealPoint& effect);

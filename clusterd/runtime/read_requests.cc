@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
+#include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/review.h"
 #include "clusterd/engine/whatif/site_forecast.h"
@@ -173,6 +174,12 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return payload_reply(failovers_json(state, query.id, local.detection));
           },
           [&](const GetTasks& query) { return tasks_reply(query, state, local, now); },
+          [&](const GetStorage& query) {
+            StorageReport report = report_storage(state);
+            report.synced = local.active;
+            report.hosts.node = node_name(state, local.node);
+            return report_reply(report, query.binary);
+          },
           [&](const ApplyConfiguration& query) {
             return payload_reply(
                 review_json(state.config, review(state, change_of(query), now, scratch)));

@@ -255,6 +255,11 @@ void sanitize(Event& event) {
             e.facts.problem = sanitize_line(e.facts.problem, kMirrorProblemLimit);
             if (e.error) e.error = sanitize_line(*e.error, kMirrorProblemLimit);
           },
+          [](VolumeJobProgressed& e) { e.percent = std::min(e.percent, 100U); },
+          [](VolumeJobEnded& e) { e.detail = sanitize_line(e.detail, kVolumeDetailLimit); },
+          [](PoolChecked& e) {
+            e.access.problem = sanitize_line(e.access.problem, kVolumeDetailLimit);
+          },
           [](BackupJobEnded& e) { sanitize(e.result); },
           [](RepositoryChecked& e) {
             e.check.detail = sanitize_line(e.check.detail, kRepositoryDetailLimit);

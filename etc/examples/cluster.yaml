@@ -185,8 +185,6 @@ vms:
     profile: web
     domain: domains/web2.xml
     preemptible: true
-    memory: 4GiB
-    vcpus: 2
     health:
       networks: [10.0.12.0/24] # an address that the guest agent reports is probed only in these
       probes:

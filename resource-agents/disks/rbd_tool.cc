@@ -87,10 +87,11 @@ Result<std::string> RbdTool::key_of(libvirt::Session& session, const Need& disk)
   return libvirt::read_secret(session, uuid, VIR_SECRET_USAGE_TYPE_CEPH, usage, secrets_);
 }
 
-// Returns the lines of the output. Ceph's own messages are discarded, because they can quote a key.
+// Ceph's own messages are discarded, because they can quote a key.
 Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const char* action,
                                               const Need& disk,
-                                              const std::vector<std::string>& more) const {
+                                              const std::vector<std::string>& more,
+                                              std::optional<Duration> timeout) const {
   auto found = key_of(session, disk);
   if (!found) return found.error();
   std::string key = std::move(found).value();
@@ -111,7 +112,8 @@ Result<std::vector<std::string>> RbdTool::run(libvirt::Session& session, const c
   if (!launched) return launched.error();
   ChildProcess process = std::move(launched).value();
   std::string output;
-  const auto ended = process.wait(kRbdToolTimeout, append_to(output, kMaxRbdOutput));
+  const auto ended =
+      process.wait(timeout.value_or(kRbdToolTimeout), append_to(output, kMaxRbdOutput));
   if (!ended) return Error{"Ceph did not respond in time"};
   std::vector<std::string> lines;
   std::istringstream text(output);

@@ -48,12 +48,15 @@ class RbdTool {
                                                  std::optional<std::uint64_t> min_free) const;
   // Returns true if the client had the lock, which is now removed, and false if it had none.
   [[nodiscard]] Result<bool> release(libvirt::Session& session, const RbdClient& client) const;
+  // Runs any action with the arguments `more`, and returns at least one line of output. Fails with
+  // the program's message, or after `timeout`, whose default suits a query.
+  [[nodiscard]] Result<std::vector<std::string>> run(libvirt::Session& session, const char* action,
+                                                     const Need& disk,
+                                                     const std::vector<std::string>& more,
+                                                     std::optional<Duration> timeout = {}) const;
 
  private:
   [[nodiscard]] Result<std::string> key_of(libvirt::Session& session, const Need& disk) const;
-  [[nodiscard]] Result<std::vector<std::string>> run(libvirt::Session& session, const char* action,
-                                                     const Need& disk,
-                                                     const std::vector<std::string>& more) const;
 
   std::string program_;
   std::string secrets_;

@@ -270,6 +270,8 @@ class Service {
       case NeedKind::network_disk:
         return is_rbd_disk(need) ? check_rbd_disk(need) : check_network_disk(need);
       case NeedKind::bridge:
+        if (auto untagged = check_vlan_support(need)) return *untagged;
+        return check_interface(need);
       case NeedKind::host_interface:
         return check_interface(need);
       case NeedKind::program:

@@ -237,6 +237,21 @@ std::optional<QemuUser> user_in(const pugi::xml_document& capabilities) {
 
 }  // namespace
 
+std::optional<ResourceResult> check_vlan_support(const Need& bridge, const std::string& devices) {
+  constexpr unsigned long kFirstWithVlans = 11'000'000;  // libvirt's "Domain XML format", <vlan>
+  if (bridge.detail(need_detail::kVlan).empty()) return std::nullopt;
+  unsigned long version = 0;
+  if (virGetVersion(&version, nullptr, nullptr) == 0 && version < kFirstWithVlans) {
+    return ResourceResult{CheckCause::insufficient,
+                          "libvirt before 11.0 sets no VLAN on a Linux bridge. Use a bridge for "
+                          "each VLAN, or Open vSwitch"};
+  }
+  char filters = 0;
+  std::ifstream(devices + "/" + bridge.name + "/bridge/vlan_filtering") >> filters;
+  if (filters != '0') return std::nullopt;
+  return ResourceResult{CheckCause::inactive, "the bridge has no vlan_filtering"};
+}
+
 LibvirtChecks::LibvirtChecks(std::string uri, std::function<void()> changed)
     : uri_(std::move(uri)), changed_(std::move(changed)) {
   virSetErrorFunc(nullptr, [](void*, virError*) {});  // errors become results

@@ -16,6 +16,11 @@
 
 namespace clusterd::readiness {
 
+// Returns why libvirt cannot put a guest into a VLAN of the bridge, or nullopt if it can or need
+// not. `devices` is the kernel's directory of interfaces.
+[[nodiscard]] std::optional<ResourceResult> check_vlan_support(
+    const Need& bridge, const std::string& devices = "/sys/class/net");
+
 // Any thread may call the functions, and they block for as long as libvirt hangs. A process has one
 // such object, which it never destroys, because libvirt's event thread refers to it.
 class LibvirtChecks {

@@ -33,7 +33,7 @@ REQUIRED = {"fence_devices.*": {"agent": "fence_dummy"}, "resources.*": {"agent"
             "repositories.*": {"location": "/srv"}, "sites.*": {"addresses": ["192.0.2.1"]},
             "recovery_plans.*": {"site": "south", "vms": ["web1"]},
             "mirrors.*": {"nodes": ["n1", "n2"], "minor": 1, "port": 7701},
-            "existing.*": {"device": "/dev/sdb"},
+            "existing.*": {"device": "/dev/sdb"}, "rbd": {"pool": "vms"},
             "mirroring": {"volume_group": "vg0", "address": "192.0.2.1"},
             "capacity": {"memory": "1GiB", "vcpus": 1}, "repair": {"command": ["/bin/true"]},
             "tcp": {"port": 1}, "http": {"port": 1}, "heartbeat": {"port": 1},
@@ -123,7 +123,8 @@ class Schema(unittest.TestCase):
     def test_the_examples_are_valid(self):
         examples = glob.glob(f"{TREE}/etc/examples/*.yaml")
         self.assertTrue(examples)
-        for path in [*examples, f"{TREE}/tests/ctl/files/racks.yaml"]:
+        for path in [*examples, f"{TREE}/tests/ctl/files/racks.yaml",
+                     f"{TREE}/tests/ctl/files/generated_valid.yaml"]:
             with self.subTest(path):
                 self.assert_valid(CLUSTER, yaml.safe_load(read(path)))
         settings = read(f"{TREE}/etc/clusterd/clusterd.yaml")
@@ -159,6 +160,7 @@ class Schema(unittest.TestCase):
         for text in ("vm: {}", "[]", "vms: [web1]", "vms: {-a: {}}", "vms: {a: {prority: 1}}",
                      "vms: {a: {memory: 4096}}", "vms: {a: {memory: 4GB}}", "vms: {a: {rto: 10x}}",
                      "vms: {a: {rto: 1M}}", "vms: {a: {vcpus: 2x}}", "vms: {a: {domain: [a.xml]}}",
+                     "vms: {a: {networks: {eth0: {vlan: 2}}}}", "storage: {a: {rbd: {user: b}}}",
                      "fence_devices: {a: {timeout: 1s}}", "nodes: {a: {capacity: {vcpus: 1}}}",
                      "vms: {a: {health: {probes: [{name: p}]}}}",
                      "vms: {a: {health: {probes: [{name: p, tcp: {port: 1}, http: {port: 1}}]}}}",

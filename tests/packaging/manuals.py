@@ -49,7 +49,8 @@ def check_command(path):
     commands = re.findall(r"^  ([\w-]+)", inner, re.M)
     if not set(commands) <= completions(*path, ""):
         problems.append(f"{COMPLETION} does not offer all of {commands} after `{' '.join(path)}`")
-    if commands and run(CLUSTERCTL, *path).stdout != text:
+    # `storage` alone stands for `storage list`.
+    if commands and path != ["storage"] and run(CLUSTERCTL, *path).stdout != text:
         problems.append(f"`clusterctl {' '.join(path)}` does not print its help")
     for command in commands:
         check_command([*path, command])

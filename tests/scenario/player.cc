@@ -27,6 +27,7 @@ Player::Player(Mode mode, std::uint64_t seed) : mode_(mode) {
   add_operator();
   add_backups();
   add_mirrors();
+  add_volumes();
   add_sites();
   add_time();
 }

@@ -80,11 +80,13 @@ SimCluster::SimCluster(SimOptions options)
   };
   mirrors_ = std::make_unique<SimMirrors>(*this);
   env_.mirrors = mirrors_.get();
+  env_.volumes = &volumes_;
   SimNode::Hooks hooks;
   hooks.applied = [this](SimNode& node) {
     checkers_->on_applied(node.id(), node.process(), node.state());
     choices_.on_applied(node.id(), node.process(), node.state());
     mirrors_->on_applied(node.state());
+    volumes_.on_applied(node.state());
     yielding_.erase(node.id());
     if (yields_split(node.state(), node.id())) yielding_[node.id()] = node.host().session;
     if (node.state().feature_level > node.feature_level()) {
@@ -573,6 +575,7 @@ std::string SimCluster::unsettled() const {
     return "the feature level has not been raised";
   if (!state.is_accepted()) return "an operator must accept the state";
   if (std::string problem = mirrors_->unsettled(state); !problem.empty()) return problem;
+  if (std::string problem = volumes_.unsettled(state); !problem.empty()) return problem;
   for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
     if (vm.disks.restore->waiting && !vm.tombstone && !vm.hold) return vm.name + " is not restored";
   }

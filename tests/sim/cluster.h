@@ -154,6 +154,7 @@ class SimCluster {
   std::map<NodeId, std::uint64_t> yielding_;
   SimDevices devices_;
   std::unique_ptr<SimMirrors> mirrors_;
+  SimVolumeWorld volumes_{*this};
   std::map<NodeId, std::unique_ptr<SimNode>> nodes_;
   std::map<ClientId, ControlReply> replies_;                      // final replies only
   std::map<ClientId, std::pair<NodeId, std::uint32_t>> pending_;  // the node and its process

@@ -538,6 +538,30 @@ class Describer {
   std::string operator()(const CheckRepository& e) const { return "checks " + e.name; }
   std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
 
+  // ---- volumes ---------------------------------------------------------------------------------
+  std::string operator()(const VolumeCommandEntry& b) const { return "command: " + order(b.order); }
+  std::string operator()(const StartVolumeJob& b) const {
+    return "volume job " + b.job.str() + " on " + node(b.on.node);
+  }
+  std::string operator()(const VolumeJobProgressed& e) const {
+    return fmt::format("volume attempt {}: {} %", e.op.str(), e.percent);
+  }
+  std::string operator()(const VolumeJobEnded& e) const {
+    return fmt::format("volume attempt {} ended: {}{}", e.op.str(), yaml_value(e.outcome),
+                       because(e.detail));
+  }
+  std::string operator()(const PoolChecked& e) const {
+    return "storage " + e.storage + " is checked" + because(e.access.problem);
+  }
+  std::string operator()(const RunVolumeJob& e) const {
+    return fmt::format("RUNS volume attempt {} ({}{})", e.op.str(), order(e.order),
+                       e.only_clean_up ? ", only to clean up" : "");
+  }
+  std::string operator()(const CancelVolumeJob& e) const {
+    return "cancels volume attempt " + e.op.str();
+  }
+  std::string operator()(const CheckPool& e) const { return "checks storage " + e.storage; }
+
   // ---- disaster recovery -----------------------------------------------------------------------
   std::string operator()(const SiteValue auto& value) const { return describe_site(value); }
   std::string operator()(const RunInGuest& e) const { return "runs a command in " + vm(e.vm); }
@@ -551,6 +575,9 @@ class Describer {
  private:
   std::string task(const BackupTask& t) const {
     return fmt::format("{} of {}", yaml_value(t.kind), t.vm ? vm(*t.vm) : t.repository);
+  }
+  static std::string order(const VolumeOrder& o) {
+    return fmt::format("{} volume {}", yaml_value(o.action), o.volume.str());
   }
   static std::string outcome(const BackupResult& result) {
     return result.error ? std::string(yaml_value(*result.error)) + because(result.detail) : "done";
@@ -593,6 +620,7 @@ class Describer {
   std::string request(const BackupCommand& r) const {
     return fmt::format("{} of {}", yaml_value(r.kind), r.vm.empty() ? r.repository : r.vm);
   }
+  std::string request(const VolumeCommand& r) const { return order(r.order); }
   std::string request(const CancelBackup&) const { return "cancel backup jobs"; }
   std::string request(const CancelTask& r) const { return "cancel task " + r.id.str(); }
   template <class ReadRequest>

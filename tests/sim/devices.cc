@@ -143,6 +143,11 @@ ApplyConfiguration redeclare(const Configuration& config, const std::string& nam
   const std::string xml = declare_devices(vm.domain, name, devices);
   std::erase_if(vm.disk_sizes,
                 [&](const auto& size) { return !devices.contains(disk_key(size.first)); });
+  std::erase_if(vm.hardware.disks, [&](const auto& disk) {
+    const std::string key = disk_key(disk.first);
+    return !devices.contains(key) ||
+           devices.at(key).signature != config.vms.at(name).domain.signatures.at(key);
+  });
   request.upsert.domain_xml[vm.domain.xml] = xml;
   request.upsert.vms[name] = vm;
   return request;

@@ -31,8 +31,8 @@ std::string declare_devices(DomainFacts& domain, const std::string& name,
 // Declares `source` as the disk `target` of the VM `name`, which must be in `all`.
 void declare_image(Declarations& all, const std::string& name, const std::string& source,
                    const std::string& target = "vda");
-// Returns the request that gives the VM `name` exactly these devices. A declared size ends with its
-// disk.
+// Returns the request that gives the VM `name` exactly these devices. A declared size or volume
+// ends with its disk.
 [[nodiscard]] ApplyConfiguration redeclare(const Configuration& config, const std::string& name,
                                            const RunningDevices& devices);
 // Returns the request that declares the device `key` of a VM with an image, or removes it if

@@ -33,7 +33,7 @@ std::string any_image(SimBackupWorld& images, const VmState& vm, Prng& prng) {
   }
   std::string source =
       "/san/" + vm.name + "." + (prng.chance(300) ? "archive" : std::to_string(prng.next()));
-  // A replica may have been moved from this path. Only its inode would tell a new file from it.
+  // A replica may have been moved from this path. A new file would differ only in its inode.
   if (!images.disks.contains(source) && find_disk(vm.disks.known, source) != nullptr) {
     source += std::to_string(prng.next());
   }

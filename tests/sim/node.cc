@@ -191,6 +191,7 @@ void SimNode::start_daemon() {
   ports.checker = checker_.connect(sink);
   process_.mirrors = make_mirror_port(env_, host_, sink);
   ports.mirrors = process_.mirrors.get();
+  ports.volumes = volumes_.connect(sink);
   if (env_.site != nullptr) env_.site->connect(id(), sink, ports);
   driver_ = std::make_unique<Driver>(identity, std::move(loaded).value(), ports, callbacks(),
                                      clock_.monotonic());
@@ -233,6 +234,7 @@ void SimNode::end_daemon() {
   process_.mirrors.reset();
   process_.clock.reset();
   backups_.disconnect();
+  volumes_.disconnect();
   if (env_.site != nullptr) env_.site->disconnect(id());
   store_.connect([](const Event&) {});
   network_.detach(id());

@@ -22,6 +22,7 @@
 #include "tests/sim/recording.h"
 #include "tests/sim/resources.h"
 #include "tests/sim/store.h"
+#include "tests/sim/volumes.h"
 #include "tests/sim/watchdog.h"
 #include "tests/sim/world.h"
 
@@ -178,6 +179,7 @@ class SimNode {
   SimResources resources_;
   SimDisks disks_;
   SimBackups backups_;
+  SimVolumes volumes_{env_, host_};
   SimControl control_;
   SimGroup group_;
   SimRecording recording_;

@@ -1,6 +1,7 @@
 // The generated test of all pairs of tasks. Two sites of three nodes each protect vm1 and vm2 with
 // backups and the plan "shop". Every operation concerns vm1, its repository, its plan or its node.
-// If one concerns a mirror, the disk of vm1 is mirrored on n1 and n2.
+// If one concerns a mirror, the disk of vm1 is mirrored on n1 and n2. If one concerns a
+// volume, both sites have a storage with an unused one.
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -21,6 +22,7 @@
 #include "tests/sim/mirrors.h"
 #include "tests/sim/site_pair.h"
 #include "tests/sim/tasks.h"
+#include "tests/sim/volume_workload.h"
 
 namespace clusterd::sim {
 namespace {
@@ -32,6 +34,7 @@ using std::chrono::seconds;
 
 constexpr const char* kPlan = "shop";
 constexpr const char* kRepository = "vault";
+constexpr const char* kUnusedVolume = "unused";
 constexpr SimTime kUrgentDelay = seconds(5);  // by which a task may delay an urgent operation
 // A phase must last this long for the conflict with a second task to be observable.
 constexpr SimTime kObservable = seconds(2);
@@ -39,6 +42,7 @@ constexpr SimTime kObservable = seconds(2);
 struct Setup {
   bool loses_plan = false;
   bool mirrored = false;
+  bool has_volumes = false;
 };
 
 SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {}) {
@@ -56,6 +60,7 @@ SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {})
       repository.parallel_jobs = 4;
       repository.prune_every = repository.check_every = Duration(0);
     }
+    if (setup.has_volumes) declare_volume_storage(all);
     if (!is_home) return;
     RecoveryPlan& plan = all.recovery_plans[kPlan];
     plan.site = kRecoverySite;
@@ -80,7 +85,7 @@ SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {})
 struct Bench {
   Bench(std::size_t trace_lines, Setup setup)
       : home(site_options(true, trace_lines, setup)),
-        sites(home, site_options(false, trace_lines)) {}
+        sites(home, site_options(false, trace_lines, setup)) {}
 
   void require(bool holds, const std::string& problem) {
     if (!holds) home.checkers().fail("V7", problem);
@@ -135,7 +140,9 @@ bool is_on_plan(const Operation& operation) {
 }
 
 Setup setup_for(const Operation& first, const Operation& second) {
-  return {second.confirms_falsely, std::max(first.kind, second.kind) >= TaskKind::resync};
+  const auto has = [&](TaskKind kind) { return first.kind == kind || second.kind == kind; };
+  return {second.confirms_falsely, has(TaskKind::resync) || has(TaskKind::verify),
+          has(TaskKind::create_volume) || has(TaskKind::delete_volume)};
 }
 
 Start on_mirror(MirrorCommandKind kind) {
@@ -145,6 +152,27 @@ Start on_mirror(MirrorCommandKind kind) {
     const bool first_is_idle = mirrors.at("m1").primary != NodeId(1);
     return command_mirror(site.cluster(), via.id(), kind, "m1", NodeId(first_is_idle ? 1 : 2));
   };
+}
+
+// The table of conflicts is about one volume, so a second command takes that of the open job.
+Start on_volume(VolumeAction action) {
+  return [action](SimSite& site, const SimNode& via) {
+    const bool creates = action == VolumeAction::create;
+    const auto& jobs = via.state().volumes.jobs;
+    std::string name = creates ? "new" : kUnusedVolume;
+    if (!jobs.empty()) name = jobs.begin()->second.order.volume.name;
+    return site.cluster().send(via.id(), creates ? volume_creation(name) : volume_deletion(name));
+  };
+}
+
+void prepare_volumes(Bench& bench) {
+  for (SimSite* site : bench.sites.both()) {
+    SimCluster& cluster = site->cluster();
+    cluster.env().volumes->job_time = seconds(1);
+    const ControlReply reply = cluster.request(NodeId(1), volume_creation(kUnusedVolume));
+    bench.require(reply.code == ReplyCode::done, "volume: " + describe_reply(reply));
+    cluster.env().volumes->job_time = seconds(30);
+  }
 }
 
 std::string oldest_point(SimSite& site) {
@@ -345,6 +373,8 @@ std::vector<Operation> all_operations() {
       {"disk_growth", reconfigure, grow_disk},
       {"resync", resync, on_mirror(MirrorCommandKind::resync)},
       {"verify", verify, on_mirror(MirrorCommandKind::verify)},
+      {"create_volume", create_volume, on_volume(VolumeAction::create)},
+      {"delete_volume", delete_volume, on_volume(VolumeAction::remove)},
       {"vm_deletion", {}, delete_vm},
       {"external_snapshot", {}, with_virsh(take_external_snapshot)},
       {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
@@ -423,6 +453,7 @@ class Run {
       bench_.settle();
     }
     bench_.home.env().mirrors->env.resync_time = seconds(30);
+    if (setup.has_volumes && !bench_.home.violated()) prepare_volumes(bench_);
     if (setup.loses_plan) prepare_plan_loss(site_);
     if (first.prepare && !bench_.home.violated()) first.prepare(bench_);
   }
@@ -524,6 +555,9 @@ class Run {
       bench_.require(state.backups.freezes.empty(), "a freeze intent remains");
       const std::string problem = cluster.env().mirrors->unsettled(state);
       bench_.require(problem.empty(), problem);
+      const std::string volume_job = cluster.env().volumes->unsettled(state);
+      bench_.require(volume_job.empty(), volume_job);
+      cluster.env().volumes->check_stale_files();
       for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
         bench_.require(!partial_disks_of(state, vm).empty(),
                        "a restore without partial disks remains");
@@ -570,13 +604,14 @@ class PairTest {
     }
     for (const Operation& first : operations) {
       if (!first.kind) continue;
-      // A mirror changes the timing, and with it which of the short phases can be observed.
-      std::map<bool, std::vector<std::pair<Phase, SimTime>>> phases_if_mirrored;
+      // The setup changes the timing, and with it which of the short phases can be observed.
+      std::map<std::pair<bool, bool>, std::vector<std::pair<Phase, SimTime>>> phases_by_setup;
       for (const Operation& second : operations) {
-        const bool mirrored = setup_for(first, second).mirrored;
-        auto& phases = phases_if_mirrored[mirrored];
+        Setup setup = setup_for(first, second);
+        setup.loses_plan = false;
+        auto& phases = phases_by_setup[{setup.mirrored, setup.has_volumes}];
         if (phases.empty()) {
-          Run alone(first, trace_lines(), {.mirrored = mirrored});
+          Run alone(first, trace_lines(), setup);
           phases = alone.list_phases();
           report(first.name + " alone", alone);
         }

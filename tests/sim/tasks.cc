@@ -26,6 +26,7 @@ void check_tasks(SimCluster& cluster) {
     if (vm.live.task) require({vm.live.task->id}, "a reconfiguration");
     if (vm.operation && vm.operation->migration) require({vm.operation->id}, "a migration");
   }
+  for (const auto& [id, job] : state.volumes.jobs) require({id}, "the job " + id.str());
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.operation) require(plan.operation->task, "the operation of " + name);
   }

@@ -16,6 +16,7 @@
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
 #include "tests/sim/storage_workload.h"
+#include "tests/sim/volume_workload.h"
 #include "tests/sim/workload.h"
 
 namespace clusterd::sim {
@@ -486,6 +487,8 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteRun& site) { return !site.cluster.env().mirrors->all.empty(); }},
     {"hung storage", nullptr, start_actor<StorageWorkload>,
      [](SiteRun& site) { return site.cluster.env().had_storage_hang; }},
+    {"volumes", [](SiteDraft& site) { draw_volumes(site.sim); }, start_actor<VolumeWorkload>,
+     [](SiteRun& site) { return site.cluster.env().volumes->last_attempt > 0; }},
 };
 
 }  // namespace

@@ -199,6 +199,7 @@ class SimHypervisor;
 class SimMirrors;
 class SimRenewer;
 class SimSite;
+class SimVolumeWorld;
 
 // Returns a uniformly distributed time.
 inline SimTime between(Prng& prng, SimTime low, SimTime high) {
@@ -264,8 +265,9 @@ struct SimEnv {
   std::function<bool(NodeId, NodeId)> connected;  // whether two hosts can communicate
   std::uint64_t last_firmware_version = 0;
   SimWorld world;
-  SimMirrors* mirrors = nullptr;  // set by SimCluster
-  SimSite* site = nullptr;        // only in a run with two sites
+  SimMirrors* mirrors = nullptr;      // set by SimCluster
+  SimVolumeWorld* volumes = nullptr;  // set by SimCluster
+  SimSite* site = nullptr;            // only in a run with two sites
 };
 
 // Returns the node's name in the simulated Corosync, such as "n3".

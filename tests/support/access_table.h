@@ -159,6 +159,7 @@ inline std::vector<AccessCase> access_cases() {
       {"what-if", WhatIf{}, reader},
       {"site check", CheckPlan{"shop"}, reader},
       {"task list", GetTasks{}, reader},
+      {"storage list", GetStorage{}, reader},
       {"site test", SiteTestRequest{"shop"}, operator_},
       {"site test --end", SiteTestRequest{.plan = "shop", .end = true}, operator_},
       {"site test --keep", SiteTestRequest{.plan = "shop", .keep = true}, administrator},
@@ -200,6 +201,9 @@ inline std::vector<AccessCase> access_cases() {
   add_kinds<SiteOpKind>(cases, "a plan", {}, [](auto kind) { return SiteCommand{"shop", kind}; });
   add_kinds<MirrorCommandKind>(cases, "a mirror", {}, [](auto kind) {
     return MirrorCommand{"m", kind, "n1"};
+  });
+  add_kinds<VolumeAction>(cases, "a volume", {}, [](VolumeAction action) {
+    return VolumeCommand{{action, {"nfs", "own.qcow2"}, "own", "/srv/own.qcow2"}};
   });
   return cases;
 }

@@ -125,6 +125,7 @@ void RandomCluster::build() {
     machines_.at(NodeId(static_cast<std::uint32_t>(n))).running.insert(cluster.vm_id(vm_of(v)));
   }
   if (prng_.chance(200)) add_mirror(cluster, "m", "n1", "n2");
+  if (prng_.chance(250)) cluster.state().config.storage["san"].directory = "/san";
   state_ = cluster.build();
   if (prng_.chance(400)) add_plan(declaration_of(prng_, kVms + 1, nodes));
   update_backup_records(state_);
@@ -162,6 +163,9 @@ LogEntry RandomCluster::next() {
     const Mirror& mirror = state_.mirrors.at("m");
     const NodeId node = any_of(prng_, mirror.copies)->first;
     submission = submit(node, mirror_entry(prng_, mirror, node));
+  }
+  if (state_.config.storage.contains("san") && !submission && prng_.chance(300)) {
+    submission = volume_entry();
   }
   if (!submission && prng_.chance(100)) submission = backup_entry();
   if (!submission) submission = plan_entry();
@@ -341,6 +345,25 @@ RandomCluster::Submission RandomCluster::command_entry() {
     command.kind = NodeCommandKind::confirm_dead;
   }
   return submit(sender, command);
+}
+
+// The volumes are the disks of the VMs. No machine writes them, so the results may be false.
+RandomCluster::Submission RandomCluster::volume_entry() {
+  RandomValue random(prng_, 0);
+  const NodeId sender = any_synced();
+  const VolumeState& volumes = state_.volumes;
+  if (prng_.chance(100)) return submit(sender, PoolChecked{"san", random.make<PoolAccess>()});
+  if (volumes.jobs.empty() || prng_.chance(100)) {
+    const std::string vm = vm_of(1 + prng_.below(kVms));
+    VolumeOrder order{.volume = {"san", vm}, .vm = vm, .source = "/san/" + vm, .size = gib(1)};
+    if (volumes.records.contains(order.volume)) order.action = VolumeAction::remove;
+    return submit(sender, VolumeCommandEntry{order, 1});
+  }
+  const auto& [id, job] = *any_of(prng_, volumes.jobs);
+  if (!job.run || prng_.chance(100)) return submit(sender, StartVolumeJob{id, any_host()});
+  const NodeId executor = prng_.chance(900) ? job.run->executor.node : sender;
+  if (prng_.chance(400)) return submit(executor, VolumeJobProgressed{job.run->op, 50});
+  return submit(executor, VolumeJobEnded{job.run->op, random.make<VolumeOutcome>(), gib(1)});
 }
 
 RandomCluster::Submission RandomCluster::configure() {

@@ -98,6 +98,7 @@ class RandomCluster {
   [[nodiscard]] Submission command_entry();
   [[nodiscard]] Submission backup_entry();
   [[nodiscard]] Submission site_entry();
+  [[nodiscard]] Submission volume_entry();
   [[nodiscard]] Submission configure();
   [[nodiscard]] std::optional<Submission> new_view();
   [[nodiscard]] Submission membership();

@@ -16,6 +16,7 @@
 #include "clusterd/model/config/declarations.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/limits.h"
+#include "clusterd/model/vm/volume.h"
 
 namespace clusterd::test {
 
@@ -103,6 +104,8 @@ class RandomValue {
       value.number = number(limits::kLatest.ms);
       if (value.kind == NoticePartKind::notice) value.code = prng_.chance(odd_) ? text() : "code";
       if (value.kind == NoticePartKind::text) value.text = text();
+    } else if constexpr (std::is_same_v<T, VolumeName>) {
+      value = {name(), name()};
     } else if constexpr (std::is_same_v<T, std::monostate>) {
     } else if constexpr (is_optional<T>::value) {
       value.reset();
@@ -143,6 +146,13 @@ class RandomValue {
       if constexpr (requires { value.overwrite_firmware; }) {
         if (value.disks.empty()) fill(value.disks["vda"]);
       }
+      // The keys of a seed become the names of files.
+      if constexpr (std::is_same_v<T, VolumeContent>) {
+        for (const auto& file : std::exchange(value.seed, {})) value.seed[name()] = file.second;
+      }
+      if constexpr (requires { value.volumes.records; }) {
+        if (!prng_.chance(odd_)) declare_storage(value.volumes, value.config.storage);
+      }
     }
   }
 
@@ -182,6 +192,19 @@ class RandomValue {
     } else if constexpr (std::is_same_v<T, std::map<std::string, std::uint64_t>>) {
       for (auto& [key, amount] : value) fit(amount, format);
     }
+  }
+
+  // A state may refer only to storage that is declared.
+  static void declare_storage(const VolumeState& volumes, StoragePools& pools) {
+    for (const auto& [volume, record] : volumes.records) pools.try_emplace(volume.storage);
+    for (const auto& [id, job] : volumes.jobs) pools.try_emplace(job.order.volume.storage);
+    for (const auto& [node, results] : volumes.access) {
+      for (const auto& [pool, result] : results) pools.try_emplace(pool);
+    }
+  }
+
+  std::string name() {
+    return prng_.chance(odd_) ? text() : "x" + std::to_string(prng_.below(100));
   }
 
   std::int64_t number(std::int64_t max) {

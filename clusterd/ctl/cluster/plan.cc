@@ -7,6 +7,7 @@
 #include "clusterd/codec/json_report.h"
 #include "clusterd/codec/json_status.h"
 #include "clusterd/codec/validate.h"
+#include "clusterd/config/generate_domains.h"
 #include "clusterd/ctl/cluster/forecast.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/command.h"
@@ -98,7 +99,9 @@ void print_assumptions(const OfflineState& offline, const PlanArguments& argumen
 int run_plan(const Options& options, const PlanArguments& arguments) {
   config::LoadedDeclarations loaded =
       config::load_declarations(arguments.declarations, {}, Purpose::plan);
+  const std::vector<Finding> generated = config::generate_domains(loaded.declarations, {}, {});
   OfflineState offline = load_offline_state(arguments, loaded);
+  offline.findings.insert(offline.findings.end(), generated.begin(), generated.end());
   if (!arguments.skip_schema) {
     for (Finding& finding : check_domain_schema(loaded)) offline.findings.push_back(finding);
   }

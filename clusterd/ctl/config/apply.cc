@@ -18,17 +18,21 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/core/ssh.h"
+#include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/ctl/vm/xml_changes.h"
 #include "clusterd/engine/admin/commands/state_size.h"
+#include "clusterd/engine/admin/commands/validate_change.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/model/config/sections.h"
+#include "clusterd/model/config/storage_queries.h"
 #include "clusterd/model/limits.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/removals.h"
 #include "clusterd/notices/review.h"
+#include "clusterd/notices/vm_create.h"
 #include "clusterd/os/tool.h"
 
 namespace clusterd::ctl {
@@ -131,6 +135,10 @@ std::vector<Finding> check_new_images(const Options& options, const Declarations
     const auto vm = applied.vms.find(field(step, "vm"));
     if (vm == applied.vms.end() || !step.at("reason").is_object()) continue;
     const std::string key = text_at("/args/change/args/device");
+    const auto is_volume = [&](const DeclaredVolume& volume) {
+      return key.ends_with(volume.target);
+    };
+    if (std::ranges::any_of(declared_volumes(vm->second), is_volume)) continue;  // it is created
     const Devices& devices = vm->second.domain.devices;
     if (!key.starts_with(kDiskKey) || !devices.contains(key)) continue;
     if (text_at("/args/reason/code") == notice::live_resource_inactive.name) continue;
@@ -178,65 +186,142 @@ std::optional<ControlReply> check_still_stopped(const Options& options,
   return std::nullopt;
 }
 
-// Prints all errors at once, or the difference and its consequences. Applies the change unless
-// there is an error, `dry_run` is set, or the stored version differs from a given `base`. Asks
-// first about its removals. With `prunes`, the VMs that it deletes must be stopped on purpose.
-ApplyResult review_and_apply(const Options& options, ApplyConfiguration request,
-                             const config::LoadedDeclarations& loaded, bool dry_run,
-                             const std::vector<Finding>& warnings = {},
-                             std::optional<ConfigVersion> base = {}, bool prunes = false) {
-  request.dry_run = true;
-  // The daemon would close the connection instead of reviewing a request of this size.
-  const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
-  const ControlReply reply =
-      too_large ? ControlReply{ReplyCode::rejected} : send_request(options, request);
-  Json review;
-  Json findings = Json::array();
-  if (too_large) findings = json_of(check_state_limits({}, merge({}, request.upsert)));
-  if (reply.code == ReplyCode::done) {
-    review = Json::parse(reply.payload);
-    if (base && review.at("version") != base->value) {
-      return {{ReplyCode::rejected,
-               {prunes ? notice::ctl_prune_conflict() : notice::ctl_edit_conflict()}}};
-    }
-    findings = review.at("findings");
-    const auto missing = check_new_images(options, request.upsert, review.at("consequences"));
-    for (const Json& warning : json_of(missing)) findings.push_back(warning);
-  }
-  for (const Json& warning : json_of(warnings)) findings.push_back(warning);
-  findings = print_findings(findings, loaded, "stored configuration");
-  if (contains_error(findings)) {
-    return {{ReplyCode::rejected, {notice::ctl_apply_invalid()}}, {{"findings", findings}}};
-  }
-  if (reply.code != ReplyCode::done) return {reply};
-  review["findings"] = findings;
-  add_xml_diffs(options, request.upsert, review.at("changes"));
-  // A command may contain a password, so it is shown only to an operator who has asked for a
-  // review.
-  if (dry_run) {
-    if (const auto failed = add_stored_profiles(options, request.upsert)) return {*failed};
-    review["runs_as_root"] = root_commands_json(request.upsert, review.at("changes"));
-  }
-  if (!options.json) print_text(format_review(review));
-  const bool idle = review.at("changes").empty() && request.force_vms.empty();
-  if (dry_run || idle) return {{}, review};
-  if (const auto failed = confirm_removals(options, review, request)) {
-    return {*failed, {{"findings", findings}, {"removals", review.at("removals")}}};
-  }
-  if (const auto failed = prunes ? check_still_stopped(options, request) : std::nullopt) {
-    return {*failed};
+// One change. It prints all errors at once, or the difference and its consequences. It is applied
+// unless there is an error, it is a dry run, or the stored version differs from a given base. It
+// asks first about its removals, and creates its volumes before it declares them.
+class ConfigurationChange {
+ public:
+  // With `prunes`, the VMs that the change deletes must be stopped on purpose.
+  ConfigurationChange(const Options& options, ApplyConfiguration request,
+                      const config::LoadedDeclarations& loaded, ApplyMode mode,
+                      std::vector<Finding> warnings = {}, bool prunes = false)
+      : options_(options),
+        given_(std::move(request)),
+        loaded_(loaded),
+        mode_(std::move(mode)),
+        warnings_(std::move(warnings)),
+        prunes_(prunes) {
+    given_.confirmed_removals.insert(mode_.allowed_removals.begin(), mode_.allowed_removals.end());
   }
 
-  request.dry_run = false;
-  request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
-  ControlReply applied = send_request(options, request);
-  if (applied.code != ReplyCode::done) return {applied};
-  applied.notices.insert(applied.notices.begin(), notice::ctl_apply_done(request.base.value + 1));
-  return {applied, review};
-}
+  ApplyResult run() {
+    constexpr int kAttempts = 6;
+    for (int attempt = 1; attempt < kAttempts; ++attempt) {
+      if (auto result = attempt_once()) return std::move(*result);
+    }
+    return conflict();
+  }
+
+ private:
+  ApplyResult conflict() const {
+    return {{ReplyCode::rejected,
+             {prunes_ ? notice::ctl_prune_conflict() : notice::ctl_edit_conflict()}}};
+  }
+
+  // Returns a rejection if there is an error. `findings` becomes what was printed.
+  std::optional<ApplyResult> report(Json& findings, const VolumePlan& plan) const {
+    for (const auto* more : {&plan.findings(), &warnings_}) {
+      for (const Json& finding : json_of(*more)) findings.push_back(finding);
+    }
+    if (shown_ && !contains_error(findings)) return std::nullopt;
+    findings = print_findings(findings, loaded_, "stored configuration");
+    if (!contains_error(findings)) return std::nullopt;
+    return ApplyResult{{ReplyCode::rejected, {notice::ctl_apply_invalid()}},
+                       {{"findings", findings}}};
+  }
+
+  // Returns nullopt if the change must be planned again: the configuration has changed since the
+  // XML was generated, or the volumes have been created.
+  std::optional<ApplyResult> attempt_once() {
+    ApplyConfiguration request = given_;
+    const auto planned = VolumePlan::make(options_, request, mode_.reuse_volumes);
+    if (const auto* failed = std::get_if<ControlReply>(&planned)) return ApplyResult{*failed};
+    const auto& plan = std::get<VolumePlan>(planned);
+    if (plan.stored() != nullptr && plan.stored()->vms.contains(mode_.new_vm)) {
+      return ApplyResult{{ReplyCode::rejected, {notice::create_name_in_use(mode_.new_vm)}}};
+    }
+    Json findings = Json::array();
+    // The daemon would only add that these VMs have no XML.
+    if (first_error(plan.findings()) != nullptr) return report(findings, plan);
+
+    request.dry_run = true;
+    // The daemon would close the connection instead of reviewing a request of this size.
+    const bool too_large = encoded_size(request.upsert) > limits::kDeclarations;
+    const ControlReply reply =
+        too_large ? ControlReply{ReplyCode::rejected} : send_request(options_, request);
+    Json review;
+    if (too_large) findings = json_of(check_state_limits({}, merge({}, request.upsert)));
+    if (reply.code == ReplyCode::done) {
+      review = Json::parse(reply.payload);
+      request.base = ConfigVersion(review.at("version").get<std::uint64_t>());
+      if (mode_.base && request.base != *mode_.base) return conflict();
+      if (plan.stored() != nullptr && request.base != plan.stored()->version) return std::nullopt;
+      findings = review.at("findings");
+      const auto missing = check_new_images(options_, request.upsert, review.at("consequences"));
+      for (const Json& warning : json_of(missing)) findings.push_back(warning);
+    }
+    if (auto rejection = report(findings, plan)) return rejection;
+    if (reply.code != ReplyCode::done) return ApplyResult{reply};
+    review["findings"] = findings;
+    if (!shown_) {
+      if (const auto failed = show(review, request.upsert, plan)) return ApplyResult{*failed};
+    }
+    const bool idle = review.at("changes").empty() && request.force_vms.empty();
+    if (mode_.dry_run || idle) return ApplyResult{{}, *shown_};
+    return submit(std::move(request), review, plan);
+  }
+
+  std::optional<ControlReply> show(Json review, Declarations upsert, const VolumePlan& plan) {
+    add_xml_diffs(options_, upsert, review.at("changes"));
+    // A command may contain a password, so it is shown only to an operator who has asked for a
+    // review.
+    if (mode_.dry_run) {
+      if (auto failed = add_stored_profiles(options_, upsert)) return failed;
+      review["runs_as_root"] = root_commands_json(upsert, review.at("changes"));
+    }
+    if (!options_.json) print_text(format_review(review));
+    for (const Notice& step : plan.steps()) {
+      review["volumes"].push_back(notice_json(step));
+      if (!options_.json) print_text(render(step) + "\n");
+    }
+    shown_ = std::move(review);
+    return std::nullopt;
+  }
+
+  std::optional<ApplyResult> submit(ApplyConfiguration request, const Json& review,
+                                    const VolumePlan& plan) {
+    if (const auto failed = confirm_removals(options_, review, request)) {
+      return ApplyResult{
+          *failed, {{"findings", review.at("findings")}, {"removals", review.at("removals")}}};
+    }
+    given_.confirmed_removals = request.confirmed_removals;
+    if (const auto failed = prunes_ ? check_still_stopped(options_, request) : std::nullopt) {
+      return ApplyResult{*failed};
+    }
+    if (plan.lacks_volumes()) {
+      const auto version = plan.create(options_, request);
+      if (const auto* failed = std::get_if<ControlReply>(&version)) return ApplyResult{*failed};
+      if (mode_.base) mode_.base = std::get<ConfigVersion>(version);
+      return std::nullopt;
+    }
+    request.dry_run = false;
+    ControlReply applied = send_request(options_, request);
+    if (applied.code != ReplyCode::done) return ApplyResult{applied};
+    applied.notices.insert(applied.notices.begin(), notice::ctl_apply_done(request.base.value + 1));
+    return ApplyResult{applied, *shown_};
+  }
+
+  const Options& options_;
+  ApplyConfiguration given_;
+  const config::LoadedDeclarations& loaded_;
+  ApplyMode mode_;
+  const std::vector<Finding> warnings_;
+  const bool prunes_;
+  std::optional<Json> shown_;  // the review that the user has seen
+};
 
 ApplyResult prune_and_apply(const Options& options, ApplyConfiguration request,
-                            const config::LoadedDeclarations& loaded, bool dry_run,
+                            const config::LoadedDeclarations& loaded, ApplyMode mode,
                             std::vector<Finding> findings) {
   const auto stored = fetch_configuration(options);
   if (const auto* failed = std::get_if<ControlReply>(&stored)) return {*failed};
@@ -245,9 +330,9 @@ ApplyResult prune_and_apply(const Options& options, ApplyConfiguration request,
   const auto& config = std::get<Configuration>(stored);
   const Pruning pruning = prune_undeclared(request, config, std::get<StatusReport>(status));
   findings.insert(findings.end(), pruning.findings.begin(), pruning.findings.end());
-  const auto base = pruning.deleted.empty() ? std::nullopt : std::optional(config.version);
-  return review_and_apply(options, std::move(request), loaded, dry_run, findings, base,
-                          !pruning.deleted.empty());
+  const bool prunes = !pruning.deleted.empty();
+  if (prunes) mode.base = config.version;
+  return ConfigurationChange(options, std::move(request), loaded, mode, findings, prunes).run();
 }
 
 }  // namespace
@@ -258,21 +343,25 @@ ApplyResult apply_file(const Options& options, const std::string& file, const Ap
   const auto warnings = mode.skip_schema ? std::vector<Finding>() : check_domain_schema(loaded);
   ApplyConfiguration request;
   request.upsert = std::move(loaded.declarations);
-  request.confirmed_removals = mode.allowed_removals;
-  return review_and_apply(options, std::move(request), loaded, mode.dry_run, warnings, mode.base);
+  return ConfigurationChange(options, std::move(request), loaded, mode, warnings).run();
 }
 
 ApplyResult apply_declarations(const Options& options, const Declarations& declarations,
                                ConfigVersion base, const std::set<std::string>& allowed_removals) {
   ApplyConfiguration request;
   request.upsert = declarations;
-  request.confirmed_removals = allowed_removals;
-  return review_and_apply(options, std::move(request), {}, false, {}, base);
+  const ApplyMode mode{.base = base, .allowed_removals = allowed_removals};
+  return ConfigurationChange(options, std::move(request), {}, mode).run();
 }
 
 ApplyResult apply_rollback(const Options& options, const Rollback& rollback, bool dry_run) {
-  return review_and_apply(options, rollback.request, {}, dry_run, rollback.kept,
-                          rollback.request.base);
+  const ApplyMode mode{.base = rollback.request.base, .dry_run = dry_run};
+  return ConfigurationChange(options, rollback.request, {}, mode, rollback.kept).run();
+}
+
+Argument reuse_volumes_argument(bool& target) {
+  return {"--reuse-volumes", &target,
+          "If the volume of a new disk already has data, use it as it is"};
 }
 
 Argument allow_removal_argument(std::set<std::string>& target) {
@@ -309,6 +398,7 @@ Commands apply_commands() {
   static std::set<std::string> allowed_removals;
   static bool skip_schema = false;
   static bool prune = false;
+  static bool reuse_volumes = false;
   const auto apply_files = [](const Options& options) {
     if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
     config::LoadedDeclarations loaded =
@@ -317,14 +407,15 @@ Commands apply_commands() {
     ApplyConfiguration request;
     request.upsert = std::move(loaded.declarations);
     request.force_vms = force_vms;
-    request.confirmed_removals = allowed_removals;
+    const ApplyMode mode{
+        .dry_run = dry_run, .allowed_removals = allowed_removals, .reuse_volumes = reuse_volumes};
     // The objects in a file that cannot be read would seem to be missing.
     if (prune && loaded.errors.empty()) {
       return finish_apply(options,
-                          prune_and_apply(options, std::move(request), loaded, dry_run, warnings));
+                          prune_and_apply(options, std::move(request), loaded, mode, warnings));
     }
-    return finish_apply(options,
-                        review_and_apply(options, std::move(request), loaded, dry_run, warnings));
+    return finish_apply(
+        options, ConfigurationChange(options, std::move(request), loaded, mode, warnings).run());
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
@@ -334,7 +425,8 @@ Commands apply_commands() {
       request.deletions.insert({section, name});
       request.confirmed_removals.insert(object_path({section, name}));
     }
-    return finish_apply(options, review_and_apply(options, std::move(request), {}, dry_run));
+    return finish_apply(
+        options, ConfigurationChange(options, std::move(request), {}, {.dry_run = dry_run}).run());
   };
   const Argument preview{"--dry-run", &dry_run, "Only show the changes and their consequences"};
   return {
@@ -351,6 +443,7 @@ Commands apply_commands() {
          "Discard the changes made to this VM while it ran, even if it returns to an outdated "
          "disk (repeatable)"},
         allow_removal_argument(allowed_removals),
+        reuse_volumes_argument(reuse_volumes),
         preview},
        apply_files},
       {"delete",

@@ -26,6 +26,8 @@ struct ApplyMode {
   bool dry_run = false;
   bool skip_schema = false;
   std::set<std::string> allowed_removals{};  // the command asks about any others
+  bool reuse_volumes = false;                // a new disk may be a volume that has data
+  std::string new_vm{};                      // this VM must not be declared yet
 };
 
 // Does what `apply -f` does. Prints the findings and, without --json, the changes.
@@ -39,6 +41,8 @@ struct ApplyMode {
 
 // Returns the option --allow-removal, which fills `target`.
 [[nodiscard]] Argument allow_removal_argument(std::set<std::string>& target);
+// Returns the option --reuse-volumes, which sets `target`.
+[[nodiscard]] Argument reuse_volumes_argument(bool& target);
 // Returns the names of the removals in the JSON of a review.
 [[nodiscard]] std::set<std::string> removal_names(const Json& review);
 // Returns one line for each removal.

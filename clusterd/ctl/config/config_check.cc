@@ -1,6 +1,7 @@
 #include "clusterd/ctl/config/config_check.h"
 
 #include "clusterd/codec/validate.h"
+#include "clusterd/config/generate_domains.h"
 #include "clusterd/ctl/config/domain_schema.h"
 #include "clusterd/ctl/core/config_errors.h"
 #include "clusterd/engine/admin/commands/validate_change.h"
@@ -41,7 +42,11 @@ int run_config_check(const Options& options, const ConfigCheckArguments& argumen
   config::LoadedDeclarations loaded = config::load_declarations(
       arguments.paths, arguments.skip_agents ? config::AgentMetadata() : agent::agent_metadata);
   const Declarations& declared = loaded.declarations;
-  std::vector<Finding> found = findings_of_first_apply(declared);
+  std::vector<Finding> found = config::generate_domains(loaded.declarations, {}, {});
+  // The daemon's checks would only add that these VMs have no XML.
+  if (first_error(found) == nullptr) {
+    for (Finding& finding : findings_of_first_apply(declared)) found.push_back(std::move(finding));
+  }
   if (!arguments.skip_schema) {
     for (Finding& warning : check_domain_schema(loaded)) found.push_back(std::move(warning));
   }

@@ -13,6 +13,7 @@
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/volumes.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -50,6 +51,8 @@ int edit_stored_object(const Options& options, const EditArguments& edit) {
   auto exported = export_scope(config, scope_to_edit(edit));
   if (const auto* failed = std::get_if<ControlReply>(&exported)) return finish(options, *failed);
   auto& files = std::get<0>(exported);
+  const bool is_generated = edit.kind == "vm" && config.vms.at(edit.name).hardware.is_set();
+  if (is_generated && edit.xml) return reject(options, notice::ctl_edit_generated(edit.name));
   TemporaryDirectory directory;
   const std::string yaml = "cluster.yaml";
   const std::string xml = "domains/" + edit.name + ".xml";

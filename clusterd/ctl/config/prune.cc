@@ -51,9 +51,9 @@ Pruning prune_undeclared(ApplyConfiguration& request, const Configuration& store
   }
   const auto spare_used_mirrors = [&](Names& mirrors) {
     for (const auto& [name, vm] : stored.vms) {
-      if (files.vms.contains(name) || request.deletions.contains({ConfigSection::vms, name})) {
-        continue;
-      }
+      // The files need not declare the mirrors of a VM whose XML is generated.
+      const bool is_replaced = files.vms.contains(name) && !vm.hardware.is_set();
+      if (is_replaced || request.deletions.contains({ConfigSection::vms, name})) continue;
       for (const std::string& mirror : mirrors_of(stored, vm.domain.devices)) mirrors.erase(mirror);
     }
   };

@@ -260,6 +260,11 @@ class RollbackPlanner {
     };
     if (fixed(mirror) != fixed(now)) keep(path, mirror, now, storage_);
   }
+  void limit(const std::string& path, StoragePool& pool, const StoragePool& now) {
+    StoragePool described = now;
+    described.description = pool.description;
+    keep(path, pool, described, storage_);
+  }
   void limit(const std::string& path, Repository& repository, const Repository& now) {
     const auto fixed = [](const Repository& r) {
       return std::tie(r.location, r.secrets, r.options, r.ca_file, r.append_only, r.copy_to);
@@ -317,7 +322,20 @@ class RollbackPlanner {
     if (inherited.resources != wanted.resources) vm.policy.resources = wanted.resources;
     if (inherited.requires_ != wanted.requires_) vm.policy.requires_ = wanted.requires_;
     drop_stale_exclusions(path, vm, now);
+    if (vm.hardware.is_set() || now.hardware.is_set()) return limit_hardware(path, vm, now);
     vm.domain = restored_facts(name, vm.domain, now.domain);
+  }
+
+  // The XML is generated again when the rollback is applied.
+  void limit_hardware(const std::string& path, VmDeclaration& vm, const VmDeclaration& now) {
+    vm.domain = now.domain;
+    if (vm.hardware.is_set() != now.hardware.is_set()) {
+      vm.policy.memory = now.policy.memory;
+      vm.policy.vcpus = now.policy.vcpus;
+      return keep(path + ".domain", vm.hardware, now.hardware, notice::rollback_keeps_domain());
+    }
+    keep(path + ".disks", vm.hardware.disks, now.hardware.disks, storage_);
+    keep(path + ".cloud_init", vm.hardware.cloud_init, now.hardware.cloud_init, storage_);
   }
 
   // The VM keeps its current disks, so an exclusion returns only if its target has the same disk.

@@ -32,7 +32,8 @@ struct Argument {
   std::string positional = {};             // if set, the option is also this positional argument
 };
 
-// A command has either `run`, which returns the exit code, or subcommands.
+// A command has `run`, which returns the exit code, or subcommands. If it has both, `run` is used
+// without a subcommand.
 struct Command {
   std::string name;
   std::string help;

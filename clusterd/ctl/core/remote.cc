@@ -53,7 +53,8 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
       "config export", "discover",    "edit",
       "health",        "help",        "import pacemaker",
       "site join",     "site pair",   "site replace-certificates",
-      "token create",  "user create", "vm diagnostics"};
+      "token create",  "user create", "vm create",
+      "vm diagnostics"};
   const auto graphical = std::ranges::find(command.arguments, "--graphical", &Argument::name);
   if (graphical != command.arguments.end()) return *std::get<bool*>(graphical->target);
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
@@ -178,7 +179,6 @@ int run_against_host(const Options& options, const Command& command, const std::
   if (path == "support-bundle" && is_path_given(command, "-o,--output")) {
     print_error(render(notice::remote_path_on_host("-o,--output", options.host)));
   }
-  if (path == "vm create") print_error(render(notice::remote_path_on_host("--to", options.host)));
   // Without a remote terminal, a secret that is typed here would be echoed.
   const bool pipes_secret = (path == "cluster set-secret" || path == "backup replace-password") &&
                             ::isatty(STDIN_FILENO) != 1;

@@ -95,17 +95,12 @@ std::uint64_t send_audit_report(Options options, const ReportAction& report) {
 }  // namespace
 
 int run_audited(const Options& options, const Command& command, const std::string& path) {
-  static const std::set<std::string> kReported{"backup files",
-                                               "backup init",
-                                               "cluster set-secret",
-                                               "node add",
-                                               "node remove",
-                                               "vm console",
-                                               "vm pause-captures",
-                                               "vm create",
-                                               "backup replace-password",
-                                               "cluster replace-key",
-                                               "cluster replace-certificates"};
+  static const std::set<std::string> kReported{
+      "backup files",        "backup init",
+      "cluster set-secret",  "node add",
+      "node remove",         "vm console",
+      "vm pause-captures",   "backup replace-password",
+      "cluster replace-key", "cluster replace-certificates"};
   if (!kReported.contains(path)) return command.run(options);
   ReportAction report{action_of_command(command, path)};
   // The daemon records this form of `vm console` itself.

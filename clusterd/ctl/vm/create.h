@@ -1,4 +1,4 @@
-// `clusterctl vm create`: makes the disks and the declaration of a new VM (decision 0108).
+// `clusterctl vm create`: writes the YAML of a new VM from options, and applies it (decision 0136).
 #pragma once
 
 #include "clusterd/ctl/core/command.h"

@@ -535,6 +535,9 @@ bool holds_vms(const ClusterState& state, const NodeBoot& host) {
   for (const auto& [name, plan] : state.sites.plans) {
     if (plan.receiving_node == host) return true;
   }
+  for (const auto& [id, job] : state.volumes.jobs) {
+    if (job.run && job.run->executor == host) return true;
+  }
   return std::ranges::any_of(state.vms.on(host.node),
                              [&](const auto& vm) { return vm.second.holders.contains(host); });
 }

@@ -44,7 +44,7 @@ namespace clusterd {
 // (see kUncleanExits) receives VMs only if no other node has capacity.
 [[nodiscard]] std::optional<ClusterTime> quarantined_until(const NodeState& node, ClusterTime now);
 // Returns true if a VM, or a resource that another node may wait for, may be active on this boot,
-// or if it may write replica disks (D6).
+// or if it may write replica disks (D6) or a volume (V13).
 [[nodiscard]] bool holds_vms(const ClusterState& state, const NodeBoot& host);
 // Returns true if the node is in maintenance and holds no VM, so that it is expected to be off.
 [[nodiscard]] bool is_fully_drained(const ClusterState& state, NodeId id);

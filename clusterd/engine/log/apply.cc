@@ -41,6 +41,8 @@
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
+#include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/notices/admin.h"
 
 namespace clusterd {
@@ -163,6 +165,7 @@ Applied apply(ClusterState& state, const LogEntry& entry) {
   const bool reconfigured = config && config->version != state.config.version;
   if (reconfigured) {
     follow_configuration(state, *config);
+    follow_declared_volumes(state, *config);
     retry_drains(state, std::nullopt);
   }
   record_author(state, entry, first_event, rejection);

@@ -11,6 +11,7 @@
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
 
 namespace clusterd {
 namespace {
@@ -46,6 +47,7 @@ ClusterPlan plan(const ClusterState& state, ClusterTime now) {
   const BackupPlan backups = plan_backups(state, now);
   all.intents.insert(all.intents.end(), backups.intents.begin(), backups.intents.end());
   if (backups.next) keep_earliest(all.next, *backups.next);
+  for (const StartVolumeJob& start : plan_volume_jobs(state)) all.intents.emplace_back(start);
   for (EndTask& end : plan_drains(state, now)) all.intents.emplace_back(std::move(end));
   for (EndTask& end : plan_command_results(state, now)) all.intents.emplace_back(std::move(end));
   for (const ExpireTask& expiry : plan_expiries(state, now, all.next)) {

@@ -22,6 +22,7 @@
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/task.h"
 #include "clusterd/model/vm/mirror.h"
+#include "clusterd/model/vm/volume.h"
 
 namespace clusterd {
 
@@ -250,7 +251,7 @@ struct ControlRequestTypes {
                    ExportDomain, RestoreRequest, BackupCommand, CancelBackup, SiteCommand,
                    CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
                    GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
-                   MirrorCommand>;
+                   MirrorCommand, VolumeCommand, GetStorage>;
 };
 using ControlRequest = LargeVariant<ControlRequestTypes>;
 extern template class LargeVariant<ControlRequestTypes>;

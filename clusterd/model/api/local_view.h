@@ -31,6 +31,7 @@ struct LocalView {
   // The latest reports of the senders and receiving nodes of this site. A VM without one is
   // unknown.
   std::map<VmId, VmReplication> replication = {};
+  NodeId node = {};                              // this one
   std::shared_ptr<const LoadSamples> load = {};  // may be null
   bool ring_stalled = false;         // Corosync has not delivered recently; `active` is then false
   FlatSet<NodeId> unconfirmed = {};  // members of `group` that do not confirm delivery

@@ -80,6 +80,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const GetHistory&) { return kPublic; },
           [](const GetFailovers&) { return kPublic; },
           [](const GetTasks&) { return kPublic; },
+          [](const GetStorage&) { return kPublic; },
           [](const WhatIf&) { return kPublic; },
           [](const CheckPlan&) { return kPublic; },
           [](const ExportConfiguration&) { return kSecret; },
@@ -107,6 +108,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },
           [](const MirrorCommand&) { return kChange; },
+          [](const VolumeCommand&) { return kChange; },
           [](const CredentialCommand&) { return kChange; },
           [](const GetCredentials&) { return kSecret; },
           [](const OpenConsole& r) {

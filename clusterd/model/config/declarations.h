@@ -22,10 +22,12 @@
 #include "clusterd/model/config/conditions.h"
 #include "clusterd/model/config/device_signature.h"
 #include "clusterd/model/config/devices.h"
+#include "clusterd/model/config/hardware.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/config/mirror.h"
 #include "clusterd/model/config/roles.h"
 #include "clusterd/model/config/sites.h"
+#include "clusterd/model/config/storage_pool.h"
 #include "clusterd/model/config/utc_offsets.h"
 #include "clusterd/model/ids.h"
 
@@ -479,8 +481,9 @@ struct VmSettings {
   Setting<HealthPolicy> health;
   std::optional<Duration> rto;
   Setting<bool> preemptible = by_default(false);
-  std::optional<std::uint64_t> memory;  // bytes; overrides the domain XML for scheduling
-  std::optional<std::uint32_t> vcpus;   // overrides the domain XML for scheduling
+  // The size of a VM whose XML is generated, or which `plan` examines without XML.
+  std::optional<std::uint64_t> memory;  // bytes
+  std::optional<std::uint32_t> vcpus;
   Setting<OnIoError> on_io_error = by_default(kDefaultOnIoError);
   std::optional<std::string> group;  // one command starts or stops all VMs of a group
   Setting<OnGuestShutdown> on_guest_shutdown = by_default(OnGuestShutdown::stay_off);
@@ -550,9 +553,11 @@ struct VmDeclaration {
   DomainFacts domain;   // in YAML, the path of the XML file
   VmPolicy policy;
   std::map<std::string, std::uint64_t> disk_sizes{};  // the minimum bytes, by the disk's target
+  VmHardware hardware{};  // if it is set, `domain` and `disk_sizes` are generated from it
 
   CLUSTERD_KEYS(Key("profile", s.profile, as::kName), Key("domain", s.domain), Inline("", s.policy),
-                Key("disk_sizes", s.disk_sizes, as::size(1ULL << 20, 1ULL << 50).items(256)));
+                Key("disk_sizes", s.disk_sizes, as::size(1ULL << 20, 1ULL << 50).items(256)),
+                Inline("", s.hardware));
   friend bool operator==(const VmDeclaration&, const VmDeclaration&) = default;
 };
 
@@ -571,9 +576,10 @@ enum class ConfigSection : std::uint8_t {
   repositories,
   sites,
   recovery_plans,
+  storage,
 };
 constexpr ConfigSection enum_last(ConfigSection) {
-  return ConfigSection::recovery_plans;
+  return ConfigSection::storage;
 }
 
 // Identifies one object of the configuration.
@@ -598,12 +604,14 @@ struct Declarations {
   std::map<std::string, Site> sites;
   std::map<std::string, RecoveryPlan> recovery_plans;
   MirrorDeclarations mirrors{};
+  StoragePools storage{};
 
   CLUSTERD_KEYS(Key("cluster", s.cluster), Key("fence_devices", s.fence_devices),
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
-                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
+                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors),
+                Key("storage", s.storage));
   CLUSTERD_LARGE_STRUCT(Declarations);
 };
 
@@ -626,6 +634,7 @@ struct Configuration {
   std::map<std::string, Site> sites;
   std::map<std::string, RecoveryPlan> recovery_plans;
   MirrorDeclarations mirrors{};
+  StoragePools storage{};
   Memo<KnownRelations> relations;  // see relations.h
   Memo<CheckedVms> checked{};
   Memo<DeclaredSize> measured{};
@@ -634,7 +643,8 @@ struct Configuration {
                 Key("nodes", s.nodes), Key("profiles", s.profiles), Key("vms", s.vms),
                 NoKey(s.domain_xml), Key("resources", s.resources),
                 Key("repositories", s.repositories), Key("sites", s.sites),
-                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors));
+                Key("recovery_plans", s.recovery_plans), Key("mirrors", s.mirrors),
+                Key("storage", s.storage));
   CLUSTERD_LARGE_STRUCT(Configuration);
 };
 

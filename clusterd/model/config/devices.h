@@ -68,10 +68,11 @@ inline constexpr const char* kConfigFile = "config_file";    // network_disk
 inline constexpr const char* kUsage = "usage";               // secret: ceph, iscsi or volume
 inline constexpr const char* kDecrypts = "decrypts";         // secret: "yes" for a disk's key
 inline constexpr const char* kSwitch = "switch";             // bridge: "openvswitch"
-inline constexpr const char* kAddress = "address";           // tcp_port: the listen address
-inline constexpr const char* kArch = "arch";                 // firmware
-inline constexpr const char* kMachine = "machine";           // firmware
-inline constexpr const char* kSecureBoot = "secure_boot";    // firmware: "yes"
+inline constexpr const char* kVlan = "vlan";  // bridge: "yes" if a Linux bridge must tag the port
+inline constexpr const char* kAddress = "address";         // tcp_port: the listen address
+inline constexpr const char* kArch = "arch";               // firmware
+inline constexpr const char* kMachine = "machine";         // firmware
+inline constexpr const char* kSecureBoot = "secure_boot";  // firmware: "yes"
 inline constexpr const char* kDigest = "digest";  // definition: of the XML and its recorded changes
 }  // namespace need_detail
 

@@ -65,6 +65,8 @@ constexpr void for_each_section(const Visit& visit) {
                    limits::kElements, InExport::if_any, OnPrune::remove, ForVms::context));
   visit(SectionRow(S::mirrors, "mirrors", "mirror", &D::mirrors, &C::mirrors, kMaxMirrors,
                    InExport::if_any, OnPrune::remove, ForVms::context));
+  visit(SectionRow(S::storage, "storage", "storage", &D::storage, &C::storage, kMaxStoragePools,
+                   InExport::if_any, OnPrune::remove, ForVms::unrelated));
   visit(SectionRow(S::repositories, "repositories", "repository", &D::repositories,
                    &C::repositories, limits::kElements, InExport::if_any, OnPrune::remove,
                    ForVms::context));

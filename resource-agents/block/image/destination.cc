@@ -98,6 +98,25 @@ Status hide_other_data(const JobContext& context, const Destination& disk, std::
   return found ? write_zeros(context, disk.image, size, found.value().size) : found.error();
 }
 
+// QEMU locks the first byte while it may write, and the second one to forbid that to others.
+constexpr off_t kWriterLock = 101;
+constexpr off_t kNoWriterLock = 201;
+
+Status check_locks(const DiskImage& image, std::initializer_list<off_t> bytes) {
+  const ActingAs acting(image.user);
+  const std::string& path = image.path;
+  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+  if (!file) return system_error("cannot open " + path, errno);
+  for (const off_t byte : bytes) {
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
+    if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
+      return system_error("cannot query the locks of " + path, errno);
+    }
+    if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
+  }
+  return ok_status();
+}
+
 }  // namespace
 
 bool is_block_device(const DiskImage& image) {
@@ -246,19 +265,11 @@ Status check_writable(const std::string& path) {
 }
 
 Status check_unlocked(const Destination& disk) {
-  const ActingAs acting(disk.image.user);
-  const std::string& path = disk.image.path;
-  const Descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
-  if (!file) return system_error("cannot open " + path, errno);
-  // QEMU locks the first byte while it may write, and the second one to forbid that to others.
-  for (const off_t byte : {101, 201}) {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = byte, .l_len = 1};
-    if (::fcntl(file.get(), F_OFD_GETLK, &lock) != 0) {
-      return system_error("cannot query the locks of " + path, errno);
-    }
-    if (lock.l_type != F_UNLCK) return Error{"another program has locked " + path};
-  }
-  return ok_status();
+  return check_locks(disk.image, {kWriterLock, kNoWriterLock});
+}
+
+Status check_not_written(const DiskImage& image) {
+  return check_locks(image, {kWriterLock});
 }
 
 Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size) {

@@ -42,6 +42,8 @@ struct Destination {
 [[nodiscard]] Status check_writable(const std::string& path);
 // Fails if a program has locked the file or device for writing, or against other writers.
 [[nodiscard]] Status check_unlocked(const Destination& disk);
+// Fails if a program has locked the file or device for writing.
+[[nodiscard]] Status check_not_written(const DiskImage& image);
 // Returns the size that the disk will have after the restore of `size` bytes, which is more for a
 // larger raw device. Fails if the disk is not writable or too small. Writes nothing.
 [[nodiscard]] Result<std::uint64_t> check_destination(const Destination& disk, std::uint64_t size);

@@ -47,8 +47,14 @@ libvirt::DiskLookups lookups_through(libvirt::Session& session) {
 }
 
 // An image can name its backing files and servers, and these can belong to any user.
-helper::Sandbox qemu_tool_sandbox(const StorageUser& user) {
-  helper::Sandbox sandbox{.user = user.value_or(Account{}),
+helper::Sandbox qemu_tool_sandbox(const JobContext& context, const DiskImage& image) {
+  if (image.is_confined) {
+    return {.calls = helper::SystemCalls::ordinary,
+            .capabilities = {CAP_DAC_READ_SEARCH},
+            .readable = helper::system_paths({"/dev/null", "/dev/urandom", image.path}),
+            .writable = {context.directory}};
+  }
+  helper::Sandbox sandbox{.user = image.user.value_or(Account{}),
                           .calls = helper::SystemCalls::ordinary,
                           .network = true,
                           .all_files = true};
@@ -78,7 +84,7 @@ Result<ChildProcess> spawn_qemu_tool(const JobContext& context, const DiskImage&
   for (const Descriptor& file : files.value()) request.pass_fds.push_back(file.get());
   if (context.lock_fd >= 0) request.pass_fds.push_back(context.lock_fd);
   request.command.insert(request.command.end(), tail.begin(), tail.end());
-  return helper::launch(qemu_tool_sandbox(image.user), std::move(request));
+  return helper::launch(qemu_tool_sandbox(context, image), std::move(request));
 }
 
 // Takes the directory back from QEMU's user, who could lead root to another server with a link.
@@ -163,14 +169,19 @@ std::string isolate_disk(const std::string& xml, const std::string& target) {
 
 Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
                                  const std::string& command,
-                                 const std::vector<std::string>& arguments) {
+                                 const std::vector<std::string>& arguments,
+                                 const ChildProcess::OutputHandler& on_progress) {
   auto spawned = spawn_qemu_tool(context, image, {"/usr/bin/qemu-img", command}, arguments);
   if (!spawned) return spawned.error();
   ChildProcess process = std::move(spawned).value();
   std::string output;
+  const auto collect = [&, keep = append_to(output, kMaxQemuOutput)](std::string_view text) {
+    const std::size_t line_end = on_progress ? text.rfind('\r') : text.npos;
+    if (line_end != text.npos) on_progress(text);
+    keep(text.substr(line_end + 1));
+  };
   const auto succeeded =
-      helper::supervise(process, append_to(output, kMaxQemuOutput),
-                        watch_qemu_tool(context, process, "qemu-img " + command));
+      helper::supervise(process, collect, watch_qemu_tool(context, process, "qemu-img " + command));
   if (!succeeded) return succeeded.error();
   if (succeeded.value()) return output;
   return Error{fmt::format("qemu-img {} failed: {}", command, trimmed(output))};

@@ -41,6 +41,7 @@ struct DiskImage {
   nlohmann::json options;  // QEMU's block options; those of the storage are below "file"
   std::map<std::string, std::string> secrets;  // values in base64, by their id in `options`
   StorageUser user{};                          // accesses the file and its directory
+  bool is_confined = false;  // QEMU's tools get only `path`, read-only, and the job's directory
 
   // Returns the name under which QEMU's tools open the image.
   [[nodiscard]] std::string name() const { return "json:" + options.dump(); }
@@ -61,10 +62,11 @@ struct DiskImage {
 [[nodiscard]] std::string isolate_disk(const std::string& xml, const std::string& target);
 
 // Runs `qemu-img COMMAND ARGUMENTS` with the image's secrets, and returns its output. Fails if the
-// program fails or stalls, or if the job is cancelled.
+// program fails or stalls, or if the job is cancelled. `on_progress` receives the lines of `-p`.
 [[nodiscard]] Result<std::string> run_qemu_img(const JobContext& context, const DiskImage& image,
                                                const std::string& command,
-                                               const std::vector<std::string>& arguments);
+                                               const std::vector<std::string>& arguments,
+                                               const ChildProcess::OutputHandler& on_progress = {});
 
 // Like run_qemu_img(), for a command that has --output=json. Returns the parsed output.
 [[nodiscard]] Result<nlohmann::json> query_qemu_img(const JobContext& context,

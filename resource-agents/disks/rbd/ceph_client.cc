@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <cstring>
 #include <map>
+#include <memory>
 #include <nlohmann/json.hpp>
 #include <string_view>
 #include <utility>
@@ -55,6 +56,15 @@ struct Lock {
   std::string cookie;
   std::string address;
 };
+
+using Pool = std::unique_ptr<void, void (*)(rados_ioctx_t)>;
+
+Result<Pool> open_pool(rados_t cluster, const std::string& name) {
+  rados_ioctx_t pool = nullptr;
+  const int result = rados_ioctx_create(cluster, name.c_str(), &pool);
+  if (result < 0) return failure("open the pool " + name, result);
+  return Pool(pool, rados_ioctx_destroy);
+}
 
 class Image {
  public:
@@ -200,6 +210,34 @@ Result<OpenResult> CephClient::try_open(const std::string& image) {
   if (opened.open_result() == -ENOENT) return OpenResult{Access::missing};
   if (is_denial(opened.open_result())) return OpenResult{Access::denied};
   return status.error();
+}
+
+Result<PoolSpace> CephClient::space_of(const std::string& name) {
+  const auto pool = open_pool(cluster_, name);
+  if (!pool) return pool.error();
+  // This object lists the images. It is missing until the pool has had one.
+  const int result = rados_stat(pool.value().get(), "rbd_directory", nullptr, nullptr);
+  if (result < 0 && result != -ENOENT) return failure("read the pool " + name, result);
+  const auto all = pool_space();
+  const std::int64_t id = rados_ioctx_get_id(pool.value().get());
+  return all && all.value().contains(id) ? all.value().at(id) : PoolSpace{name};
+}
+
+Status CephClient::rename(const std::string& name, const std::string& from, const std::string& to) {
+  const auto pool = open_pool(cluster_, name);
+  if (!pool) return pool.error();
+  const int result = rbd_rename(pool.value().get(), from.c_str(), to.c_str());
+  return result < 0 ? failure("rename " + from + " to " + to, result) : ok_status();
+}
+
+Result<bool> CephClient::remove(const std::string& name, const std::string& image) {
+  const auto pool = open_pool(cluster_, name);
+  if (!pool) return pool.error();
+  const int result = rbd_remove(pool.value().get(), image.c_str());
+  if (result == -ENOTEMPTY) return Error{"the image " + image + " has snapshots"};
+  if (result < 0 && result != -ENOENT && result != -EBUSY)
+    return failure("remove " + image, result);
+  return result != -EBUSY;
 }
 
 // `max_avail` is what the pool can take until its first OSD is full.

@@ -1,5 +1,6 @@
-// CephClient: the calls of clusterd-rbd to librados and librbd. Every call may block. Images are
-// opened read-only, so this client never takes a lock and never appears among their watchers.
+// CephClient: the calls of clusterd-rbd to librados and librbd. Every call may block. Except for
+// their removal, images are opened read-only, so this client never takes a lock and never appears
+// among their watchers.
 #pragma once
 
 #include <rados/librados.h>
@@ -61,6 +62,15 @@ class CephClient {
   // Blocklists `client` and then removes its lock. Returns false, without effect, if it does not
   // have the lock. Fails without effect if it responds, or if it names more than one instance.
   [[nodiscard]] Result<bool> release_lock(const std::string& image, const std::string& client);
+  // Returns the space of one pool, which is zero if Ceph does not report it. Fails if the pool is
+  // missing, or if this user may not list its images.
+  [[nodiscard]] Result<PoolSpace> space_of(const std::string& pool);
+  // Fails if an image with the new name exists.
+  [[nodiscard]] Status rename(const std::string& pool, const std::string& from,
+                              const std::string& to);
+  // Returns true if the image is gone, and false if a client has it open. Fails if it has
+  // snapshots.
+  [[nodiscard]] Result<bool> remove(const std::string& pool, const std::string& image);
 
  private:
   rados_t cluster_ = nullptr;

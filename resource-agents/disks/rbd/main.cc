@@ -1,7 +1,7 @@
 // clusterd-rbd: identifies the Ceph client of a QEMU, and removes its lock after that QEMU has
-// ended (protocol rule R34). It also checks that a node can open an image (R33). It is a separate
-// program so that the daemon does not need Ceph's libraries, and so that a call to a Ceph cluster
-// that does not respond can be killed.
+// ended (protocol rule R34). It also checks that a node can open an image (R33), and serves the
+// jobs on volumes (V13). It is a separate program so that the daemon does not need Ceph's
+// libraries, and so that a call to a Ceph cluster that does not respond can be killed.
 #include <iostream>
 #include <iterator>
 #include <string>
@@ -17,6 +17,9 @@ using namespace clusterd;
 constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONFIG IMAGE...
        clusterd-rbd open USER MONITORS CONFIG IMAGE...
        clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
+       clusterd-rbd space USER MONITORS CONFIG POOL
+       clusterd-rbd rename USER MONITORS CONFIG POOL NAME NEW-NAME
+       clusterd-rbd remove USER MONITORS CONFIG POOL NAME
 
 Reads the key of the Ceph user from the standard input. An empty key, USER, MONITORS or CONFIG
 selects Ceph's default. IMAGE is POOL/[NAMESPACE/]NAME[@SNAPSHOT], and CLIENT is
@@ -31,6 +34,10 @@ open     Prints "rejected" if Ceph rejects the user or the key. Otherwise opens 
          Ceph reports them. Changes nothing.
 release  If CLIENT has the lock of the image and does not respond, blocklists CLIENT, removes its
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
+space    Prints the size and the free bytes of the pool, or zeros if Ceph does not report them.
+rename   Renames an image, and prints "renamed". Fails if the new name is taken.
+remove   Deletes an image, and prints "removed" even if it was missing. Prints "busy" instead if a
+         client has it open.
 )";
 
 Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {
@@ -84,14 +91,44 @@ Status release(rbd::CephClient& ceph, const std::string& image, const std::strin
   return ok_status();
 }
 
+Status print_space(rbd::CephClient& ceph, const std::string& pool) {
+  const auto space = ceph.space_of(pool);
+  if (!space) return space.error();
+  std::cout << space.value().size << ' ' << space.value().free << std::endl;
+  return ok_status();
+}
+
+Status remove_image(rbd::CephClient& ceph, const std::string& pool, const std::string& image) {
+  const auto removed = ceph.remove(pool, image);
+  if (!removed) return removed.error();
+  std::cout << (removed.value() ? "removed" : "busy") << std::endl;
+  return ok_status();
+}
+
+bool is_valid_call(const std::string& action, std::size_t arguments) {
+  if (action == "inspect" || action == "open") return arguments >= 1;
+  if (action == "release" || action == "remove") return arguments == 2;
+  return (action == "space" && arguments == 1) || (action == "rename" && arguments == 3);
+}
+
+Status run(rbd::CephClient& ceph, const std::string& action,
+           const std::vector<std::string>& given) {
+  if (action == "inspect") return inspect(ceph, given);
+  if (action == "open") return open_images(ceph, given);
+  if (action == "release") return release(ceph, given[0], given[1]);
+  if (action == "space") return print_space(ceph, given[0]);
+  if (action == "remove") return remove_image(ceph, given[0], given[1]);
+  const Status renamed = ceph.rename(given[0], given[1], given[2]);
+  if (renamed) std::cout << "renamed" << std::endl;
+  return renamed;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
   if (clusterd::handle_version_option("clusterd-rbd", argc, argv)) return 0;
   const std::vector<std::string> words(argv + 1, argv + argc);
-  const bool inspects = words.size() >= 5 && words[0] == "inspect";
-  const bool opens = words.size() >= 5 && words[0] == "open";
-  if (!inspects && !opens && !(words.size() == 6 && words[0] == "release")) {
+  if (words.size() < 4 || !is_valid_call(words[0], words.size() - 4)) {
     const bool asked = words == std::vector<std::string>{"--help"};
     (asked ? std::cout : std::cerr) << kUsage;
     return asked ? 0 : 2;
@@ -99,16 +136,11 @@ int main(int argc, char** argv) {
   const std::string key(std::istreambuf_iterator<char>(std::cin), {});
   rbd::CephClient ceph;
   Status done = ceph.connect({words[1], words[2], words[3], key});
-  if (opens && ceph.was_rejected()) {
+  if (words[0] == "open" && ceph.was_rejected()) {
     std::cout << "rejected" << std::endl;
     return 0;
   }
-  if (done && opens) {
-    done = open_images(ceph, {words.begin() + 4, words.end()});
-  } else if (done) {
-    done = inspects ? inspect(ceph, {words.begin() + 4, words.end()})
-                    : release(ceph, words[4], words[5]);
-  }
+  if (done) done = run(ceph, words[0], {words.begin() + 4, words.end()});
   if (done) return 0;
   std::cout << "error " << done.error().message << std::endl;
   return 1;

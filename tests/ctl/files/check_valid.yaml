@@ -4,4 +4,4 @@ nodes:
   n2: {}
   n3: {}
 vms:
-  web: { domain: domains/web.xml, memory: 512GiB }
+  web: { domain: domains/web.xml }

@@ -78,6 +78,14 @@ inline HostFacts sample_facts() {
   return facts;
 }
 
+inline Hello sample_hello(const NodeBoot& host) {
+  Hello hello;
+  hello.name = "n2";
+  hello.cluster = ClusterId{numbered_uuid(1, 1)};
+  hello.boot = host.boot;
+  return hello;
+}
+
 inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op) {
   return {
       sample_of(ReportDisks{vm, Generation(6), {{"vda", {DiskIo::hung, DiskLock::denied}}}, true}),
@@ -131,14 +139,24 @@ inline std::vector<Message> sample_site_messages(const VmId& vm, const OpId& op)
               SiteCommandEntry{{"shop", SiteOpKind::failover, "north"}, ClusterTime{9000}, 4, 10})};
 }
 
+inline std::vector<Message> sample_volume_messages(const NodeBoot& host, const OpId& op) {
+  const VolumeOrder order{.volume = {"nfs", "web1-seed.qcow2"},
+                          .vm = "web1",
+                          .source = "/srv/web1-seed.qcow2",
+                          .size = 4U << 20,
+                          .content = {.seed = {{"user-data", "#cloud-config\n"}}},
+                          .may_exist = true};
+  return {sample_of(VolumeCommandEntry{order, 9, "root"}), sample_of(StartVolumeJob{op, host}),
+          sample_of(VolumeJobProgressed{op, 40}),
+          sample_of(VolumeJobEnded{op, VolumeOutcome::unable, 4U << 20, "no such image"}),
+          sample_of(PoolChecked{"nfs", {"read-only file system", 1ULL << 40, 1ULL << 39}})};
+}
+
 inline std::vector<Message> sample_messages() {
   const VmId vm{numbered_uuid(3, 1)};
   const NodeBoot host{NodeId(2), BootId{numbered_uuid(2, 2)}};
   const OpId op{Epoch(7), LogIndex(120)};
-  Hello hello;
-  hello.name = "n2";
-  hello.cluster = ClusterId{numbered_uuid(1, 1)};
-  hello.boot = host.boot;
+  const Hello hello = sample_hello(host);
   InstallView view;
   view.epoch = Epoch(7);
   view.members[NodeId(2)] = Member{host.boot, Incarnation(5), {}, MemberPhase::synced, true};
@@ -147,7 +165,6 @@ inline std::vector<Message> sample_messages() {
   view.daemon_down = {NodeId(4)};
   view.votes = {{NodeId(2), 1}, {NodeId(3), 1}, {NodeId(4), 1}};
   view.bootstrap = Bootstrap{hello.cluster, "prod"};
-  const HostFacts facts = sample_facts();
   std::vector<Message> messages{
       sample_of(hello),
       sample_of(Ack{LogIndex(9), LogIndex(8), LogIndex(0), Digest(1)}),
@@ -160,7 +177,7 @@ inline std::vector<Message> sample_messages() {
       sample_of(Tick{OpId{Epoch(3), LogIndex(8)}}),
       sample_of(ReportVm{vm, Generation(4), DomainState::running, StopCause::none, true}),
       sample_of(ReportAbsent{{vm}}),
-      sample_of(InventoryDone{facts}),
+      sample_of(InventoryDone{sample_facts()}),
       sample_of(StartVm{vm, Generation(4), host, Cause::node_lost}),
       sample_of(StopVm{vm, Generation(5), host, Cause::preempted}),
       sample_of(OperatePower{PowerOpKind::fence, host, NodeId(3)}),
@@ -212,8 +229,10 @@ inline std::vector<Message> sample_messages() {
       sample_of(AmendHello{true}),
       sample_of(CopyProgress{op, vm, 1ULL << 30, 1ULL << 29}),
       sample_of(ShareLoad{{120000, 0}, {500, 2048}, {{vm, {1900, 4096}}}})};
-  for (Message& message : sample_guest_messages(vm, op)) messages.push_back(std::move(message));
-  for (Message& message : sample_site_messages(vm, op)) messages.push_back(std::move(message));
+  for (const auto& more : {sample_guest_messages(vm, op), sample_site_messages(vm, op),
+                           sample_volume_messages(host, op)}) {
+    messages.insert(messages.end(), more.begin(), more.end());
+  }
   return messages;
 }
 

@@ -305,7 +305,7 @@ TEST_CASE("declarations: each wrong type or value is reported at its position") 
   expect_errors("nodes:\n  n1: { host_reserved: { memory: 4GB } }\n",
                 {"lab.yaml:2:34: invalid size \"4GB\""});
   expect_errors("nodes:\n  n 1: {}\n", {"lab.yaml:2:3: invalid name \"n 1\""});
-  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: required key \"domain\""});
+  expect_errors(kNodes + "vms:\n  web1:\n", {"lab.yaml:5:3: needs `disks`, or else `domain`"});
   expect_errors(kNodes + "vms:\n  web1: { state: on, domain: web1.xml }\n",
                 {"lab.yaml:5:18: one of running, stopped, unmanaged"});
   expect_errors("profiles:\n  p: { health: { probes: [{ name: a, tcp: { port: 65536 } }] } }\n",
@@ -352,10 +352,30 @@ TEST_CASE("declarations: invalid or unsupported YAML is rejected") {
   CHECK(Read(folder, "").lines.size() == 1);
 }
 
+TEST_CASE("declarations: the keys for generated XML and those for a file exclude each other") {
+  expect_errors(kNodes + "vms:\n  web1:\n    domain: web1.xml\n    tpm: true\n",
+                {"lab.yaml:7:10: vms.web1.tpm"});
+  const ConfigErrors errors =
+      parse_declarations("text", "vms: { a: { isos: [/a.iso], disk_sizes: { vda: 1GiB } } }")
+          .errors;
+  REQUIRE(errors.size() == 1);
+  CHECK(errors[0].message.starts_with("vms.a.disk_sizes: "));
+}
+
+TEST_CASE("declarations: images are relative to their YAML file") {
+  Folder folder;
+  folder.write("vms/a.yaml", "vms: { a: { disks: { vda: { image: ../a.raw } }, isos: [b.iso] } }");
+  const LoadedDeclarations loaded = load_declarations(folder.path, {});
+  REQUIRE(loaded.errors.empty());
+  const VmHardware& hardware = loaded.declarations.vms.at("a").hardware;
+  CHECK(hardware.disks.at("vda").image == folder.path + "/a.raw");
+  CHECK(hardware.isos.at(0) == folder.path + "/vms/b.iso");
+}
+
 TEST_CASE("declarations: errors in a domain are reported with their positions in the XML") {
   const std::string yaml = kNodes + "vms:\n  web1: { domain: web1.xml }\n";
   expect_errors(kNodes + "vms:\n  web1: { domain: gone.xml }\n", {"lab.yaml:5:19: no such file"});
-  expect_errors(kNodes + "vms:\n  web1: {}\n", {"lab.yaml:5:3: required key \"domain\""});
+  expect_errors(kNodes + "vms:\n  web1: {}\n", {"lab.yaml:5:3: needs `disks`, or else `domain`"});
   expect_errors(yaml, {"web1.xml:2:7: invalid XML"}, "<domain>\n<name>\n");
   expect_errors(yaml, {"web1.xml:1:2: found <network>"}, "<network/>\n");
   expect_errors(yaml, {"web1.xml:1:2: has no <uuid>"},

@@ -45,6 +45,7 @@ class BoundsWalk {
     node.capacity = Resources{1ULL << 30, 1};
     node.fencing = {{"bmc"}};
     node.mirroring = NodeMirroring{"vms", "192.0.2.1"};
+    all_.storage["s"] = {"/srv", RbdPool{"vms"}, {{"lun", "/dev/lun"}}, MirrorPool{{"n1"}}};
     HealthPolicy& health = all_.profiles["p"].health.emplace();
     health.repair = {"/bin/repair"};
     health.networks = {"192.0.2.0/24"};

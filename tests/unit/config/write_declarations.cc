@@ -184,12 +184,28 @@ class Loadable {
       h.repair = command();
     }
   }
+  void rules(StoragePool& p) {
+    p.directory = "/" + p.directory;
+    for (auto& [name, path] : p.luns) path = "/" + path;
+  }
+  void rules(DeclaredDisk& d) { d.image = "/" + d.image; }
+  void rules(DeclaredNetwork& n) { n.gateway = n.dns = {"192.0.2.1", "fd00::1"}; }
+  void rules(CloudInit& c) { c.user_data = text(); }
   void rules(VmDeclaration& vm) {
     if (prng_.chance(500)) vm.profile.clear();
+    if (!vm.hardware.is_set() || prng_.chance(500)) {
+      vm.hardware = {};
+      return;
+    }
+    for (std::string& iso : vm.hardware.isos) iso = "/" + iso;
+    // The loader leaves these two to generate_domains().
+    vm.domain = {};
+    vm.disk_sizes.clear();
   }
   void rules(Configuration& config) {
     config.domain_xml.clear();
     for (auto& [name, vm] : config.vms.edit_all()) {
+      if (vm.hardware.is_set()) continue;
       const std::string xml =
           "<domain type='kvm'>\r\n<name>" + name + "</name><uuid>" + vm.domain.uuid.str() +
           "</uuid>\n<memory>" + std::to_string(prng_.between(1, 9999)) +

@@ -15,6 +15,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/components.h"
 #include "clusterd/model/api/report.h"
+#include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/effect.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
@@ -153,6 +154,7 @@ TEST_CASE("fields: every struct that is sent, stored or recorded lists all its m
   walk.visit<Components>();
   walk.visit<StatusReport>();
   walk.visit<TaskListReport>();
+  walk.visit<StorageReport>();
   CHECK(walk.count() > 100);
 }
 

@@ -144,6 +144,8 @@ class OperatorCheck {
       case reconfigure:
       case resync:
       case verify:
+      case create_volume:
+      case delete_volume:
         break;
     }
     return check_role(principal_, Role::administrator);

@@ -9,6 +9,7 @@
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/placement/migration/apply_migration.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
 
 namespace clusterd {
 namespace {
@@ -48,6 +49,7 @@ void release_dead_boot(ClusterState& state, const NodeBoot& host, Cause next_cau
   NodeState& node = state.nodes.at(host.node);
   if (node.boot == host.boot) node.resources.clear();
   release_plans_of(state, host);
+  release_volume_jobs(state, host);
 }
 
 }  // namespace

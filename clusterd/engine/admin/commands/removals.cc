@@ -338,6 +338,8 @@ class RemovalFinder {
       add(path + ".nodes." + node, notice::removal_mirror_copy(name, node));
     }
   }
+  // The disks that move with a storage are named with their VMs.
+  void compare(Text, Text, const StoragePool&, const StoragePool&) {}
   void compare(Text path, Text name, const RecoveryPlan& was, const RecoveryPlan& is) {
     compare_schedule(path, name, "test_every", was.test_every, is.test_every);
     compare_schedule(path, name, "compare_every", was.compare_every, is.compare_every);

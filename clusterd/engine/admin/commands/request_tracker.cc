@@ -195,6 +195,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
             enqueue(context, event, MirrorCommandEntry{request.mirror, request.kind, request.node},
                     follow_task(request.wait));
           },
+          [&](const VolumeCommand& request) {
+            enqueue(context, event, VolumeCommandEntry{request.order}, follow_task(request.wait));
+          },
           [&](const CancelBackup& request) {
             request_job(context, event, entry_for(state, request), {});
           },

@@ -207,6 +207,14 @@ std::size_t ownership_allowance(const Configuration& config) {
   return size;
 }
 
+// The records with those of the open jobs, the jobs, and the result of each node for each storage.
+std::size_t volume_allowance(const Configuration& config, std::size_t nodes) {
+  if (config.storage.empty()) return 0;
+  constexpr std::size_t kAccessAllowance = kVolumeDetailLimit + 128;
+  return kVolumeRecordsLimit + kMaxVolumeJobs * (kVolumeOrderLimit + 4 * limits::kDetail) +
+         nodes * config.storage.size() * kAccessAllowance;
+}
+
 // `retained` is retained_size() or retained_bound().
 std::size_t budget_with(const ClusterState& state, const Configuration& config,
                         decltype(retained_size)& retained) {
@@ -218,6 +226,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
+  size += volume_allowance(config, nodes);
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;

@@ -19,6 +19,7 @@
 #include "clusterd/engine/vm/devices/known_disks.h"
 #include "clusterd/engine/vm/mirrors/mirror_changes.h"
 #include "clusterd/engine/vm/resources/apply_resources.h"
+#include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/model/config/merge.h"
@@ -236,6 +237,7 @@ ValidatedChange validate_change(const ClusterState& state, const ChangeConfigura
   append(check_replaced_disks(state, result.next));
   append(check_resources_in_use(state, result.next));
   append(check_mirror_changes(state, result.next));
+  append(check_volumes(state, change, result.next));
   append(check_repositories_in_use(state, result.next));
   append(check_plan_changes(state, result.next));
   measure_declarations(result.next);

@@ -14,6 +14,7 @@
 #include "clusterd/engine/placement/migration/migration_tasks.h"
 #include "clusterd/engine/vm/mirrors/mirror_tasks.h"
 #include "clusterd/engine/vm/reconfigure/apply_reconfigure.h"
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/tasks.h"
 
@@ -85,6 +86,9 @@ const TaskType& type_of(TaskKind kind) {
       return kResyncTask;
     case verify:
       return kVerifyTask;
+    case create_volume:
+    case delete_volume:
+      return kVolumeTask;
     case drain:
       break;
   }

@@ -71,6 +71,7 @@ VmDeclaration relevant(VmDeclaration vm) {
   }
   vm.domain.settings.clear();
   vm.disk_sizes.clear();
+  vm.hardware = {};
   return vm;
 }
 

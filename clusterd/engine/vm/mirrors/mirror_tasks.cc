@@ -72,4 +72,16 @@ Notice describe_verify(const ClusterState&, const Task& task, ClusterTime) {
 const TaskType kResyncTask{observe_resync, cancel_resync, describe_resync};
 const TaskType kVerifyTask{observe_verify, cancel_verify, describe_verify};
 
+// Until the copies are connected, the other one may have data that the primary lacks.
+bool may_fill_mirror(const ClusterState& state, const std::string& name, NodeId node,
+                     std::uint64_t size) {
+  const Mirror* mirror = find_mirror(state, name);
+  if (mirror == nullptr || mirror->primary != node || !is_promoted(state, *mirror, node) ||
+      !is_usable(state, *mirror, node)) {
+    return false;
+  }
+  const MirrorFacts& facts = last_observation(state, *mirror, node)->facts;
+  return facts.is_connected() && !facts.suspended && facts.size >= size;
+}
+
 }  // namespace clusterd

@@ -9,4 +9,8 @@ namespace clusterd {
 extern const TaskType kResyncTask;
 extern const TaskType kVerifyTask;
 
+// Returns whether a task on the node may write the first `size` bytes of the mirror (V13).
+[[nodiscard]] bool may_fill_mirror(const ClusterState& state, const std::string& name, NodeId node,
+                                   std::uint64_t size);
+
 }  // namespace clusterd

@@ -10,6 +10,7 @@
 
 #include "clusterd/os/descriptor.h"
 #include "resource-agents/readiness/host_checks.h"
+#include "resource-agents/readiness/libvirt_checks.h"
 #include "resource-agents/readiness/path_checks.h"
 #include "tests/support/catch.h"
 #include "tests/support/temporary_folder.h"
@@ -280,6 +281,24 @@ TEST_CASE("resource checks: a network that forwards to interfaces needs one that
   fs::create_directory(devices.path + "/lo");
   std::ofstream(devices.path + "/lo/operstate") << "down\n";
   CHECK(check_any_interface(names, devices.path).cause == CheckCause::no_uplink);
+}
+
+TEST_CASE("resource checks: a VLAN on a Linux bridge needs filtering and a libvirt that sets it") {
+  const test::TemporaryFolder devices;
+  fs::create_directories(devices.path + "/br0/bridge");
+  Need bridge{NeedKind::bridge, "br0"};
+  const auto cause_with = [&](char filtering) {
+    std::ofstream(devices.path + "/br0/bridge/vlan_filtering") << filtering << '\n';
+    const auto problem = check_vlan_support(bridge, devices.path);
+    return problem ? problem->cause : CheckCause::none;
+  };
+  CHECK(cause_with('0') == CheckCause::none);
+  bridge.details[need_detail::kVlan] = "yes";
+  unsigned long version = 0;
+  REQUIRE(virGetVersion(&version, nullptr, nullptr) == 0);
+  const bool is_old = version < 11'000'000;
+  CHECK(cause_with('0') == (is_old ? CheckCause::insufficient : CheckCause::inactive));
+  CHECK(cause_with('1') == (is_old ? CheckCause::insufficient : CheckCause::none));
 }
 
 }  // namespace resource_checks_test

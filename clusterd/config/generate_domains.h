@@ -1,0 +1,28 @@
+// Completes the VMs that are declared without XML, so that the cluster can store them like any
+// other VM (decision 0136).
+#pragma once
+
+#include <set>
+#include <vector>
+
+#include "clusterd/model/api/storage_report.h"
+#include "clusterd/model/config/check.h"
+#include "clusterd/model/config/declarations.h"
+
+namespace clusterd::config {
+
+// Returns whether the result of generate_domains() can depend on the stored configuration.
+[[nodiscard]] bool depends_on_stored(const Declarations& files);
+
+// Gives each such VM of `files` its identity, volumes, XML and disk sizes, and adds the mirrors of
+// its disks. What a VM omits is taken from `stored`, or else from `hosts`. Also adds the stored VMs
+// whose XML changes with a profile or a storage of `files`, unless they are in `deletions`. Checks
+// that the size of a VM with its own XML agrees with that XML.
+//
+// Returns errors and warnings. A VM with an error stays without XML.
+[[nodiscard]] std::vector<Finding> generate_domains(Declarations& files,
+                                                    const Configuration& stored,
+                                                    const HostDefaults& hosts,
+                                                    const std::set<ObjectName>& deletions = {});
+
+}  // namespace clusterd::config

@@ -1,0 +1,342 @@
+#include "clusterd/engine/vm/volumes/volume_jobs.h"
+
+#include <algorithm>
+#include <map>
+#include <tuple>
+#include <utility>
+
+#include "clusterd/base/serialize.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/mirrors/mirror_tasks.h"
+#include "clusterd/engine/vm/volumes/volumes.h"
+#include "clusterd/model/config/mirror_queries.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/tasks.h"
+#include "clusterd/notices/volumes.h"
+
+namespace clusterd {
+namespace {
+
+constexpr std::size_t kVolumeJobsPerNode = 2;
+
+const StoragePool& pool_of(const ClusterState& state, const VolumeJob& job) {
+  return state.config.storage.at(job.order.volume.storage);
+}
+
+// ---- Commands ----
+
+// Returns whether the cluster knows of data under this identity, by whatever name.
+bool has_existed(const ClusterState& state, const std::string& source) {
+  const auto is_it = [&](const auto& disk) { return is_same_disk(disk.source, source); };
+  const auto was_attached = [&](const KnownDisk& disk) { return disk.attached && is_it(disk); };
+  return std::ranges::any_of(state.volumes.records,
+                             [&](const auto& record) { return is_it(record.second); }) ||
+         std::ranges::any_of(state.vms, [&](const auto& vm) {
+           return vm.second.last_host &&
+                  std::ranges::any_of(vm.second.disks.known.disks, was_attached) &&
+                  !vm.second.tombstone;
+         });
+}
+
+std::optional<Notice> check_creation(const ClusterState& state, const VolumeOrder& order,
+                                     const StoragePool& pool) {
+  const std::string& name = order.volume.name;
+  if (state.volumes.records.contains(order.volume)) {
+    return notice::volume_recorded(order.volume.str());
+  }
+  const std::string* mirror = mirror_at(state.config, order.source);
+  if (pool.mirrors ? mirror == nullptr || *mirror != name
+                   : !pool.luns.empty() && !pool.luns.contains(name)) {
+    return notice::volume_not_declared(order.volume.str());
+  }
+  if (encoded_size(state.volumes.records) > kVolumeRecordsLimit) {
+    return notice::volume_too_many_records();
+  }
+  for (const auto& [id, vm] : state.vms) {
+    if ((!vm.holders.empty() || vm.hold) && vm.definition.disks.contains(order.content.image)) {
+      return notice::volume_image_in_use(order.content.image, vm.name);
+    }
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> check_deletion(const ClusterState& state, const VolumeName& volume,
+                                     const StoragePool& pool) {
+  if (!state.volumes.records.contains(volume)) return notice::volume_unknown(volume.str());
+  const VolumeUsers users(state);
+  if (const std::string* vm = users.of(state.volumes.records.at(volume).source)) {
+    return notice::volume_in_use(volume.str(), *vm);
+  }
+  return pool.mirrors ? std::optional(notice::volume_is_mirror(volume.name)) : std::nullopt;
+}
+
+// ---- The choice of a node ----
+
+bool may_execute_job(const ClusterState& state, const VolumeJob& job, NodeId id) {
+  const Member* member = synced_member(state, id);
+  if (member == nullptr || is_dead(state, {id, member->boot}) || job.unable.contains(id)) {
+    return false;
+  }
+  const NodeState& node = state.nodes.at(id);
+  if (node.clean_shutdown || node.facts.no_quorum || is_shutting_down(node)) return false;
+  const StoragePool& pool = pool_of(state, job);
+  if (pool.mirrors) return may_fill_mirror(state, job.order.volume.name, id, job.order.size);
+  return !is_quorum_node(state, id);
+}
+
+bool has_storage_problem(const ClusterState& state, const VolumeJob& job, NodeId node) {
+  const auto results = state.volumes.access.find(node);
+  if (results == state.volumes.access.end()) return false;
+  const auto result = results->second.find(job.order.volume.storage);
+  return result != results->second.end() && !result->second.problem.empty();
+}
+
+// A node whose storage has a problem may hang, and would then hide the result of the others.
+bool has_further_node(const ClusterState& state, const VolumeJob& job) {
+  return std::ranges::any_of(state.view.members, [&](const auto& member) {
+    return may_execute_job(state, job, member.first) &&
+           !has_storage_problem(state, job, member.first);
+  });
+}
+
+// ---- Results ----
+
+// Returns the job of which `op` is the open attempt, if the sender executes that.
+VolumeJob* own_volume_job(ApplyContext& entry, const OpId& op, OpId* id = nullptr) {
+  const Member* member = synced_member(entry.state, entry.sender);
+  for (auto& [job_id, job] : entry.state.volumes.jobs) {
+    if (!job.run || job.run->op != op || member == nullptr) continue;
+    if (job.run->executor != NodeBoot{entry.sender, member->boot}) continue;
+    if (id != nullptr) *id = job_id;
+    return &job;
+  }
+  return nullptr;
+}
+
+void end_volume_job(ClusterState& state, OpId id, TaskOutcome outcome, const Notice& result) {
+  const VolumeJob& job = state.volumes.jobs.at(id);
+  const auto node = job.run ? std::optional(job.run->executor.node) : std::nullopt;
+  record(state, EventKind::configuration, node, std::nullopt, result);
+  report_result(state, {id}, outcome, {result});
+  state.volumes.jobs.erase(id);
+  demand_durable(state);
+}
+
+Notice failure_of(const ClusterState& state, const VolumeJob& job, const VolumeJobEnded& ended) {
+  const std::string volume = job.order.volume.str();
+  if (ended.outcome == VolumeOutcome::unexpected) return notice::volume_unexpected(volume);
+  if (ended.outcome == VolumeOutcome::missing) {
+    return (job.has_existed ? notice::volume_vanished : notice::volume_missing)(volume);
+  }
+  const std::string_view action = yaml_value(job.order.action);
+  if (ended.outcome != VolumeOutcome::unable) {
+    const std::vector nodes{node_name(state, job.run->executor.node)};
+    return notice::volume_job_failed(volume, action, nodes, ended.detail);
+  }
+  std::vector<std::string> nodes;
+  for (const NodeId node : job.unable) nodes.push_back(node_name(state, node));
+  return notice::volume_job_failed(volume, action, nodes, job.detail);
+}
+
+// ---- The task ----
+
+std::optional<TaskObservation> observe_volume_task(const ClusterState& state, const Task& task) {
+  const auto found = state.volumes.jobs.find(task.id.entry);
+  if (found == state.volumes.jobs.end()) return std::nullopt;
+  const VolumeJob& job = found->second;
+  TaskStatus status;
+  if (job.run) {
+    status = {TaskActivity::running, "", job.run->executor.node};
+    status.total = job.order.size;
+    status.done = job.order.size / 100 * job.run->percent;
+    if (!in_view(state, job.run->executor)) status.activity = TaskActivity::blocked;
+  }
+  if (job.cancelled) status.activity = TaskActivity::cancelling;
+  const bool is_blocked = status.activity == TaskActivity::blocked;
+  return TaskObservation{status, is_blocked ? kBlockedTaskLimit : kLongTaskLimit};
+}
+
+std::optional<Notice> cancel_volume_task(ClusterState& state, const Task& task, CancelCause) {
+  VolumeJob& job = state.volumes.jobs.at(task.id.entry);
+  const std::string volume = job.order.volume.str();
+  // A mirror has no temporary name, so there is nothing to clean up.
+  if (!job.run && (!job.resumed || pool_of(state, job).mirrors)) {
+    end_volume_job(state, task.id.entry, TaskOutcome::cancelled,
+                   notice::volume_job_cancelled(volume));
+  } else if (job.order.action == VolumeAction::remove) {
+    return notice::volume_deletion_begun(volume);
+  } else {
+    job.cancelled = true;
+  }
+  return std::nullopt;
+}
+
+Notice describe_volume_task(const ClusterState& state, const Task& task, ClusterTime) {
+  const VolumeJob& job = state.volumes.jobs.at(task.id.entry);
+  if (!job.run) {
+    return (pool_of(state, job).mirrors ? notice::volume_job_awaits_mirror
+                                        : notice::volume_job_queued)(task.subject);
+  }
+  const std::string node = node_name(state, job.run->executor.node);
+  if (!in_view(state, job.run->executor)) return notice::volume_job_awaits_node(task.subject, node);
+  if (job.order.action == VolumeAction::remove) return notice::volume_deleting(task.subject, node);
+  return notice::volume_creating(task.subject, node, job.run->percent);
+}
+
+}  // namespace
+
+const TaskType kVolumeTask{observe_volume_task, cancel_volume_task, describe_volume_task};
+
+std::optional<Notice> on(ApplyContext& entry, const VolumeCommandEntry& body) {
+  ClusterState& state = entry.state;
+  if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
+  if (auto blocker = view_blocker(state)) return blocker;
+  VolumeOrder order = body.order;
+  const auto pool = state.config.storage.find(order.volume.storage);
+  if (pool == state.config.storage.end()) {
+    return notice::volume_storage_unknown(order.volume.storage);
+  }
+  const bool creates = order.action == VolumeAction::create;
+  if (const auto open = job_on(state, order.volume)) {
+    const VolumeJob& job = state.volumes.jobs.at(*open);
+    const bool is_same = creates ? job.order == order : job.order.action == order.action;
+    if (!is_same || job.cancelled) return notice::volume_busy(order.volume.str(), open->str());
+    entry.task = TaskId{*open};
+    return std::nullopt;
+  }
+  if (auto rejection = creates ? check_creation(state, order, pool->second)
+                               : check_deletion(state, order.volume, pool->second)) {
+    return rejection;
+  }
+  if (state.volumes.jobs.size() >= kMaxVolumeJobs) {
+    return notice::volume_too_many_jobs(kMaxVolumeJobs);
+  }
+  if (!creates) order.source = state.volumes.records.at(order.volume).source;
+  entry.task = open_task(state, creates ? TaskKind::create_volume : TaskKind::delete_volume,
+                         order.volume.str());
+  record(state, EventKind::command, std::nullopt, std::nullopt,
+         task_notice(notice::task_accepted, *find_task(state, *entry.task)));
+  // The minor of a mirror is used again by other mirrors.
+  const bool existed = creates && !pool->second.mirrors && has_existed(state, order.source);
+  state.volumes.jobs[entry.id] = {.order = std::move(order),
+                                  .since = state.time,
+                                  .origin = entry.sender,
+                                  .has_existed = existed};
+  demand_durable(state);
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const StartVolumeJob& body) {
+  ClusterState& state = entry.state;
+  if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
+  if (auto blocker = view_blocker(state)) return blocker;
+  const auto found = state.volumes.jobs.find(body.job);
+  if (found == state.volumes.jobs.end() || found->second.run || !in_view(state, body.on) ||
+      !may_execute_job(state, found->second, body.on.node)) {
+    return notice::task_entry_stale();
+  }
+  found->second.run = {entry.id, body.on, member_of(state, body.on.node)->incarnation};
+  // The writer must be known even after all other nodes crash.
+  demand_durable(state);
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const VolumeJobProgressed& body) {
+  VolumeJob* job = own_volume_job(entry, body.op);
+  if (job == nullptr) return notice::task_entry_stale();
+  job->run->percent = body.percent;
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
+  ClusterState& state = entry.state;
+  OpId id;
+  VolumeJob* job = own_volume_job(entry, body.op, &id);
+  if (job == nullptr) return notice::task_entry_stale();
+  const VolumeOrder& order = job->order;
+  const std::string volume = order.volume.str();
+  const bool creates = order.action == VolumeAction::create;
+  const bool is_new = body.outcome == VolumeOutcome::created;
+  if (creates && (is_new || body.outcome == VolumeOutcome::found)) {
+    Volume exists{order.source, order.vm, body.size, state.time};
+    if (is_new) exists.pristine = digest_of(to_bytes(order.content));
+    state.volumes.records.insert_or_assign(order.volume, std::move(exists));
+    const auto& result = is_new ? notice::volume_created : notice::volume_found;
+    end_volume_job(state, id, TaskOutcome::succeeded, result(volume, Bytes{body.size}, order.vm));
+    return std::nullopt;
+  }
+  if (!creates && body.outcome == VolumeOutcome::deleted) {
+    erase_if(state.volumes.records,
+             [&](const auto& one) { return is_same_disk(one.second.source, order.source); });
+    end_volume_job(state, id, TaskOutcome::succeeded, notice::volume_deleted(volume));
+    return std::nullopt;
+  }
+  if (body.outcome == VolumeOutcome::unable) {
+    // The daemon that was given the attempt may have ended in the middle of it.
+    job->resumed = job->resumed || job->run->incarnation != entry.message.incarnation;
+    job->unable.insert(entry.sender);
+    if (job->detail.empty()) job->detail = body.detail;
+    if (has_further_node(state, *job)) {
+      job->run.reset();
+      return std::nullopt;
+    }
+  }
+  if (job->cancelled) {
+    end_volume_job(state, id, TaskOutcome::cancelled, notice::volume_job_cancelled(volume));
+  } else {
+    end_volume_job(state, id, TaskOutcome::failed, failure_of(state, *job, body));
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> on(ApplyContext& entry, const PoolChecked& body) {
+  ClusterState& state = entry.state;
+  if (synced_member(state, entry.sender) == nullptr) return notice::sender_not_synced();
+  if (!state.config.storage.contains(body.storage)) {
+    return notice::volume_storage_unknown(body.storage);
+  }
+  state.volumes.access[entry.sender][body.storage] = body.access;
+  return std::nullopt;
+}
+
+void release_volume_jobs(ClusterState& state, const NodeBoot& host) {
+  for (auto& [id, job] : state.volumes.jobs) {
+    if (!job.run || job.run->executor != host) continue;
+    job.run.reset();
+    job.resumed = true;
+    job.unable.clear();  // the image may be on a node that returns
+  }
+  const auto node = state.nodes.find(host.node);
+  if (node != state.nodes.end() && node->second.boot == host.boot) {
+    state.volumes.access.erase(host.node);
+  }
+}
+
+std::vector<StartVolumeJob> plan_volume_jobs(const ClusterState& state) {
+  std::vector<StartVolumeJob> starts;
+  if (state.volumes.jobs.empty() || view_blocker(state)) return starts;
+  std::map<NodeId, std::size_t> load;
+  for (const auto& [id, job] : state.volumes.jobs) {
+    if (job.run) ++load[job.run->executor.node];
+  }
+  for (const auto& [id, job] : state.volumes.jobs) {
+    if (job.run) continue;
+    std::optional<std::tuple<bool, bool, bool, NodeId>> best;
+    for (const auto& [node, member] : state.view.members) {
+      if (!may_execute_job(state, job, node)) continue;
+      // A drained node may be powered off at any time.
+      const bool is_unsuited =
+          has_storage_problem(state, job, node) || state.nodes.at(node).maintenance;
+      const std::tuple rank(is_unsuited, load[node] >= kVolumeJobsPerNode, node != job.origin,
+                            node);
+      if (!best || rank < *best) best = rank;
+    }
+    if (!best || std::get<1>(*best)) continue;
+    const NodeId node = std::get<NodeId>(*best);
+    ++load[node];
+    starts.push_back({id, {node, state.view.members.at(node).boot}});
+  }
+  return starts;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,273 @@
+#include "clusterd/engine/vm/volumes/volumes.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "clusterd/base/text.h"
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/config/storage_queries.h"
+#include "clusterd/notices/storage_config.h"
+
+namespace clusterd {
+namespace {
+
+// The models from which a new VM gets the first that all nodes provide. The best ones meet the
+// level x86-64-v3. Newer models would keep the VM from older hosts, such as those of another site.
+constexpr std::array kDefaultCpuModels{"Haswell-noTSX-IBRS", "EPYC-IBPB", "Haswell-noTSX", "EPYC",
+                                       "Westmere",           "Nehalem",   "qemu64"};
+
+StoragePool without_description(StoragePool pool) {
+  pool.description.clear();
+  return pool;
+}
+
+// Returns whether the volume is somewhere else after a change of its storage.
+bool is_moved(const std::string& volume, const StoragePool& before, const StoragePool& after) {
+  if (std::string_view(storage_kind(before)) != storage_kind(after)) return true;
+  if (before.rbd) return before.rbd->pool != after.rbd->pool;
+  if (before.luns.contains(volume)) {
+    return after.luns.contains(volume) && after.luns.at(volume) != before.luns.at(volume);
+  }
+  return before.directory != after.directory;
+}
+
+void check_pool_changes(const ClusterState& state, const Configuration& next,
+                        std::vector<Finding>& findings) {
+  for (const auto& [name, pool] : next.storage) {
+    const std::string path = "storage." + name;
+    for (const std::string& node : pool.mirrors.value_or(MirrorPool{}).nodes) {
+      if (next.nodes.contains(node) && next.nodes.at(node).mirroring) continue;
+      findings.push_back(
+          {path + ".mirrors.nodes[" + node + "]", notice::config_storage_node(node)});
+    }
+    const auto stored = state.config.storage.find(name);
+    if (stored == state.config.storage.end() || stored->second == pool) continue;
+    std::size_t moved = 0;
+    for (const auto& [volume, record] : state.volumes.records) {
+      moved += volume.storage == stored->first && is_moved(volume.name, stored->second, pool);
+    }
+    if (moved != 0)
+      findings.push_back({path, notice::config_storage_moved(moved), Severity::warning});
+  }
+}
+
+void check_jobs_unaffected(const ClusterState& state, const Configuration& next,
+                           std::vector<Finding>& findings) {
+  for (const auto& [id, job] : state.volumes.jobs) {
+    const VolumeName& volume = job.order.volume;
+    const StoragePool& pool = state.config.storage.at(volume.storage);
+    const Notice busy = notice::config_storage_busy(volume.str(), id.str());
+    const auto changed = next.storage.find(volume.storage);
+    if (changed == next.storage.end() ||
+        without_description(changed->second) != without_description(pool)) {
+      findings.push_back({"storage." + volume.storage, busy});
+    }
+    if (!pool.mirrors) continue;
+    const auto mirror = next.mirrors.find(volume.name);
+    if (mirror == next.mirrors.end() || mirror->second != state.config.mirrors.at(volume.name)) {
+      findings.push_back({"mirrors." + volume.name, busy});
+    }
+  }
+}
+
+void check_removed_storage(const ClusterState& state, const Configuration& next,
+                           std::vector<Finding>& findings) {
+  const auto is_removed = [&](const auto& pool) { return !next.storage.contains(pool.first); };
+  if (std::ranges::none_of(state.config.storage, is_removed)) return;
+  std::set<std::string> named;
+  for (const auto& [name, vm] : next.vms) {
+    for (const DeclaredVolume& volume : declared_volumes(vm)) {
+      const std::string& storage = volume.name.storage;
+      if (next.storage.contains(storage) || !named.insert(storage).second) continue;
+      findings.push_back({"storage." + storage, notice::config_storage_in_use(storage, name)});
+    }
+  }
+}
+
+// The XML of any VM may name a volume by its path.
+void check_deletions_unused(const ClusterState& state, const Declarations& upsert,
+                            std::vector<Finding>& findings) {
+  for (const auto& [id, job] : state.volumes.jobs) {
+    if (job.order.action != VolumeAction::remove) continue;
+    const std::string& source = job.order.source;
+    const auto is_it = [&](const std::string& other) { return is_same_disk(other, source); };
+    for (const auto& [name, vm] : upsert.vms) {
+      for (const auto& [key, device] : vm.domain.devices) {
+        if (!is_it(device.writes) && std::ranges::none_of(device.reads, is_it)) continue;
+        findings.push_back({"vms." + name, notice::config_volume_deleting(job.order.volume.str())});
+      }
+    }
+  }
+}
+
+// A deletion finds the users of a volume by its source, so that must be the right one.
+bool has_own_source(const Configuration& config, const DeclaredVolume& volume) {
+  const StoragePool& pool = config.storage.at(volume.name.storage);
+  if (pool.mirrors || !pool.luns.empty()) return !volume.source.empty();
+  return without_servers(volume.source).ends_with("/" + volume.name.name);
+}
+
+std::string location_of(const StoragePool& pool) {
+  if (pool.rbd) return pool.rbd->pool;
+  if (pool.mirrors) return joined(pool.mirrors->nodes);
+  return pool.directory;
+}
+
+PoolReport report_pool(const ClusterState& state, const std::string& name,
+                       const StoragePool& pool) {
+  PoolReport report{name, storage_kind(pool), location_of(pool)};
+  for (const auto& [id, node] : state.nodes) {
+    if (!should_reach(state, id, pool)) continue;
+    const auto results = state.volumes.access.find(id);
+    if (synced_member(state, id) == nullptr || results == state.volumes.access.end() ||
+        !results->second.contains(name)) {
+      report.unchecked.push_back(node.name);
+      continue;
+    }
+    const PoolAccess& access = results->second.at(name);
+    if (!access.problem.empty()) {
+      report.problems.push_back({node.name, access.problem});
+      continue;
+    }
+    report.reached_by.push_back(node.name);
+    if (access.size == 0) continue;
+    report.size = std::min(report.size.value_or(access.size), access.size);
+    report.free = std::min(report.free.value_or(access.free), access.free);
+  }
+  return report;
+}
+
+HostDefaults host_defaults(const ClusterState& state) {
+  std::vector<const HostFacts*> hosts;
+  for (const auto& [id, node] : state.nodes) {
+    if (!is_quorum_node(state, id) && !node.facts.virt_type.empty()) hosts.push_back(&node.facts);
+  }
+  HostDefaults defaults;
+  if (hosts.empty()) return defaults;
+  const auto emulates = [](const HostFacts* host) { return host->virt_type == "qemu"; };
+  if (std::ranges::all_of(hosts, emulates)) defaults.virt_type = "qemu";
+  std::erase_if(hosts, [&](const HostFacts* host) {
+    return host->virt_type != defaults.virt_type || host->cpu_models.empty();
+  });
+  const auto common = std::ranges::find_if(kDefaultCpuModels, [&](const char* model) {
+    return std::ranges::all_of(hosts, [&](auto* host) { return host->cpu_models.contains(model); });
+  });
+  if (!hosts.empty() && common != kDefaultCpuModels.end()) defaults.cpu = *common;
+  return defaults;
+}
+
+}  // namespace
+
+VolumeUsers::VolumeUsers(const ClusterState& state) {
+  for (const auto& entry : state.vms) {
+    const VmState& vm = entry.second;
+    const auto add_devices = [&](const DomainFacts& domain) {
+      for (const auto& [key, device] : domain.devices) {
+        index_.add(device.writes, vm.name);
+        for (const std::string& source : device.reads) index_.add(source, vm.name);
+      }
+    };
+    const VmDeclaration* declaration = vm_declaration(state, vm);
+    const DomainFacts* next = effective_domain(state, vm);
+    if (declaration != nullptr) add_devices(declaration->domain);
+    if (next != nullptr) add_devices(*next);
+    const bool may_run = !vm.holders.empty() || vm.hold;
+    // Only a run shows the backing files that the XML omits.
+    for (const auto& [key, device] : vm.definition.running) {
+      const DeviceSignature* later = next ? find_device(next->signatures, key) : nullptr;
+      if (!may_run && (later == nullptr || later->source != device.source)) continue;
+      index_.add(device.source, vm.name);
+      for (const auto& [detail, value] : device.details) index_.add(value, vm.name);
+    }
+    for (const auto& [key, missed] : vm.definition.missed) index_.add(missed.source, vm.name);
+    if (!may_run) continue;
+    for (const std::string& source : vm.definition.disks) index_.add(source, vm.name);
+  }
+}
+
+const std::string* VolumeUsers::of(const std::string& source) const {
+  return index_.find(source, [](const std::string&) { return true; });
+}
+
+std::optional<OpId> job_on(const ClusterState& state, const VolumeName& volume) {
+  for (const auto& [id, job] : state.volumes.jobs) {
+    if (job.order.volume == volume) return id;
+  }
+  return std::nullopt;
+}
+
+bool should_reach(const ClusterState& state, NodeId node, const StoragePool& pool) {
+  if (node_declaration(state, node) == nullptr || is_quorum_node(state, node)) return false;
+  return !pool.mirrors || std::ranges::count(pool.mirrors->nodes, node_name(state, node)) != 0;
+}
+
+std::vector<Finding> check_volumes(const ClusterState& state, const ChangeConfiguration& change,
+                                   const Configuration& next) {
+  std::vector<Finding> findings = check_storage(change.upsert.storage);
+  if (!findings.empty()) return findings;
+  check_pool_changes(state, next, findings);
+  check_jobs_unaffected(state, next, findings);
+  check_removed_storage(state, next, findings);
+  check_deletions_unused(state, change.upsert, findings);
+  const bool is_dry_run = !change.confirmed_removals;
+  for (const auto& [name, vm] : change.upsert.vms) {
+    for (const DeclaredVolume& volume : declared_volumes(vm)) {
+      const bool is_known = next.storage.contains(volume.name.storage) &&
+                            has_own_source(next, volume) &&
+                            (is_dry_run || state.volumes.records.contains(volume.name));
+      if (is_known) continue;
+      findings.push_back(
+          {"vms." + name + "." + volume.path, notice::config_volume_unknown(volume.name.str())});
+    }
+  }
+  return findings;
+}
+
+void follow_declared_volumes(ClusterState& state, const Configuration& before) {
+  VolumeState& volumes = state.volumes;
+  const Configuration& config = state.config;
+  const auto follow = [&](const std::string& name, const VmDeclaration*, const VmDeclaration* vm) {
+    if (vm == nullptr) return;
+    for (const DeclaredVolume& declared : declared_volumes(*vm)) {
+      if (!volumes.records.contains(declared.name)) continue;
+      const Volume& old = volumes.records.at(declared.name);
+      const std::uint64_t size = std::max(old.size, declared.size.value_or(0));
+      volumes.records.insert_or_assign(declared.name, {declared.source, name, size, old.since});
+    }
+  };
+  for_each_difference(before.vms, config.vms, follow);
+  std::erase_if(volumes.access, [&](const auto& one) { return !state.nodes.contains(one.first); });
+  if (before.storage == config.storage && before.mirrors == config.mirrors) return;
+  erase_if(volumes.records, [&](const auto& record) {
+    const auto pool = config.storage.find(record.first.storage);
+    if (pool == config.storage.end()) return true;
+    if (pool->second.mirrors) return !config.mirrors.contains(record.first.name);
+    return !pool->second.luns.empty() && !pool->second.luns.contains(record.first.name);
+  });
+  for (auto& [node, results] : volumes.access) {
+    std::erase_if(results, [&](const auto& result) {
+      const auto now = config.storage.find(result.first);
+      return now == config.storage.end() || now->second != before.storage.at(result.first);
+    });
+  }
+}
+
+StorageReport report_storage(const ClusterState& state) {
+  StorageReport report;
+  report.hosts = host_defaults(state);
+  for (const auto& [name, pool] : state.config.storage) {
+    report.pools.push_back(report_pool(state, name, pool));
+  }
+  if (state.volumes.records.empty()) return report;
+  const VolumeUsers users(state);
+  for (const auto& [name, record] : state.volumes.records) {
+    const std::string* user = users.of(record.source);
+    report.volumes.push_back({name, record, user ? *user : "", job_on(state, name).has_value()});
+    std::ranges::find(report.pools, name.storage, &PoolReport::name)->provisioned += record.size;
+  }
+  return report;
+}
+
+}  // namespace clusterd

@@ -1,0 +1,100 @@
+// The keys with which a VM is declared without domain XML. clusterctl generates the XML from them
+// (config/generate_domains.h), and the cluster stores both.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/config/keys.h"
+
+namespace clusterd {
+
+enum class GuestSystem : std::uint8_t { linux_, windows };
+constexpr auto yaml_values(GuestSystem) {
+  return schema::values_up_to<GuestSystem::windows>("linux", "windows");
+}
+enum class GuestFirmware : std::uint8_t { bios, uefi, secure_boot };
+constexpr auto yaml_values(GuestFirmware) {
+  return schema::values_up_to<GuestFirmware::secure_boot>("bios", "uefi", "secure_boot");
+}
+
+// A stored declaration always has `storage` and `volume`.
+struct DeclaredDisk {
+  std::string image{};                  // a file on a node, which is copied once
+  std::optional<std::uint64_t> size{};  // the minimum bytes
+  std::string storage{};
+  std::string volume{};
+
+  CLUSTERD_KEYS(Key("image", s.image, as::text(limits::kDetail)),
+                Key("size", s.size, as::size(1ULL << 20, 1ULL << 50)),
+                Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName));
+  friend bool operator==(const DeclaredDisk&, const DeclaredDisk&) = default;
+};
+
+struct DeclaredNetwork {
+  std::string bridge{};
+  std::optional<std::uint16_t> vlan{};
+  bool openvswitch = false;
+  std::string mac{};  // empty: derived from the UUID of the VM
+  // cloud-init applies these at the first boot.
+  std::vector<std::string> address{};  // each with its prefix length
+  std::vector<std::string> gateway{};
+  std::vector<std::string> dns{};
+
+  CLUSTERD_KEYS(Key("bridge", s.bridge, as::kName.required()),
+                Key("vlan", s.vlan, as::count(1, 4094)), Key("openvswitch", s.openvswitch),
+                Key("mac", s.mac, as::text(limits::kName)),
+                Key("address", s.address, as::text(limits::kName).items(16)),
+                Key("gateway", s.gateway, as::kAddress.items(2)),
+                Key("dns", s.dns, as::kAddress.items(8)));
+  friend bool operator==(const DeclaredNetwork&, const DeclaredNetwork&) = default;
+};
+
+// The data for cloud-init, and the volume of the seed disk that carries it.
+struct CloudInit {
+  std::vector<std::string> ssh_keys{};
+  std::string user_data{};
+  std::string network_config{};
+  std::string storage{};
+  std::string volume{};
+
+  CLUSTERD_KEYS(Key("ssh_keys", s.ssh_keys, as::text(limits::kDetail).items(64)),
+                Key("user_data", s.user_data, as::text(limits::kText).confidential()),
+                Key("network_config", s.network_config, as::text(limits::kText).confidential()),
+                Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName));
+  friend bool operator==(const CloudInit&, const CloudInit&) = default;
+};
+
+// Every member of a VM with its own XML is unset. The size is in VmSettings.
+struct VmHardware {
+  std::map<std::string, DeclaredDisk> disks{};        // by target: vda, vdb, ...
+  std::map<std::string, DeclaredNetwork> networks{};  // by name: eth0, eth1, ...
+  std::vector<std::string> isos{};
+  std::optional<CloudInit> cloud_init{};
+  std::optional<GuestSystem> os{};
+  std::optional<GuestFirmware> firmware{};
+  std::optional<bool> tpm{};
+  std::optional<std::uint64_t> max_memory{};  // bytes
+  std::optional<std::uint32_t> max_vcpus{};
+  // A stored declaration always has these three.
+  std::string uuid{};
+  std::string cpu{};
+  std::string machine{};
+
+  // Returns whether the XML of the VM is generated.
+  [[nodiscard]] bool is_set() const { return !disks.empty() || !isos.empty(); }
+
+  CLUSTERD_KEYS(Key("disks", s.disks), Key("networks", s.networks),
+                Key("isos", s.isos, as::text(limits::kDetail).items(4)),
+                Key("cloud_init", s.cloud_init), Key("os", s.os), Key("firmware", s.firmware),
+                Key("tpm", s.tpm),
+                Key("max_memory", s.max_memory, as::size(1ULL << 20, limits::kMemory)),
+                Key("max_vcpus", s.max_vcpus, as::count(1, 255)), Key("uuid", s.uuid, as::kName),
+                Key("cpu", s.cpu, as::kName), Key("machine", s.machine, as::kName));
+  friend bool operator==(const VmHardware&, const VmHardware&) = default;
+};
+
+}  // namespace clusterd

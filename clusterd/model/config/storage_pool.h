@@ -1,0 +1,53 @@
+// The declarations of the `storage` section: the named places in which disks are created.
+// storage_queries.h has the queries on them.
+#pragma once
+
+#include <cstddef>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "clusterd/model/config/keys.h"
+
+namespace clusterd {
+
+inline constexpr std::size_t kMaxStoragePools = 64;
+
+struct RbdPool {
+  std::string pool;
+  std::vector<std::string> monitors{};  // HOST[:PORT]; empty: those of /etc/ceph/ceph.conf
+  std::string user{};                   // without "client."; empty: no authentication by libvirt
+  std::string secret{};                 // the UUID of the libvirt secret with the user's key
+
+  CLUSTERD_KEYS(Key("pool", s.pool, as::kName.required()),
+                Key("monitors", s.monitors, as::text(limits::kName).items(16)),
+                Key("user", s.user, as::kName), Key("secret", s.secret, as::kName));
+  friend bool operator==(const RbdPool&, const RbdPool&) = default;
+};
+
+// Each disk is a mirror in the volume groups of these nodes (NodeMirroring).
+struct MirrorPool {
+  std::vector<std::string> nodes;
+
+  CLUSTERD_KEYS(Key("nodes", s.nodes, as::kName.items(2).required()));
+  friend bool operator==(const MirrorPool&, const MirrorPool&) = default;
+};
+
+// Exactly one of the first four members is set.
+struct StoragePool {
+  std::string directory{};
+  std::optional<RbdPool> rbd{};
+  std::map<std::string, std::string> luns{};  // the path of each block device, by its name
+  std::optional<MirrorPool> mirrors{};
+  std::string description{};
+
+  CLUSTERD_KEYS(Key("directory", s.directory, as::kPath), Key("rbd", s.rbd),
+                Key("luns", s.luns, as::kPath.items(1024)), Key("mirrors", s.mirrors),
+                Key("description", s.description, as::kDescription));
+  friend bool operator==(const StoragePool&, const StoragePool&) = default;
+};
+
+using StoragePools = std::map<std::string, StoragePool>;
+
+}  // namespace clusterd

@@ -1,0 +1,84 @@
+// Findings about the `storage` section, and about VMs that are declared without XML.
+#pragma once
+
+#include "clusterd/base/notice.h"
+
+namespace clusterd::notice {
+
+// ---- Storage ----
+
+CLUSTERD_NOTICE(config_storage_kind, (),
+                "a storage needs exactly one of `directory`, `rbd`, `luns` and `mirrors`");
+CLUSTERD_NOTICE(config_storage_two_nodes, (), "mirrors need exactly two nodes");
+CLUSTERD_NOTICE(
+    config_storage_secret, (),
+    "`user` and `secret` belong together, and `secret` is the UUID of a libvirt secret");
+CLUSTERD_NOTICE(config_storage_node, (node),
+                "{node} must be declared with `mirroring`, which names its volume group");
+CLUSTERD_NOTICE(config_storage_in_use, (storage, vm),
+                "the storage {storage} cannot be removed, because {vm} has a disk in it");
+CLUSTERD_NOTICE(config_storage_busy, (volume, task),
+                "it cannot change while task {task} works on {volume}");
+CLUSTERD_NOTICE(config_storage_moved, (count),
+                "clusterd does not move its {count:% volume|% volumes}. {count:It|They} must be in "
+                "the new place before the next start of a VM");
+
+// ---- Disks ----
+
+CLUSTERD_NOTICE(config_storage_unknown, (storage, known),
+                "there is no storage {storage}. Declare it in the section `storage`"
+                "{known:?, or use one of %}");
+CLUSTERD_NOTICE(config_storage_needed, (known),
+                "the disk needs a `storage`. Declare one in the section `storage`"
+                "{known:?, or name one of %}");
+CLUSTERD_NOTICE(config_disk_target, (first, last), "expected a disk name from {first} to {last}");
+CLUSTERD_NOTICE(config_disk_content, (),
+                "a new disk needs a `size` or an `image`. To use an existing one, name its "
+                "`volume`");
+CLUSTERD_NOTICE(config_disk_mirror_size, (), "a mirrored disk needs a `size` of at least 4MiB");
+CLUSTERD_NOTICE(config_disk_lun, (storage, luns),
+                "`volume` must name one of the LUNs of {storage}: {luns}");
+CLUSTERD_NOTICE(config_disk_moved, (volume),
+                "the disk is {volume}, and `apply` does not move data. To replace it with another "
+                "disk, name that disk's `volume`");
+CLUSTERD_NOTICE(config_disk_shrinks, (size), "the disk keeps its {size}, because it cannot shrink");
+CLUSTERD_NOTICE(config_first_boot_only, (vm),
+                "this change does not reach {vm}, because its disk was filled when it was created. "
+                "Make the change in the guest");
+CLUSTERD_NOTICE(config_seed_storage, (),
+                "the cloud-init data needs a directory, an RBD pool or mirrors. Name one in "
+                "`cloud_init.storage`");
+CLUSTERD_NOTICE(config_seed_too_large, (limit), "the cloud-init data is larger than {limit}");
+CLUSTERD_NOTICE(
+    config_volume_unknown, (volume),
+    "the volume {volume} has not been created. Use `clusterctl apply`, which does that");
+CLUSTERD_NOTICE(config_volume_deleting, (volume), "the volume {volume} is being deleted");
+CLUSTERD_NOTICE(
+    config_volume_outdated, (volume),
+    "an earlier `apply` has created {volume} with other content, and no VM has used it. "
+    "Run `clusterctl storage delete {volume}`, and apply again");
+
+// ---- Other hardware ----
+
+CLUSTERD_NOTICE(config_needs_memory, (), "the VM or its profile needs `memory`, such as 2GiB");
+CLUSTERD_NOTICE(config_whole_mebibytes, (), "expected a multiple of 1MiB");
+CLUSTERD_NOTICE(config_limit_too_low, (key), "the limit is below `{key}`");
+CLUSTERD_NOTICE(
+    config_size_contradicts_domain, (key, declared, actual),
+    "`{key}` is {declared}, but the domain XML has {actual}. With `domain`, only the XML "
+    "sets the size. Change it there, and remove the key");
+CLUSTERD_NOTICE(config_invalid_uuid, (), "expected a UUID, as `uuidgen` prints it");
+CLUSTERD_NOTICE(config_invalid_machine, (example), "expected a machine type such as {example}");
+CLUSTERD_NOTICE(config_network_name, (first, last),
+                "expected an interface name from {first} to {last}");
+CLUSTERD_NOTICE(config_invalid_mac, (), "expected a unicast address such as 52:54:00:12:34:56");
+CLUSTERD_NOTICE(config_invalid_guest_address, (),
+                "expected an address with its prefix length, such as 192.0.2.10/24");
+CLUSTERD_NOTICE(config_needs_address, (), "`gateway` and `dns` need an `address`");
+CLUSTERD_NOTICE(config_two_network_configs, (),
+                "use either `network_config`, or the `address` of the networks");
+CLUSTERD_NOTICE(config_not_public_key, (),
+                "expected a public SSH key, as in the file ~/.ssh/id_ed25519.pub");
+CLUSTERD_NOTICE(config_generated_invalid, (problem), "the hardware is invalid: {problem}");
+
+}  // namespace clusterd::notice

@@ -1,0 +1,27 @@
+// Volumes: creates and deletes the volumes of the declared storage, and measures that storage. No
+// call blocks, even if the storage hangs.
+#pragma once
+
+#include <variant>
+
+#include "clusterd/model/vm/volume.h"
+
+namespace clusterd {
+
+using VolumeEvent = std::variant<VolumeJobProgressed, VolumeJobEnded, PoolChecked>;
+
+class Volumes {
+ public:
+  virtual ~Volumes() = default;
+
+  // Begins after everything that an earlier daemon has started has ended. Posts exactly one
+  // VolumeJobEnded, when nothing of the job can write any more. A volume that has data is never
+  // written, and a new one appears only when it is complete and durable.
+  virtual void run(const RunVolumeJob& request) = 0;
+  // Ends the job early, unless it is about to succeed. Does nothing if it has ended.
+  virtual void cancel(const CancelVolumeJob& request) = 0;
+  // Posts exactly one PoolChecked, which takes as long as the storage hangs.
+  virtual void check(const CheckPool& request) = 0;
+};
+
+}  // namespace clusterd

@@ -1,0 +1,161 @@
+// The volumes that are block devices: LUNs and mirrors. A device cannot be renamed, so its first
+// block has a mark while the rest is written, and is written last.
+#include <fcntl.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+#include <sstream>
+
+#include "clusterd/os/file.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/drbd/programs.h"
+#include "resource-agents/volumes/source_image.h"
+#include "resource-agents/volumes/stores.h"
+
+namespace clusterd::volumes {
+namespace {
+
+constexpr std::size_t kFirstBlock = 4096;  // the largest sector size
+// Partition tables, file systems, LVM and ZFS all write something into this part of a device.
+constexpr std::size_t kExaminedBytes = 1U << 20;
+constexpr std::string_view kPartialMark = "clusterd has not finished writing this volume\n";
+
+// Direct I/O needs aligned memory.
+struct alignas(kFirstBlock) DeviceStart {
+  std::array<char, kExaminedBytes> bytes{};
+
+  // Returns whether the bytes from `begin` to `end` are all zero.
+  [[nodiscard]] bool is_zero(std::size_t begin, std::size_t end) const {
+    return std::all_of(bytes.data() + begin, bytes.data() + end, [](char c) { return c == 0; });
+  }
+};
+
+Result<std::uint64_t> device_size(const Descriptor& device, const std::string& path) {
+  std::uint64_t size = 0;
+  if (device && ::ioctl(device.get(), BLKGETSIZE64, &size) == 0) return size;
+  return system_error("cannot use " + path + " as a block device", errno);
+}
+
+class DeviceVolume final : public VolumeStore {
+ public:
+  DeviceVolume(const block::JobContext& context, block::DiskImage image, Descriptor device,
+               std::uint64_t size)
+      : context_(context), image_(std::move(image)), device_(std::move(device)), size_(size) {}
+
+  // The mark goes last, so that an interruption leaves no unmarked data.
+  Status discard_partial() override {
+    const auto start = read_start();
+    if (!start) return start.error();
+    const DeviceStart& found = *start.value();
+    if (!std::string_view(found.bytes.data(), kFirstBlock).starts_with(kPartialMark) ||
+        !found.is_zero(kPartialMark.size(), kFirstBlock)) {
+      return ok_status();
+    }
+    const Status zeroed = write_zeros(kFirstBlock, kExaminedBytes);
+    return zeroed ? write_zeros(0, kFirstBlock) : zeroed;
+  }
+
+  Result<ExistingVolume> examine() override {
+    const auto start = read_start();
+    if (!start) return start.error();
+    return ExistingVolume{!start.value()->is_zero(0, kExaminedBytes), size_, size_};
+  }
+
+  Status create(std::uint64_t, const SourceImage* source) override {
+    if (source == nullptr) return ok_status();
+    if (const Status unlocked = block::check_unlocked({.image = image_}); !unlocked)
+      return unlocked;
+    const auto mark = std::make_unique<DeviceStart>();
+    std::ranges::copy(kPartialMark, mark->bytes.begin());
+    if (::pwrite(device_.get(), mark->bytes.data(), kFirstBlock, 0) != ssize_t{kFirstBlock}) {
+      return system_error("cannot write to " + image_.path, errno);
+    }
+    Status done = sync();
+    if (done) done = source->copy(image_, kFirstBlock, source->size(), false);
+    if (done) done = sync();
+    if (done) done = source->copy(image_, 0, std::min(source->size(), kFirstBlock), false);
+    return done ? sync() : done;
+  }
+
+  // The next VM must not find the data of this one.
+  Status remove() override {
+    constexpr std::uint64_t kStep = 256U << 20;
+    Status done = block::check_unlocked({.image = image_});
+    for (std::uint64_t at = 0; done && at < size_; at += kStep) {
+      if (context_.cancelled()) return Error{"the job was cancelled"};
+      context_.progress(at, size_);
+      done = write_zeros(at, std::min(at + kStep, size_));
+    }
+    return done;
+  }
+
+ private:
+  Result<std::unique_ptr<DeviceStart>> read_start() const {
+    auto start = std::make_unique<DeviceStart>();
+    if (::pread(device_.get(), start->bytes.data(), kExaminedBytes, 0) == ssize_t{kExaminedBytes}) {
+      return Result<std::unique_ptr<DeviceStart>>(std::move(start));
+    }
+    return system_error("cannot read " + image_.path, errno);
+  }
+
+  Status sync() const {
+    return ::fsync(device_.get()) == 0 ? ok_status()
+                                       : system_error("cannot sync " + image_.path, errno);
+  }
+
+  Status write_zeros(std::uint64_t begin, std::uint64_t end) const {
+    std::array<std::uint64_t, 2> range{begin, end - begin};
+    if (::ioctl(device_.get(), BLKZEROOUT, range.data()) == 0) return sync();
+    return system_error("cannot erase " + image_.path, errno);
+  }
+
+  const block::JobContext& context_;
+  const block::DiskImage image_;
+  const Descriptor device_;
+  const std::uint64_t size_;
+};
+
+}  // namespace
+
+// The exclusive open fails if this host has mounted the device, or if it is one path of a multipath
+// device. Direct I/O sees what other hosts have written.
+OpenedStore open_device_store(const block::JobContext& context, block::DiskImage image) {
+  Descriptor device(::open(image.path.c_str(), O_RDWR | O_EXCL | O_DIRECT | O_CLOEXEC));
+  const auto size = device_size(device, image.path);
+  if (!size) return size.error();
+  if (size.value() < kExaminedBytes) return Error{image.path + " is smaller than 1 MiB"};
+  return OpenedStore(
+      std::make_unique<DeviceVolume>(context, std::move(image), std::move(device), size.value()));
+}
+
+Result<FreeSpace> measure_luns(const CheckPool& request) {
+  FreeSpace space;
+  for (const auto& [name, path] : request.pool.luns) {
+    const Descriptor device(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+    const auto size = device_size(device, path);
+    if (!size) return size.error();
+    space.size += size.value();
+    if (!request.volumes.contains(name)) space.free += size.value();
+  }
+  return space;
+}
+
+Result<FreeSpace> measure_volume_group(const std::string& name) {
+  const auto output =
+      drbd::run_program({"lvm", "vgs", drbd::kLvmSettings, "--noheadings", "--units=b",
+                         "--nosuffix", "--options=vg_size,vg_free", "--quiet", name},
+                        std::chrono::minutes(1));
+  if (!output) return output.error();
+  std::istringstream lines(output.value());
+  FreeSpace space;
+  for (std::string line; std::getline(lines, line);) {  // warnings may come first
+    if (std::istringstream(line) >> space.size >> space.free) return space;
+  }
+  return Error{"LVM has not reported the size of " + name};
+}
+
+}  // namespace clusterd::volumes

@@ -1,0 +1,107 @@
+// The volumes of an RBD pool. An image is written under another name, and is then renamed.
+#include <pugixml.hpp>
+#include <sstream>
+#include <thread>
+
+#include "clusterd/domain/device.h"
+#include "clusterd/domain/generated_domain.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/disks/disk_watcher.h"
+#include "resource-agents/disks/rbd_tool.h"
+#include "resource-agents/volumes/source_image.h"
+#include "resource-agents/volumes/stores.h"
+
+namespace clusterd::volumes {
+namespace {
+
+constexpr Duration kRbdCallTimeout{15000};
+constexpr Duration kRbdRemovalTimeout = std::chrono::hours(12);  // it visits every object
+// Ceph forgets the watch of a dead client after 30 s.
+constexpr int kWatcherSeconds = 45;
+
+// Runs clusterd-rbd with the credentials of the pool, and returns its first line.
+Result<std::string> call_ceph(libvirt::Session& session, const StoragePool& pool,
+                              const char* action, const std::vector<std::string>& arguments,
+                              Duration timeout = kRbdCallTimeout) {
+  pugi::xml_document document;
+  document.load_string(domain::domain_with_volume(pool, "volume", "").c_str());
+  const auto needs = domain::read_device(document.select_node("//disk").node())->facts.needs;
+  const Need& disk = *std::ranges::find(needs, NeedKind::network_disk, &Need::kind);
+  const disks::DiskWatcherOptions installed;
+  const auto lines = disks::RbdTool(installed.rbd_program, installed.secrets)
+                         .run(session, action, disk, arguments, timeout);
+  if (!lines) return lines.error();
+  return lines.value().front();
+}
+
+class RbdVolume final : public VolumeStore {
+ public:
+  RbdVolume(const block::JobContext& context, StoragePool pool, block::DiskImage image)
+      : context_(context), pool_(std::move(pool)), image_(std::move(image)), partial_(image_) {
+    // No declared volume has this character.
+    partial_.options["file"]["image"] = name_of(image_) + "+partial";
+  }
+
+  Status discard_partial() override { return remove_image(partial_, kWatcherSeconds); }
+
+  Result<ExistingVolume> examine() override {
+    const auto exists = block::network_image_exists(context_, image_);
+    if (!exists) return exists.error();
+    if (!exists.value()) return ExistingVolume{};
+    const auto found = block::inspect_image(context_, image_);
+    if (!found) return found.error();
+    return ExistingVolume{true, found.value().size};
+  }
+
+  Status create(std::uint64_t size, const SourceImage* source) override {
+    Status done = block::create_image(context_, {.image = partial_}, size);
+    if (done && source != nullptr) done = source->copy(partial_, 0, source->size(), true);
+    if (!done) return done;
+    const auto renamed = call_ceph(context_.session, pool_, "rename",
+                                   {pool_.rbd->pool, name_of(partial_), name_of(image_)});
+    return renamed ? ok_status() : renamed.error();
+  }
+
+  Status remove() override { return remove_image(image_, 0); }
+
+ private:
+  static std::string name_of(const block::DiskImage& image) {
+    return image.options.at("file").at("image").get<std::string>();
+  }
+
+  Status remove_image(const block::DiskImage& image, int wait_seconds) const {
+    for (;; std::this_thread::sleep_for(std::chrono::seconds(1))) {
+      const auto result = call_ceph(context_.session, pool_, "remove",
+                                    {pool_.rbd->pool, name_of(image)}, kRbdRemovalTimeout);
+      if (!result) return result.error();
+      if (result.value() != "busy") return ok_status();
+      if (wait_seconds-- == 0) return Error{"a client has the image " + name_of(image) + " open"};
+    }
+  }
+
+  const block::JobContext& context_;
+  const StoragePool pool_;
+  const block::DiskImage image_;
+  block::DiskImage partial_;
+};
+
+}  // namespace
+
+OpenedStore open_rbd_store(const block::JobContext& context, const StoragePool& pool,
+                           const std::string& volume) {
+  auto image = find_volume(context.session, pool, volume, "");
+  if (!image) return image.error();
+  if (const auto reached = measure_rbd_pool(context.session, pool); !reached)
+    return reached.error();
+  return OpenedStore(std::make_unique<RbdVolume>(context, pool, std::move(image).value()));
+}
+
+Result<FreeSpace> measure_rbd_pool(libvirt::Session& session, const StoragePool& pool) {
+  const auto line = call_ceph(session, pool, "space", {pool.rbd->pool});
+  if (!line) return line.error();
+  FreeSpace space;
+  if (std::istringstream(line.value()) >> space.size >> space.free) return space;
+  return Error{"clusterd-rbd has printed " + line.value()};
+}
+
+}  // namespace clusterd::volumes

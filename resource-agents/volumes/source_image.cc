@@ -1,0 +1,146 @@
+#include "resource-agents/volumes/source_image.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <filesystem>
+
+#include "clusterd/base/text.h"
+#include "clusterd/os/file.h"
+#include "clusterd/os/tool.h"
+#include "resource-agents/block/image/destination.h"
+#include "resource-agents/volumes/volume_store.h"
+
+namespace clusterd::volumes {
+namespace {
+
+constexpr Duration kSeedTimeout = std::chrono::minutes(1);
+
+// Returns the file as a raw image, with the user that may read it.
+Result<block::DiskImage> locate_image(const block::JobContext& context, const std::string& path) {
+  const std::filesystem::path file(path);
+  auto found = find_volume(context.session, {.directory = file.parent_path()}, "image", "");
+  if (!found) return found;
+  block::DiskImage image = std::move(found).value();
+  const block::ActingAs acting(image.user);
+  struct stat status {};
+  if (::stat(path.c_str(), &status) != 0) {
+    const Error error = system_error("cannot find " + path, errno);
+    if (!path.starts_with("/tmp/") && !path.starts_with("/var/tmp/")) return error;
+    return Error{error.message + ". The daemon has its own /tmp and /var/tmp"};
+  }
+  if (!S_ISREG(status.st_mode) && !S_ISBLK(status.st_mode)) {
+    return Error{path + " is neither a file nor a block device"};
+  }
+  image.path = path;
+  image.options["file"] = {{"driver", S_ISBLK(status.st_mode) ? "host_device" : "file"},
+                           {"filename", path}};
+  image.is_confined = !image.user;  // root could not bind a file that only this user can reach
+  return image;
+}
+
+// Sets the format of the image, and returns its size.
+Result<std::uint64_t> probe_image(const block::JobContext& context, block::DiskImage& image) {
+  const std::string& path = image.path;
+  // QEMU would take these for raw disks.
+  for (const char* suffix : {".bz2", ".gz", ".ova", ".tar", ".vma", ".xz", ".zip", ".zst"}) {
+    if (path.ends_with(suffix)) return Error{path + " is an archive. Unpack it first"};
+  }
+  const auto info =
+      block::query_qemu_img(context, image, "info", {path.ends_with(".raw") ? image.name() : path});
+  if (!info) return info.error();
+  try {
+    image.format = info.value().at("format").get<std::string>();
+    if (image.format != "raw" && image.format != "qcow2") {
+      return Error{path + " has the format " + image.format +
+                   ". Convert it with `qemu-img convert -O qcow2`"};
+    }
+    if (const Status alone = check_standalone(info.value(), path); !alone) return alone.error();
+    image.options["driver"] = image.format;
+    if (image.format == "qcow2") image.options["backing"] = nullptr;
+    return info.value().at("virtual-size").get<std::uint64_t>();
+  } catch (const nlohmann::json::exception& error) {
+    return Error{error.what()}.in("qemu-img info has an invalid output");
+  }
+}
+
+std::string part_of(const nlohmann::json& options, std::uint64_t begin, std::uint64_t end) {
+  const nlohmann::json part = {
+      {"driver", "raw"}, {"offset", begin}, {"size", end - begin}, {"file", options}};
+  return "json:" + part.dump();
+}
+
+}  // namespace
+
+Status check_image_present(const block::JobContext& context, const std::string& path) {
+  const auto image = locate_image(context, path);
+  return image ? ok_status() : image.error();
+}
+
+Status check_standalone(const nlohmann::json& info, const std::string& path) {
+  for (const char* key : {"/backing-filename", "/format-specific/data/data-file"}) {
+    const nlohmann::json::json_pointer other(key);
+    if (info.contains(other)) return Error{path + " refers to the file " + info.at(other).dump()};
+  }
+  return ok_status();
+}
+
+Result<SourceImage> SourceImage::open(const block::JobContext& context, const std::string& path) {
+  auto located = locate_image(context, path);
+  if (!located) return located.error();
+  block::DiskImage image = std::move(located).value();
+  if (const Status idle = block::check_not_written(image); !idle) return idle.error();
+  const auto size = probe_image(context, image);
+  if (!size) return size.error();
+  if (size.value() == 0) return Error{path + " is empty"};
+  auto server = block::DiskServer::start(context, image, {"--read-only"});
+  if (!server) return server.error();
+  return SourceImage(context, std::move(server).value(), size.value());
+}
+
+Result<SourceImage> SourceImage::pack_seed(const block::JobContext& context,
+                                           const std::map<std::string, std::string>& files) {
+  // Other users can enter the job's directory.
+  const std::string directory = context.directory + "/seed";
+  const std::string image = directory + "/seed.raw";
+  if (::mkdir(directory.c_str(), 0700) != 0)
+    return system_error("cannot create " + directory, errno);
+  std::vector<std::string> command{"xorriso", "-no_rc",  "-as",   "mkisofs", "-quiet", "-volid",
+                                   "cidata",  "-joliet", "-rock", "-output", image};
+  for (const auto& [name, content] : files) {
+    const std::string& path = command.emplace_back(directory + "/" + name);
+    auto file = File::open(path, O_WRONLY | O_CREAT | O_EXCL);
+    if (!file) return file.error();
+    if (const Status written = file.value().write_at(0, content); !written) return written.error();
+  }
+  const auto packed = run_tool(command, kSeedTimeout, ToolStderr::captured, {context.lock_fd});
+  if (!packed) return packed.error().in("cloud-init data needs the package xorriso");
+  if (!packed.value().succeeded) return Error{last_lines(packed.value().output, 300)};
+  return open(context, image);
+}
+
+Status SourceImage::copy(const block::DiskImage& target, std::uint64_t begin, std::uint64_t end,
+                         bool is_zero) const {
+  if (begin >= end) return ok_status();
+  const std::string directory = std::filesystem::path(server_.socket()).parent_path();
+  for (const std::string& path : {server_.socket(), directory}) {
+    if (!target.user || ::chown(path.c_str(), target.user->uid, target.user->gid) == 0) continue;
+    return system_error("cannot give " + path + " to QEMU's user", errno);
+  }
+  // The page cache of a shared device would be outdated on the next node.
+  std::vector<std::string> arguments{"-p", "-n", "-t", is_zero ? "writeback" : "none", "-O", "raw"};
+  if (is_zero) arguments.push_back("--target-is-zero");
+  arguments.push_back(part_of(server_.as_image().options, begin, end));
+  arguments.push_back(part_of(target.options, begin, end));
+  const auto show = [&](std::string_view output) {
+    unsigned percent = 0;
+    if (std::sscanf(std::string(output).c_str(), " (%3u", &percent) != 1) return;
+    context_.progress(begin + (end - begin) / 100 * percent, size_);
+  };
+  const auto copied = block::run_qemu_img(context_, target, "convert", arguments, show);
+  return copied ? ok_status() : copied.error();
+}
+
+}  // namespace clusterd::volumes

@@ -1,0 +1,87 @@
+#include "resource-agents/volumes/volume_job.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+
+#include "clusterd/base/units.h"
+#include "resource-agents/volumes/source_image.h"
+#include "resource-agents/volumes/volume_store.h"
+
+namespace clusterd::volumes {
+namespace {
+
+class VolumeCreation {
+ public:
+  VolumeCreation(const block::JobContext& context, const RunVolumeJob& request, VolumeStore& store)
+      : context_(context), request_(request), content_(request.order.content), store_(store) {}
+
+  VolumeJobEnded run() {
+    if (const Status clean = store_.discard_partial(); !clean) return failure(clean.error());
+    const auto found = store_.examine();
+    if (!found) return failure(found.error());
+    const ExistingVolume& volume = found.value();
+    if (volume.capacity && *volume.capacity < request_.order.size) {
+      return failure(Error{fmt::format("the device has only {}", format_size(*volume.capacity))});
+    }
+    // A device is not written unless it gets content.
+    const bool is_complete = volume.capacity && (content_.is_empty() || !request_.may_create);
+    if (volume.has_data || is_complete) {
+      const bool is_lun = !request_.pool.luns.empty();
+      if (volume.has_data && !request_.may_exist && !(is_lun && content_.is_empty())) {
+        return {request_.op, VolumeOutcome::unexpected};
+      }
+      const bool is_new = !volume.has_data && request_.may_create;
+      return {request_.op, is_new ? VolumeOutcome::created : VolumeOutcome::found, volume.size};
+    }
+    if (request_.only_clean_up) return failure(Error{"the job was cancelled"});
+    if (!request_.may_create) return {request_.op, VolumeOutcome::missing};
+    if (content_.is_empty()) return create(nullptr, volume);
+    if (!content_.image.empty()) {
+      const Status present = check_image_present(context_, content_.image);
+      if (!present) return {request_.op, VolumeOutcome::unable, 0, present.error().message};
+    }
+    auto source = content_.seed.empty() ? SourceImage::open(context_, content_.image)
+                                        : SourceImage::pack_seed(context_, content_.seed);
+    return source ? create(&source.value(), volume) : failure(source.error());
+  }
+
+ private:
+  VolumeJobEnded failure(const Error& error) const {
+    return {request_.op, VolumeOutcome::failed, 0, error.message};
+  }
+
+  VolumeJobEnded create(const SourceImage* source, const ExistingVolume& volume) {
+    const std::uint64_t needed = source != nullptr ? source->size() : 0;
+    const std::uint64_t wanted = request_.order.size;
+    const std::uint64_t size = volume.capacity.value_or(wanted != 0 ? wanted : needed);
+    if (size < needed) {
+      return failure(Error{fmt::format("the image has {}, but the disk only {}",
+                                       format_size(needed), format_size(size))});
+    }
+    const Status created = store_.create(size, source);
+    if (created) return {request_.op, VolumeOutcome::created, size};
+    const Status clean = store_.discard_partial();
+    return failure(clean ? created.error() : clean.error().in(created.error().message));
+  }
+
+  const block::JobContext& context_;
+  const RunVolumeJob& request_;
+  const VolumeContent& content_;
+  VolumeStore& store_;
+};
+
+}  // namespace
+
+VolumeJobEnded run_volume_job(const block::JobContext& context, const RunVolumeJob& request) {
+  const auto store = open_store(context, request.pool, request.order);
+  if (!store) return {request.op, VolumeOutcome::unable, 0, store.error().message};
+  if (request.order.action == VolumeAction::create) {
+    return VolumeCreation(context, request, *store.value()).run();
+  }
+  const Status removed = store.value()->remove();
+  if (removed) return {request.op, VolumeOutcome::deleted};
+  return {request.op, VolumeOutcome::failed, 0, removed.error().message};
+}
+
+}  // namespace clusterd::volumes

@@ -1,0 +1,85 @@
+// The commands and conditions for volumes.
+#include "tests/sim/volumes.h"
+
+#include "clusterd/engine/vm/volumes/volumes.h"
+#include "tests/scenario/player.h"
+#include "tests/sim/devices.h"
+#include "tests/sim/volume_workload.h"
+
+namespace clusterd::scenario {
+
+void Player::add_volumes() {
+  commands_["apply-storage"] = [this](const Words& w) {
+    ApplyConfiguration change{.base = running_node(word(w, 1)).state().config.version};
+    sim::declare_volume_storage(change.upsert);
+    reply_ = cluster().request(node(w[1]).id(), change);
+  };
+  // apply-volume n1 vm1 vdb data
+  commands_["apply-volume"] = [this](const Words& w) {
+    const ClusterState& state = running_node(word(w, 1)).state();
+    const RunningDevices devices = sim::next_devices(state, sim::vm_id(vm_number(word(w, 2))));
+    const auto change = sim::declare_volume(state.config, w[2], devices, word(w, 3), word(w, 4));
+    reply_ = cluster().request(node(w[1]).id(), change);
+  };
+  // volume-ctl n1 create|delete|cancel data [--image] [--reuse] [--no-wait]
+  commands_["volume-ctl"] = [this](const Words& w) {
+    const sim::SimNode& at = running_node(word(w, 1));
+    const std::string& name = word(w, 3);
+    const auto has = [&](const char* option) { return std::ranges::count(w, option) != 0; };
+    if (w[2] == "cancel") {
+      const auto job = job_on(at.state(), {sim::kVolumeStorage, name});
+      if (!job) throw Failure("the volume {} has no job", name);
+      reply_ = cluster().request(at.id(), CancelTask{TaskId{*job}, !has("--no-wait")});
+      return;
+    }
+    VolumeCommand command = either(w[2], "create", "delete")
+                                ? sim::volume_creation(name, has("--image"))
+                                : sim::volume_deletion(name);
+    command.order.may_exist = has("--reuse");
+    command.wait = !has("--no-wait");
+    reply_ = cluster().request(at.id(), command);
+  };
+  commands_["volume-time"] = [this](const Words& w) {
+    cluster().env().volumes->job_time = span(word(w, 1));
+  };
+  // volume-image n1,n2|none
+  commands_["volume-image"] = [this](const Words& w) {
+    std::set<NodeId>& without = cluster().env().volumes->without_image;
+    for (const auto& [id, host] : cluster().env().world.hosts()) without.insert(id);
+    if (word(w, 1) == "none") return;
+    for (const std::string& name : split(w[1], ',')) without.erase(node(name).id());
+  };
+}
+
+// volume data absent|partial|complete|recorded | volume data on n1|none | volume data created 1
+std::string Player::check_volume(const Words& condition) const {
+  sim::SimVolumeWorld& world = *cluster().env().volumes;
+  const std::string& name = word(condition, 1);
+  const std::string& what = word(condition, 2);
+  const sim::SimVolume& volume = world.all[name];
+  if (what == "recorded") {
+    if (newest() == nullptr) return "no daemon responds";
+    const VolumeName full_name{sim::kVolumeStorage, name};
+    return newest()->volumes.records.contains(full_name) ? "" : "it has no record";
+  }
+  if (what == "created") {
+    if (volume.creations == number(word(condition, 3))) return "";
+    return fmt::format("it was created {} times", volume.creations);
+  }
+  if (what == "on") {
+    std::string hosts;
+    for (const auto& [serial, attempt] : world.attempts) {
+      if (attempt.request.order.volume.name != name) continue;
+      hosts += (hosts.empty() ? "" : ",") + sim::name_of(attempt.host);
+    }
+    if (hosts.empty()) hosts = "none";
+    return hosts == word(condition, 3) ? "" : "its attempt runs on " + hosts;
+  }
+  if (what != "absent" && what != "partial" && what != "complete") {
+    throw Failure("expected absent, partial, complete, recorded, created or on, not '{}'", what);
+  }
+  const std::string found = volume.partial ? "partial" : volume.content ? "complete" : "absent";
+  return found == what ? "" : "it is " + found;
+}
+
+}  // namespace clusterd::scenario

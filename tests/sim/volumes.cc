@@ -1,0 +1,210 @@
+#include "tests/sim/volumes.h"
+
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "tests/sim/cluster.h"
+#include "tests/sim/devices.h"
+
+namespace clusterd::sim {
+namespace {
+
+constexpr SimTime kVolumeStepTime{std::chrono::milliseconds(250)};
+constexpr std::uint64_t kVolumeImageSize = 1ULL << 30;
+constexpr std::uint64_t kVolumeStorageSize = 1ULL << 40;
+constexpr const char* kVolumeStorageLost = "the directory is not mounted";
+
+}  // namespace
+
+// ---- Checkers ----------------------------------------------------------------------------------
+
+SimVolumeWorld::SimVolumeWorld(SimCluster& cluster)
+    : prng(cluster.options().seed ^ 0x66696c6573), cluster_(cluster) {}
+
+void SimVolumeWorld::on_applied(const ClusterState& state) {
+  has_forgotten_ = has_forgotten_ || state.untrusted_since != ClusterTime{};
+}
+
+void SimVolumeWorld::check_attempt(NodeId host, const RunVolumeJob& request) {
+  const ClusterState& state = cluster_.node(host).state();
+  const VolumeName& volume = request.order.volume;
+  const bool creates = request.order.action == VolumeAction::create;
+  const std::string subject = name_of(host) + (creates ? " creates " : " deletes ") + volume.str();
+  for (const auto& [serial, other] : attempts) {
+    if (other.request.order.volume != volume || has_forgotten_) continue;
+    cluster_.checkers().fail("V13", subject + " while " + name_of(other.host) + " works on it");
+  }
+  if (!creates) return check_unused(state, subject, volume_path(volume.name));
+  if (request.may_create && state.volumes.records.contains(volume)) {
+    cluster_.checkers().fail("V13", subject + " again, although it is recorded");
+  }
+}
+
+// A start by hand or a revert may bring a disk back before any node has reported it. Only the lock
+// of QEMU then protects the volume.
+void SimVolumeWorld::check_unused(const ClusterState& state, const std::string& subject,
+                                  const std::string& path) {
+  for (const auto& [name, vm] : state.config.vms) {
+    for (const auto& [key, device] : vm.domain.signatures) {
+      if (device.source != path) continue;
+      cluster_.checkers().fail("V13", subject + ", which " + name + " declares");
+    }
+  }
+  if (has_forgotten_) return;
+  const SimWorld& world = cluster_.env().world;
+  for (const auto& [id, host] : world.hosts()) {
+    for (const auto& [vm, guest] : host.domains) {
+      if (guest.started_by == OpId{} || world.snapshots.contains(vm)) continue;
+      if (!state.vms.contains(vm) || !has_disk(guest.devices, path)) continue;
+      cluster_.checkers().fail("V13", subject + ", with which " + name_of(vm) + " runs");
+    }
+  }
+}
+
+void SimVolumeWorld::check_stale_files() {
+  for (const auto& [name, volume] : all) {
+    if (!volume.partial || volume.abandoned || has_forgotten_) continue;
+    cluster_.checkers().fail("V13", "the temporary file of " + name + " remains");
+  }
+}
+
+std::string SimVolumeWorld::unsettled(const ClusterState& state) const {
+  if (!state.volumes.jobs.empty()) {
+    return state.volumes.jobs.begin()->second.order.volume.str() + " has an open job";
+  }
+  if (attempts.empty()) return "";
+  const SimVolumeAttempt& attempt = attempts.begin()->second;
+  return name_of(attempt.host) + " still works on " + attempt.request.order.volume.str();
+}
+
+// ---- The port ----------------------------------------------------------------------------------
+
+Volumes* SimVolumes::connect(Post post) {
+  post_ = std::move(post);
+  return this;
+}
+
+void SimVolumes::disconnect() {
+  post_ = {};
+  ++session_;
+  std::erase_if(env_.volumes->attempts,
+                [this](const auto& attempt) { return attempt.second.host == host_.id; });
+}
+
+void SimVolumes::after_io(std::function<void()> action) {
+  env_.on_host(host_, kVolumeStepTime, [this, session = session_, next = std::move(action)] {
+    if (session != session_) return;
+    if (host_.storage_hung) return after_io(next);
+    next();
+  });
+}
+
+void SimVolumes::run(const RunVolumeJob& request) {
+  SimVolumeWorld& world = *env_.volumes;
+  env_.trace.log([&] {
+    return fmt::format("{}      begins to {} {}", name_of(host_.id),
+                       yaml_value(request.order.action), request.order.volume.str());
+  });
+  world.check_attempt(host_.id, request);
+  const SimTime drawn = between(world.prng, SimTime(0), std::chrono::seconds(30));
+  const bool fails = world.prng.chance(world.failing_jobs);
+  const std::uint64_t serial = ++world.last_attempt;
+  world.attempts[serial] = {host_.id, request, world.job_time.value_or(drawn), fails};
+  after_io([this, serial] { step(serial); });
+}
+
+void SimVolumes::cancel(const CancelVolumeJob& request) {
+  for (auto& [serial, attempt] : env_.volumes->attempts) {
+    if (attempt.host == host_.id && attempt.request.op == request.op) attempt.cancelled = true;
+  }
+}
+
+void SimVolumes::check(const CheckPool& request) {
+  after_io([this, storage = request.storage] {
+    post_(PoolChecked{storage, host_.storage_lost
+                                   ? PoolAccess{kVolumeStorageLost}
+                                   : PoolAccess{"", kVolumeStorageSize, kVolumeStorageSize / 2}});
+  });
+}
+
+void SimVolumes::step(std::uint64_t serial) {
+  SimVolumeWorld& world = *env_.volumes;
+  SimVolumeAttempt& attempt = world.attempts.at(serial);
+  const RunVolumeJob& request = attempt.request;
+  SimVolume& volume = world.all[request.order.volume.name];
+  const bool is_first = attempt.worked == SimTime(0);
+  attempt.worked += kVolumeStepTime;
+  Ended ended;
+  if (host_.storage_lost) {
+    volume.abandoned = true;
+    const auto outcome = is_first ? VolumeOutcome::unable : VolumeOutcome::failed;
+    ended = VolumeJobEnded{request.op, outcome, 0, kVolumeStorageLost};
+  } else if (request.order.action == VolumeAction::remove) {
+    ended = remove(attempt, volume);
+  } else {
+    ended = is_first ? examine(request, volume) : fill(attempt, volume);
+  }
+  if (!ended) return after_io([this, serial] { step(serial); });
+  env_.trace.log([&] {
+    return fmt::format("{}      ends its work on {}: {}", name_of(host_.id),
+                       request.order.volume.str(), yaml_value(ended->outcome));
+  });
+  world.attempts.erase(serial);
+  post_(*ended);
+}
+
+SimVolumes::Ended SimVolumes::examine(const RunVolumeJob& request, SimVolume& volume) const {
+  using enum VolumeOutcome;
+  volume.partial = false;
+  if (volume.content) {
+    return request.may_exist ? VolumeJobEnded{request.op, found, volume.size}
+                             : VolumeJobEnded{request.op, unexpected};
+  }
+  if (request.only_clean_up) return VolumeJobEnded{request.op, failed, 0, "the job was cancelled"};
+  if (!request.may_create) return VolumeJobEnded{request.op, missing};
+  if (!request.order.content.image.empty() && env_.volumes->without_image.contains(host_.id)) {
+    return VolumeJobEnded{request.op, unable, 0, "the image does not exist"};
+  }
+  volume.partial = true;
+  volume.abandoned = false;
+  return std::nullopt;
+}
+
+SimVolumes::Ended SimVolumes::fill(SimVolumeAttempt& attempt, SimVolume& volume) const {
+  const RunVolumeJob& request = attempt.request;
+  if (attempt.worked < attempt.duration && !attempt.cancelled) {
+    const auto percent = static_cast<std::uint32_t>(attempt.worked * 4 / attempt.duration) * 25;
+    if (std::exchange(attempt.percent, percent) != percent) {
+      post_(VolumeJobProgressed{request.op, percent});
+    }
+    return std::nullopt;
+  }
+  volume.partial = false;
+  // The temporary file never replaces a volume.
+  if (attempt.worked < attempt.duration || attempt.fails || volume.content) {
+    return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "qemu-img has failed"};
+  }
+  volume.content = ++volume.creations;
+  volume.size = request.order.size != 0 ? request.order.size : kVolumeImageSize;
+  return VolumeJobEnded{request.op, VolumeOutcome::created, volume.size};
+}
+
+SimVolumes::Ended SimVolumes::remove(const SimVolumeAttempt& attempt, SimVolume& volume) const {
+  if (attempt.worked < attempt.duration) return std::nullopt;
+  const RunVolumeJob& request = attempt.request;
+  const std::string path = volume_path(request.order.volume.name);
+  const bool is_locked = std::ranges::any_of(env_.world.hosts(), [&](const auto& host) {
+    return std::ranges::any_of(host.second.domains, [&](const auto& guest) {
+      return has_disk(guest.second.devices, path);
+    });
+  });
+  if (volume.content && (is_locked || attempt.fails)) {
+    return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "the file is locked"};
+  }
+  volume.content.reset();
+  return VolumeJobEnded{request.op, VolumeOutcome::deleted};
+}
+
+}  // namespace clusterd::sim
