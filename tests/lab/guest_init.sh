@@ -34,9 +34,12 @@ start_agent > /dev/console 2>&1 &
 load /modules/other
 acpid -d < /dev/null > /dev/null 2>&1 &
 
-# With ip4=ADDRESS on the kernel command line, configure the network and start a web server.
+# With ip4=ADDRESS on the kernel command line, configure the network and start a web server. A guest
+# that boots from its disk needs heartbeat=off, since the heartbeats would replace its boot sector.
+heartbeat=on
 for argument in $(cat /proc/cmdline); do
   case $argument in
+    heartbeat=off) heartbeat= ;;
     ip4=*)
       ip link set lo up
       ip link set eth0 up
@@ -113,6 +116,6 @@ mkfifo /run/silent
 echo "guest up, boot $boot"
 while :; do
   write_records
-  [ -b /dev/vda ] && write_heartbeat
+  [ -n "$heartbeat" ] && [ -b /dev/vda ] && write_heartbeat
   read -r -t 1 rest <> /run/silent  # sleeps without a fork
 done

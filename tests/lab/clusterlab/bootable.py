@@ -13,14 +13,14 @@ from .wait import wait_until
 
 RECIPE = os.path.join(os.path.dirname(DATABASE_RECIPE), "bootable")
 PACKAGE_SCRIPTS = [f"{DATABASE_RECIPE}/bootstrap", f"{RECIPE}/install"]
-PROGRAMS = {"virt-install": "virtinst", "mmdebstrap": "mmdebstrap", "sfdisk": "fdisk",
+PROGRAMS = {"xorriso": "xorriso", "mmdebstrap": "mmdebstrap", "sfdisk": "fdisk",
             "dpkg-scanpackages": "dpkg-dev", "ssh": "openssh-client"}
 DEADLINE = 1200.0
 
 
 def cloud_image():
     """Returns the path of a cached raw image that cloud-init configures at its first boot."""
-    modules = "virtio_pci virtio_blk virtio_net virtio_scsi sr_mod"
+    modules = "virtio_pci virtio_blk virtio_net virtio_scsi sd_mod"
 
     def build(folder):
         with _root_copy(folder) as root:

@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import tempfile
+from xml.etree import ElementTree
 
 from . import network
 from .guest_exec import run_in_guest, virsh_of
@@ -37,6 +38,19 @@ def guest_options(shared):
             f"serial=file,path=/var/log/{VM}-serial.log",
             f"channel=file,path={shared}/{VM}{SUFFIX},target.type=virtio,target.name=acks,"
             "xpath1.set=./source/@append=on"]
+
+
+def with_guest_options(xml, shared):
+    """Returns domain XML with the kernel and the channel of guest_options."""
+    domain = ElementTree.fromstring(xml)
+    for name, text in (("kernel", shared_image(shared).kernel),
+                       ("initrd", f"{shared}/database.cpio"),
+                       ("cmdline", f"{KERNEL_ARGUMENTS} mitigations=off")):
+        ElementTree.SubElement(domain.find("os"), name).text = text
+    domain.find("devices").append(ElementTree.fromstring(
+        f"<channel type='file'><source path='{shared}/{VM}{SUFFIX}' append='on'/>"
+        "<target type='virtio' name='acks'/></channel>"))
+    return ElementTree.tostring(domain, encoding="unicode")
 
 
 class Database:

@@ -90,6 +90,14 @@ def write_disk_initramfs(target, version, modules, system="/"):
         _pack(root, target)
 
 
+def write_module_archive(target, version, modules, list_name):
+    """Writes a further initramfs with `modules`, which it lists in /modules/LIST_NAME."""
+    with tempfile.TemporaryDirectory() as root:
+        os.mkdir(os.path.join(root, "modules"))
+        _install_modules(version, modules, root, list_name)
+        _pack(root, target)
+
+
 def cached(kind, inputs, build, text=""):
     """Returns the folder that `build(folder)` has filled for the contents of the files `inputs`,
     and for the further input `text`."""

@@ -1,12 +1,15 @@
 """Follows the tutorial "Two hosts without shared storage" on three emulated hosts.
 
-The third one is the quorum node q1. A sector_guest takes the place of the cloud image.
+The third one is the quorum node q1. A sector_guest takes the place of the cloud image. It needs
+serial ports and a legacy virtio disk, so the VM gets its own XML after its first start.
 """
 
 import json
 import re
+from xml.etree import ElementTree
 
-from . import data_disk, document, mirrors, network
+from . import bare_guest, data_disk, document, mirrors, network, sector_guest
+from .guests import disk_element
 from .outages import plug_cords, pull_cords
 from .scenario import expect
 from .tutorial import SET_SECRET, VM, example_addresses
@@ -32,8 +35,7 @@ REMOVE_LIBVIRT = """
 systemctl mask --now libvirtd.service libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket
 rm -rf /usr/sbin/libvirtd /run/libvirt
 """
-GUEST = "--memory 64MiB" + "".join(f" --virt-install={option}" for option in (
-    "machine=pc", "serial=dev,path=/dev/ttyS1", "serial=dev,path=/dev/ttyS2"))
+MIRROR = f"{VM}-vda-79de3c0b"  # the VM's UUID follows from its name and that of the cluster
 # The reader's own values, and the time limits that an emulator needs.
 REPLACEMENTS = {
     "/dev/sdb": data_disk.DEVICE,
@@ -44,7 +46,7 @@ REPLACEMENTS = {
     "lanplus: 1 }": "lanplus: 1, cipher: 3 }\n    timeout: 120s",
     "    mirroring:": "    host_reserved: { memory: 512MiB, vcpus: 0 }\n    mirroring:",
     "debian-12-generic-amd64.qcow2": mirrors.IMAGE,
-    "10GiB": f"16MiB {GUEST}",
+    "10GiB": "16MiB --memory 64MiB",
     "br0": network.GUEST_BRIDGE,
     " --watch": "",
 }
@@ -54,7 +56,7 @@ class MirrorTutorial:
     """One pass through the page. Call follow() within `with tutorial.lab.records`."""
 
     def __init__(self, scenario):
-        self.lab = mirrors.MirrorLab(scenario, VM, f"{VM}-disk1")
+        self.lab = mirrors.MirrorLab(scenario, VM, MIRROR)
         self.hosts = self._place = [self.lab.cluster.node(name) for name in ("n1", "n2")]
         self._blocks = document.blocks("tutorial/two-hosts.md")
 
@@ -99,6 +101,24 @@ class MirrorTutorial:
         if " migrate " in command:
             self.lab.wait_write()
         print(node.shell(f"{self._for_lab(command)} 2>&1", mirrors.DEADLINE), end="", flush=True)
+        if " vm create " in command:
+            self._declare_own_xml()
+
+    def _declare_own_xml(self):
+        """Restarts the VM with the hardware of a sector_guest, and with the same mirrors."""
+        lab = self.lab
+        lab.scenario.step(f"{VM} gets its own XML")
+        generated = ElementTree.fromstring(lab.ctl("vm", "export", VM))
+        disks = "".join(
+            disk_element(source.get("dev"), target, kind="block") for source, target
+            in zip(generated.findall("devices/disk/source"), ("vda", "vdb"), strict=True))
+        domain = ElementTree.fromstring(bare_guest.domain_xml(disks + sector_guest.PORTS))
+        for name in ("name", "uuid"):
+            domain.find(name).text = generated.findtext(name)
+        path = lab.share(f"{VM}.xml", ElementTree.tostring(domain, encoding="unicode"))
+        lab.ctl("vm", "stop", VM, "--force")
+        lab.apply(vms={VM: {"domain": path}})
+        lab.ctl("vm", "start", VM)
 
     def _pull_cords(self, name):
         """Takes the power from the VM's host until the guest writes on the other one."""

@@ -111,6 +111,11 @@ class Ceph:
         <auth username='{user}'><secret type='ceph' uuid='{self._secret(user)}'/></auth>
       </source>""")
 
+    def storage(self, user):
+        """Returns the value of the pool in the section `storage`."""
+        return {"rbd": {"pool": POOL, "monitors": [self._address], "user": user,
+                        "secret": self._secret(user)}}
+
     def client_settings(self, user):
         """Returns the `ceph` key of a site, with which received VMs connect as `user`."""
         path = self._path("client.conf")

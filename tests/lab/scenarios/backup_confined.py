@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full timeout=3000
-"""Backups, restores and replication work under AppArmor, and on NFS with root_squash.
+"""Backups, restores, replication and new volumes work under AppArmor, and on NFS with root_squash.
 
 One emulated host has the packages, no local AppArmor rule, and mounts its own NFS export for the
 disks and the repository. Linux would need many minutes to boot there, so the guest is a boot sector
@@ -15,7 +15,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import apparmor, backups, bare_guest, firmware, hosts, view  # noqa: E402
+from clusterlab import (  # noqa: E402
+    apparmor, backups, bare_guest, firmware, generated_vms, hosts, view,
+)
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.guests import disk_element  # noqa: E402
 from clusterlab.scenario import Failure, expect, run  # noqa: E402
@@ -181,6 +183,26 @@ def replace_lost_disks(cluster):
     wait_booted(cluster, "vm1", 6)
 
 
+def create_from_image(cluster):
+    node = cluster.node("n1")
+    # Only root can read the image, and only QEMU's user can write the directory.
+    node.shell("install -m 600 /export/disks/vda /root/image.raw")
+    apply(cluster, """
+storage: { nfs: { directory: /srv/nfs/disks } }
+vms:
+  vm2:
+    memory: 32MiB
+    disks: { vda: { image: image.raw, size: 8MiB } }
+    cloud_init: { user_data: "#cloud-config" }
+""")
+    wait_booted(cluster, "vm2", 6)
+    files = node.shell("stat -c '%U %a' /export/disks/vm2-*").splitlines()
+    expect(files == ["libvirt-qemu 600"] * 2, f"both volumes belong to QEMU's user: {files}")
+    generated_vms.delete_vm(cluster, "vm2")
+    files = node.shell("ls -A /export/disks")
+    expect("vm2" not in files, f"the volumes are deleted: {files}")
+
+
 def wait_clean(cluster):
     command = f"shopt -s nullglob; echo {POINTS}/* {backups.SCRATCH}/* /export/disks/*overlay"
     wait_until(lambda: not cluster.node("n1").shell(command).strip(), DEADLINE,
@@ -231,7 +253,8 @@ STEPS = [("the host exports and mounts NFS, and starts vm1", set_up),
          ("a rollback in place", roll_back),
          ("an instant restore", restore_instantly),
          ("a restore test, whose point no other QEMU can open", test_point),
-         ("the stopped VM is backed up, loses its disks, and is restored", replace_lost_disks)]
+         ("the stopped VM is backed up, loses its disks, and is restored", replace_lost_disks),
+         ("a VM without XML is created from an image, and deleted", create_from_image)]
 SITE_STEPS = [("the running VM is replicated to the second host", replicate),
               ("a test of the plan boots the newest point", test_plan),
               ("a switchover and a failback", move_there_and_back)]

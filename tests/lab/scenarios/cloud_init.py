@@ -12,7 +12,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, bootable, network, system, view  # noqa: E402
+from clusterlab import backups, bootable, generated_vms, network, system, view  # noqa: E402
 from clusterlab.bootable import DEADLINE  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 
@@ -24,9 +24,8 @@ write_files:
   - {path: /etc/cloud/cloud.cfg.d/source.cfg, content: "datasource_list: [NoCloud, None]\\n"}
   - {path: /etc/runs, content: "once\\n", append: true}
 """
-NETWORK_CONFIG = {"version": 2, "ethernets": {"enp1s0": {"addresses": [f"{ADDRESS}/24"]}}}
 IDENTITY = ("cat /etc/hostname /run/cloud-init/.instance-id /etc/runs /etc/machine-id"
-            " /etc/ssh/ssh_host_ed25519_key.pub /sys/class/net/enp1s0/address")
+            " /etc/ssh/ssh_host_ed25519_key.pub /sys/class/net/eth0/address")
 
 
 class Steps:
@@ -63,13 +62,12 @@ class Steps:
         self.storage.mkdir()
         system.run(["ssh-keygen", "-t", "ed25519", "-N", "", "-f", self.folder / "key"])
         (self.folder / "user").write_text(USER_DATA)
-        (self.folder / "network").write_text(json.dumps(NETWORK_CONFIG))
+        generated_vms.require_applied(self.home, storage={"vms": {"directory": str(self.storage)}})
         self.ctl("vm", "create", VM, "--image", bootable.cloud_image(), "--size=1536MiB",
-                 "--memory=512MiB", "--network", network.GUEST_BRIDGE, "--profile=saved",
+                 "--memory=512MiB", "--profile=saved",
+                 "--network", f"{network.GUEST_BRIDGE},address={ADDRESS}/24",
                  "--ssh-key", self.folder / "key.pub", "--user-data", self.folder / "user",
-                 "--network-config", self.folder / "network", "--storage", self.storage,
-                 "--to", self.folder / "vms",
-                 "--virt-install=serial=file,path=/var/log/web1-serial.log")
+                 "--to", self.folder / "vms")
         result = self.ssh(self.home, "until cat /run/cloud-init/result.json; do sleep 5; done")
         expect(not json.loads(result)["v1"]["errors"], f"cloud-init has succeeded: {result}")
         view.wait_agents(self.home, {VM: "n1"}, DEADLINE, 2.0)

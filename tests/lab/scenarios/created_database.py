@@ -1,8 +1,11 @@
 #!/usr/bin/python3
 # ctest: full timeout=1500
-"""On hosts with systemd and the packages, one command turns the image of the database guest into a
+"""On hosts with systemd and the packages, `vm create` turns the image of the database guest into a
 protected VM. Its memory and disk grow while it commits transactions. It fails over, returns to a
-snapshot from before the failover, and migrates. QEMU runs as its own user."""
+snapshot from before the failover, and migrates. QEMU runs as its own user.
+
+The guest has no boot loader, and needs a channel for its acknowledgements. Before its first start,
+the generated XML is therefore exported, extended and declared with `domain`."""
 
 import os
 import shutil
@@ -24,7 +27,8 @@ from clusterlab.wait import wait_until  # noqa: E402
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 SECTORS = "cat /sys/block/vda/size"
 MEMORY_KIB = "sed -n 's/^MemTotal: *\\([0-9]*\\).*/\\1/p' /proc/meminfo"
-GROW = f"""sed -i 's/memory="384"/memory="640"/' /root/vms/domains/{VM}.xml
+OWN_XML = f"vms:\n  {VM}:\n    domain: {VM}.xml\n"
+GROW = f"""sed -i 's/memory="384"/memory="640"/' /root/vms/{VM}.xml
 echo '    disk_sizes: {{ vda: 3GiB }}' >> /root/vms/{VM}.yaml"""
 
 
@@ -48,15 +52,24 @@ def create_and_move(scenario):
     cluster = scenario.cluster
     guest = database.Database(cluster)
     scenario.step("one command creates the VM, through --host")
+    cluster.node("n1").write("/root/storage.yaml",
+                             f"storage: {{ vms: {{ directory: {hosts.SHARED}/vms }} }}\n")
+    cluster.ctl("n1", "apply", "-f", "/root/storage.yaml")
     print(cluster.ctl(
         "n2", "--host", "n1", "vm", "create", VM, "--image", f"{hosts.SHARED}/disk.qcow2",
         "--size", "2GiB", "--memory", "384MiB", "--network", network.GUEST_BRIDGE,
-        "--ssh-key", "/root/.ssh/authorized_keys", "--storage", f"{hosts.SHARED}/vms",
-        "--to", "vms",
-        *(f"--virt-install={option}" for option in database.guest_options(hosts.SHARED)),
-        timeout=DEADLINE))
-    review = cluster.ctl("n1", "apply", "-f", "/root/vms", "--dry-run", "--json")
-    expect(not review["changes"], f"the files equal the declaration: {review}")
+        "--ssh-key", "/root/.ssh/authorized_keys", "--storage", "vms", "--to", "/root/vms",
+        "--stopped", timeout=DEADLINE))
+    review = cluster.ctl("n2", "apply", "-f", "/root/vms", "--dry-run", "--json")
+    expect(not review["changes"], f"the file on n2 equals the declaration: {review}")
+
+    scenario.step("it starts with its own XML")
+    xml = database.with_guest_options(cluster.ctl("n1", "vm", "export", VM), hosts.SHARED)
+    cluster.node("n1").shell("mkdir -p vms")
+    cluster.node("n1").write(f"/root/vms/{VM}.xml", xml)
+    cluster.node("n1").write(f"/root/vms/{VM}.yaml", OWN_XML)
+    cluster.ctl("n1", "apply", "-f", "/root/vms")
+    cluster.ctl("n1", "vm", "start", VM, timeout=DEADLINE)
     guest.wait_commits()
     expect(int(guest.shell(SECTORS)) * 512 == 2 << 30, "the disk has grown")
     wait_until(lambda: view.vms(cluster, "n1")[VM]["readiness"]["ready"] == list(cluster.nodes),

@@ -23,8 +23,9 @@ from clusterlab.wait import wait_until  # noqa: E402
 BRIDGE = "rare0"
 ISO = "/run/install.iso"
 SECRET = "0b6c9d2e-4f1a-4c3b-9e57-1d2a3b4c5d6e"
+# The machine must have less than this memory in free huge pages.
 PICKY = f"""<domain type='qemu'><name>picky</name><uuid>5d3c1a00-0000-4000-8000-000000000001</uuid>
-<memory unit='GiB'>1024</memory><memoryBacking><hugepages/></memoryBacking>
+<memory unit='MiB'>64</memory><memoryBacking><hugepages/></memoryBacking>
 <os><type arch='x86_64'>hvm</type></os><devices>
 <interface type='network'><source network='tenant'/><mac address='52:54:00:00:31:02'/></interface>
 <tpm><backend type='emulator' version='2.0'><encryption secret='{SECRET}'/></backend></tpm>
@@ -135,7 +136,7 @@ def check_alias(scenario, directory):
 def check_libvirt_objects(scenario):
     scenario.step("a VM needs huge pages, a secret and a libvirt network")
     cluster = scenario.cluster
-    declare(cluster, "picky", PICKY, "state: stopped, memory: 64MiB")
+    declare(cluster, "picky", PICKY, "state: stopped")
     pages = ("huge_pages", "insufficient")
     wait_problems(cluster, "picky", "n3", pages, ("secret", "missing"), ("network", "missing"))
     node = cluster.node("n3")

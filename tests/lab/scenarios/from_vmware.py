@@ -11,7 +11,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import bootable, declarations, document, network, system, view  # noqa: E402
+from clusterlab import (  # noqa: E402
+    bootable, declarations, document, generated_vms, network, system, view,
+)
 from clusterlab.bootable import DEADLINE  # noqa: E402
 from clusterlab.image import cached  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -48,13 +50,14 @@ def body(scenario):
     cluster.initialize(workers=[], vm_capacity=dict.fromkeys(cluster.nodes, 12),
                        migration=declarations.MIGRATION, fence_timeout="60s")
     view.wait_online(cluster)
+    generated_vms.require_applied(cluster,
+                                  storage={"vms": {"directory": topology.shared_directory}})
     client = bootable.SshClient(cluster, f"root@{ADDRESS}", export / "key")
 
     with scenario.witness(data=False) as witness:
         scenario.step("the VM is created, and boots with its old address")
         os.symlink(converted / "converted", f"{topology.directory}/converted")
-        script = commands("Create the VM").replace("br0", network.GUEST_BRIDGE).replace(
-            "/srv/vms", topology.shared_directory)
+        script = commands("Create the VM").replace("br0", network.GUEST_BRIDGE)
         print(cluster.node("n1").run(["env", "-C", topology.directory, "sh", "-ec", script],
                                      timeout=DEADLINE).stdout)
         boot = client.run(BOOT_ID)

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 # ctest: full timeout=3000
-"""A mirrored disk is verified, repaired, grown, backed up, restored and accepted when stale."""
+"""A mirrored disk is verified, repaired, grown, backed up, restored and accepted when stale. A VM
+without XML gets a mirror from its storage."""
 
 import json
 import os
@@ -9,8 +10,10 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, bare_guest, configs, drbd, hosts, notices  # noqa: E402
-from clusterlab.mirrors import MINOR, MIRROR, SIZE, VM, run_cases  # noqa: E402
+from clusterlab import (  # noqa: E402
+    backups, bare_guest, configs, drbd, generated_vms, hosts, notices,
+)
+from clusterlab.mirrors import MINOR, MIRROR, SIZE, VM, MirrorLab, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 from clusterlab.sector_guest import RECORDS_END, WRITER  # noqa: E402
 
@@ -141,6 +144,35 @@ def accept(lab):
     discard(lab, home, lambda content: content == newer)
 
 
+def from_image(lab):
+    """A VM without XML gets a new mirror with its image, which grows with the size of its disk."""
+    def declare(size):
+        lab.apply(storage={"local": {"mirrors": {"nodes": ["n1", "n2"]}}},
+                  vms={"vm2": {"memory": "32MiB", "disks": {
+                      "vda": {"image": f"{hosts.SHARED}/system.raw", "size": f"{size}MiB"}}}})
+
+    def wait_copies(size):
+        second.wait(lambda: all(len(data) >= size << 20 and data.startswith(booted) for data in (
+            second.volume(node).read() for node in second.pair)),
+            f"both copies have {size} MiB, with the image and the mark of the guest")
+        second.wait_state("healthy")
+
+    booted = generated_vms.after_boot(generated_vms.write_sector_image(
+        f"{lab.cluster.topology.shared_directory}/system.raw", 2))
+    declare(8)
+    volume, = lab.ctl("storage", "volumes", "--json")["volumes"]
+    second = MirrorLab(lab.scenario, "vm2", volume["name"])
+    home = second.home
+    wait_copies(8)
+    run_id = home.shell("virsh domid vm2")
+    declare(16)
+    lab.wait(lambda: int(home.shell("virsh domblkinfo vm2 vda").split()[1]) == 16 << 20,
+             "QEMU has the new size")
+    wait_copies(16)
+    expect(home.shell("virsh domid vm2") == run_id, "the guest has kept running")
+    lab.ctl("vm", "stop", "vm2", "--force")
+
+
 def write_to_stale_copy(lab):
     """Cuts the link, stops the idle node's daemon, and writes to its copy. Returns that node."""
     _, other = lab.pair
@@ -164,4 +196,4 @@ def discard(lab, node, is_kept):
 
 if __name__ == "__main__":
     run_cases(doctor, verify, grow, back_up_and_restore, promoted_by_hand,
-              replaced_after_split_brain, attached_by_hand, accept)
+              replaced_after_split_brain, attached_by_hand, accept, from_image)

@@ -1,311 +1,359 @@
 #!/usr/bin/python3
-# ctest: full timeout=1200
-"""`clusterctl vm create`: the commands of two guides, the rejections, and failures midway.
+# ctest: full timeout=900
+"""`clusterctl vm create`, and the creation of volumes: its rejections, and failures midway.
 
-The BusyBox guest reads the cloud-init disk, but has no cloud-init. cloud_init.py and
-created_database.py cover real guests and the failover.
+The guests are boot sectors that leave a mark on their disks. yaml_vm.py, cloud_init.py and
+created_database.py have real guests. The cases are independent, and CASES=REGEX selects some.
 """
 
-import glob
-import json
+import concurrent.futures
 import os
 import pathlib
-import select
-import shlex
-import socket
-import socketserver
+import re
 import sys
-import tarfile
-import threading
 from xml.etree import ElementTree
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import backups, declarations, document, network, system, view  # noqa: E402
-from clusterlab.guest_exec import run_in_guest, virsh_of  # noqa: E402
-from clusterlab.guests import KERNEL_ARGUMENTS, attach_loop, make_image  # noqa: E402
-from clusterlab.image import guest_image, newest_kernel  # noqa: E402
+from clusterlab import backups, firmware, generated_vms, system, view  # noqa: E402
+from clusterlab.generated_vms import (  # noqa: E402
+    BOOT_SECTOR, DEADLINE, SECTOR, after_boot, apply, read_image, require_applied, volumes,
+    write_sector_image,
+)
+from clusterlab.guest_exec import virsh_of  # noqa: E402
+from clusterlab.guests import MEMORY_MIB, Guest, attach_loop, make_image  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.shared_mount import shared_mount  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
-DEADLINE = 200.0
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5 admin"
-USER_DATA = "#cloud-config\npassword: very-secret\n"
-NETWORK_CONFIG = "version: 2\n"
-SOCKET = "control-admin.sock"
-# A boot sector that prints "2" on the serial port, and halts.
-SYSTEM = bytes.fromhex("baf803 b032 ee fa f4").ljust(510, b"\0") + b"\x55\xaa"
-# It prints "1", writes the next sector to the start of the first disk, and resets the machine.
-INSTALLER = bytes.fromhex("baf803 b031 ee  31c0 8ec0 bb007e b80103 b90100 ba8000 cd13"
-                          "baf90c b006 ee f4").ljust(512, b"\0") + SYSTEM
-DIMM = "<memory model='dimm'><target><size unit='MiB'>128</size><node>0</node></target></memory>"
+PRIVATE_KEY = f"-----BEGIN OPENSSH PRIVATE KEY-----\n{KEY}\n"
+# It writes the next sector to the start of the first disk, and resets the machine.
+INSTALLER = bytes.fromhex("31c0 8ec0 bb007e b80103 b90100 ba8000 cd13"
+                          "baf90c b006 ee f4").ljust(SECTOR, b"\0") + BOOT_SECTOR
+LARGE_MIB = 384  # a copy must last until the test has stopped it
 
 
-class Steps:
-    def __init__(self, cluster, storage):
+def stopped_vm(**disks):
+    """Returns a declaration with these disks, which are in `shared` unless they name a storage."""
+    return {"memory": "64MiB", "state": "stopped",
+            "disks": {target: {"storage": "shared", **disk} for target, disk in disks.items()}}
+
+
+class Cases:
+    def __init__(self, cluster):
         self.cluster = cluster
-        self.node = cluster.node("n1")
         self.virsh = virsh_of(cluster)
-        self.storage = pathlib.Path(storage)
+        self.storage = pathlib.Path(cluster.topology.shared_directory, "vms")
         self.home = pathlib.Path(cluster.topology.directory, "home")
+        self.storage.mkdir()
         self.home.mkdir()
-        self.image = make_image(self.home / "debian-13-genericcloud-amd64.qcow2")
-        self.from_image, self.from_iso, self.from_disk = (
-            block.text for block in document.blocks("how-to/declare-vms.md", "Create a VM"))
-        self.kernel = (f"--virt-install=boot=kernel={guest_image().kernel},"
-                       f"initrd={guest_image().initramfs},kernel_args='{KERNEL_ARGUMENTS}'")
+        self.image = str(self.home / "system.raw")
+        self.content = write_sector_image(self.image)
+        require_applied(cluster, storage={"shared": {"directory": str(self.storage)}})
 
-    def follow(self, script, *options):
-        """Runs a block of a guide, with further options for `vm create`."""
-        for example, value in (("/srv/vms", str(self.storage)), ("br0", network.GUEST_BRIDGE),
-                               ("--memory 2GiB", "--memory 256MiB"),
-                               ("--to vms", shlex.join(["--to", "vms", *options]))):
-            script = script.replace(example, value)
-        print(self.node.run(["sh", "-ec", f"cd {self.home}; {script}"], timeout=DEADLINE).stdout)
+    def ctl(self, *words):
+        return self.cluster.ctl("n1", *map(str, words), timeout=DEADLINE)
 
-    def command(self, name, *options):
-        return ["vm", "create", name, "--network", "none", "--storage", str(self.storage),
-                "--to", f"{self.home}/vms", *map(str, options)]
+    def try_create(self, name, *options, memory="64MiB", storage="shared"):
+        return self.cluster.ctl_json(
+            "n1", "vm", "create", name, "--network=none", f"--memory={memory}",
+            f"--storage={storage}", f"--to={self.home}/vms", *map(str, options), timeout=DEADLINE)
 
-    def create(self, name, *options):
-        return self.cluster.ctl_json("n1", *self.command(name, *options), timeout=DEADLINE)
+    def create(self, name, *options, **defaults):
+        reply = self.try_create(name, *options, **defaults)
+        expect(reply.returncode == 0, f"{name} is created: {reply}")
+        return reply
 
-    def files(self):
-        return {*glob.glob(f"{self.storage}/*"), *self.home.glob("vms/**/*.*")}
+    def traces(self):
+        """Returns the files in the storage, those of `vm create`, the volumes and the VMs."""
+        return {*self.storage.iterdir(), *self.home.glob("vms/*"), *volumes(self.cluster),
+                *view.vms(self.cluster, "n1")}
 
-    def reject(self, code, *options, name="bad"):
-        before = self.files()
-        reply = self.create(name, *options)
-        expect(reply.rejected(code), f"{options} is rejected with {code}: {reply}")
-        expect(self.files() == before, f"no file is added or removed: {self.files() ^ before}")
+    def wait_traces(self, expected):
+        # FUSE hides a deleted file under another name until it is closed.
+        wait_until(lambda: self.traces() == expected, 10.0, f"there is only {expected}", 0.5)
 
-    def shell(self, vm, command):
-        view.wait_agents(self.cluster, {vm: view.vms(self.cluster, "n1")[vm]["node"]}, DEADLINE, 1)
-        return run_in_guest(self.virsh, vm, command, DEADLINE).decode()
+    def reject(self, code, *options, name="bad", **defaults):
+        before = self.traces()
+        reply = self.try_create(name, *options, **defaults)
+        expect(reply.returncode in (1, 2) and reply.has(code), f"{options} causes {code}: {reply}")
+        print(f"    {reply.stderr.strip()}", flush=True)
+        self.wait_traces(before)
+
+    def file_of(self, vm):
+        """Returns the path of the VM's disk vda, which has the default name."""
+        path, = self.storage.glob(f"{vm}-vda-*.qcow2")
+        return path
+
+    def live(self, vm):
+        return ElementTree.fromstring(self.virsh(vm, "dumpxml", vm))
+
+    def read_live_disk(self, vm, target="vda"):
+        disk = self.live(vm).find(f"devices/disk/target[@dev='{target}']/..")
+        source = disk.find("source")
+        return read_image(source.get("file") or source.get("dev"), disk.find("driver").get("type"))
+
+    def wait_disk(self, vm, expected):
+        wait_until(lambda: self.read_live_disk(vm) == expected, DEADLINE, f"{vm} has booted", 0.5)
 
     def stop(self, vm):
-        self.cluster.ctl("n1", "vm", "stop", vm, "--force")
-
-    def cloud_image(self):
-        """a guest finds its disks, vCPUs and cloud-init data, migrates, and accepts hot-plugging"""
-        for name, text in (("admin.pub", KEY), ("user", USER_DATA), ("net", NETWORK_CONFIG)):
-            (self.home / name).write_text(text)
-        drivers = self.storage / "drivers, 'quoted' & raw"
-        needed = system.run(["modprobe", "-S", newest_kernel(), "--show-depends", "-a",
-                             "isofs"]).stdout.split()
-        with tarfile.open(drivers, "w", format=tarfile.USTAR_FORMAT) as archive:
-            for number, path in enumerate(dict.fromkeys(x for x in needed if ".ko" in x)):
-                archive.add(path, f"tmp/{number:02}-{os.path.basename(path)}")
-        os.truncate(drivers, 8 << 20)  # direct I/O needs whole blocks
-        self.follow(self.from_image, self.kernel, "--user-data=user", "--network-config=net",
-                    f"--disk={drivers}")
-        self.shell("web1", "until tar -xf /dev/vdb -C /; do sleep 1; done; mkdir /seed;"
-                   " for module in /tmp/*.ko*; do insmod $module; done;"
-                   " until mount -rt iso9660 /dev/vdc /seed; do sleep 1; done")
-        self.cluster.ctl("n1", "vm", "migrate", "web1", timeout=DEADLINE)
-        found = self.shell("web1", "nproc; cat /sys/block/vda/size /seed/user-data"
-                           " /seed/network-config; dd if=/dev/vdc bs=1 skip=32808 count=6")
-        expect(found == f"2\n{(20 << 30) // 512}\n{USER_DATA}{NETWORK_CONFIG}cidata", found)
-        vm = view.vms(self.cluster, "n1")["web1"]
-        meta = json.loads(self.shell("web1", "cat /seed/meta-data"))
-        expect(meta == {"instance-id": vm["uuid"], "local-hostname": "web1", "public-keys": [KEY]},
-               f"the metadata: {meta}")
-        expect(all(os.stat(path).st_mode & 0o77 == 0 for path in self.files() - {str(drivers)}),
-               "the new files are private")
-        expect(self.size("web1") == (256 << 20, 2), "the limits for hot-plugging do not count")
-        (self.home / "dimm.xml").write_text(DIMM)
-        self.virsh("web1", "setvcpus", "web1", "3")
-        self.virsh("web1", "attach-device", "web1", self.home / "dimm.xml")
-        wait_until(lambda: self.size("web1") == (384 << 20, 3), DEADLINE, "the VM has grown", 1.0)
-        self.reject("create_disk_busy", "--disk", drivers)
-        self.reject("create_disk_busy", "--image", drivers)
-        self.stop("web1")
-        self.reject("config_duplicate_disk", "--disk", drivers)
-
-    def size(self, name):
-        vm = view.vms(self.cluster, "n1")[name]
-        return vm["memory"], vm["vcpus"]
+        self.ctl("vm", "stop", vm, "--force")
 
     def iso(self):
         """the installer boots once, and the installed disk from then on"""
         (self.home / "boot").write_bytes(INSTALLER.ljust(2048, b"\0"))
-        system.run(["xorrisofs", "-b", "boot", "-no-emul-boot", "-o",
-                    self.storage / "installer.iso", self.home / "boot"])
-        self.require_output(self.from_iso, "app1", b"12")
+        medium = self.storage / "installer.iso"
+        system.run(["xorrisofs", "-b", "boot", "-no-emul-boot", "-o", medium, self.home / "boot"])
+        self.create("app", "--iso", medium, "--disk=4MiB")
+        self.wait_disk("app", after_boot(bytes(4 << 20)))
+        review = self.ctl("apply", "-f", self.home / "vms/app.yaml", "--dry-run", "--json")
+        expect(not review["changes"], f"the file equals the declaration: {review}")
+        self.stop("app")
 
-    def existing_disk(self):
-        """an existing disk boots in place"""
-        (self.storage / "db2.raw").write_bytes(SYSTEM.ljust(1 << 20, b"\0"))
-        self.require_output(self.from_disk, "db2", b"2")
-
-    def require_output(self, script, vm, expected):
-        serial = self.home / f"{vm}.serial"
-        self.follow(script, f"--virt-install=serial=file,path={serial}")
-        wait_until(lambda: serial.read_bytes() == expected, DEADLINE, f"{vm} prints {expected}")
-        self.stop(vm)
-
-    def proxmox(self):
-        """a VM from Proxmox VE keeps the order of its disks and its MAC address"""
-        for number in (0, 1):
-            image = make_image(self.home / f"vm-100-disk-{number}.qcow2")
-            system.run(["qemu-io", "-c", f"write -P {ord('a') + number} 1M 512", image])
-        block, = document.blocks("how-to/migrate-from-proxmox.md", "Create the VM")
-        self.follow(block.text, self.kernel)
-        found = self.shell("mail", "until cat /sys/class/net/eth0/address; do sleep 1; done;"
-                           " for disk in /dev/vd?; do dd if=$disk bs=1 skip=1M count=1; done")
-        expect(found == "bc:24:11:00:01:00\nab", found)
-        self.stop("mail")
+    def existing_volume(self):
+        """an existing volume boots in place, and no other VM gets it or a copy while it runs"""
+        path = self.storage / "db.raw"
+        content = write_sector_image(path)
+        self.create("db", "--volume", path.name)
+        wait_until(lambda: path.read_bytes() == after_boot(content), DEADLINE, "db has booted", 0.5)
+        self.reject("config_duplicate_disk", "--volume", path.name)
+        self.reject("volume_image_in_use", "--image", path)
+        self.reject("volume_missing", "--volume=absent.raw")
+        self.stop("db")
 
     def uefi(self):
-        """a dry run changes nothing, and a VM with UEFI starts from a block device"""
-        before = self.files()
-        reply = self.create("efi", "--image", self.image, "--dry-run")
-        expect(reply.has("create_dry_run") and self.files() == before, f"{reply}")
-        machine = ElementTree.fromstring(reply.final["xml"]).find("os/type").get("machine")
-        expect(machine.startswith("pc-q35-"), f"{machine} has a version")
-        device = attach_loop(make_image(f"{self.cluster.topology.shared_directory}/lun", "raw"))
-        reply = self.create("efi", "--disk", device, "--uefi", "--memory=256M", "--max-memory=256M")
-        expect(reply.returncode == 0, f"{reply}")
-        live = ElementTree.fromstring(self.virsh("efi", "dumpxml", "efi"))
-        expect(live.findtext("os/nvram") and live.find("devices/disk/source").get("dev") == device,
-               "the VM has UEFI variables and the device")
-        # Like the device on another host, this file does not show QEMU's lock.
-        alias = self.home / "alias"
-        os.mknod(alias, os.stat(device).st_mode, os.stat(device).st_rdev)
-        self.reject("config_duplicate_disk", "--image", alias)
+        """a dry run changes nothing, and a VM with UEFI and a TPM starts"""
+        options, before = ("--disk=4MiB", "--firmware=uefi", "--tpm"), self.traces()
+        reply = self.create("efi", *options, "--dry-run")
+        expect("firmware: uefi" in reply.final["yaml"] and self.traces() == before, f"{reply}")
+        self.create("efi", *options, memory="256MiB")
+        live = self.live("efi")
+        expect(live.findtext("os/nvram") and live.find("devices/tpm") is not None,
+               "the VM has UEFI variables and a TPM")
         self.stop("efi")
-        self.reject("config_duplicate_disk", "--disk", alias)
 
-    def local_storage(self):
-        """a disk that only one node has causes a warning"""
-        disk = "/var/log/local.raw"
-        make_image(self.node.disk(disk), "raw")
-        reply = self.create("local", "--disk", disk, "--memory=128M")
+    def luns(self):
+        """a blank LUN gets the image and is erased with its volume, and one with data is spared"""
+        blank, used = self.home / "blank.lun", self.home / "used.lun"
+        data = bytes(4096) + os.urandom((8 << 20) - 4096)  # as with a file system in a partition
+        blank.write_bytes(bytes(len(data)))
+        used.write_bytes(data)
+        require_applied(self.cluster, storage={
+            "san": {"luns": {path.stem: attach_loop(path) for path in (blank, used)}}})
+
+        def vm_on(lun):
+            return {"lun": stopped_vm(vda={"storage": "san", "volume": lun, "image": self.image})}
+        reply = apply(self.cluster, vms=vm_on("used"))
+        expect(reply.rejected("volume_unexpected", volume="san/used"), f"{reply}")
+        expect(used.read_bytes() == data, "the LUN with data is unchanged")
+        require_applied(self.cluster, vms=vm_on("blank"))
+        self.ctl("vm", "start", "lun")
+        self.wait_disk("lun", after_boot(self.content).ljust(len(data), b"\0"))
+        generated_vms.delete_vm(self.cluster, "lun")
+        expect(blank.read_bytes() == bytes(len(data)), "the deleted volume has only zeros")
+        expect(used.read_bytes() == data, "the other LUN is still unchanged")
+
+    def unsafe_images(self):
+        """images that refer to other files, or have another format, leave nothing behind"""
+        secret = make_image(self.home / "secret", "raw")
+        split, flat = self.home / "split.qcow2", self.home / "flat.vmdk"
+        system.run(["qemu-img", "create", "-fqcow2", f"-odata_file={secret}", split, "4M"])
+        system.run(["qemu-img", "create", "-fvmdk", "-osubformat=monolithicFlat", flat, "4M"])
+        for image in (make_image(self.home / "overlay.qcow2", backing=secret), split, flat,
+                      make_image(self.home / "sparse.vmdk", "vmdk"),
+                      make_image(self.home / "cloud.raw.xz", "raw")):
+            self.reject("volume_job_failed", "--image", image)
+        plain = self.home / "plain.qcow2"
+        system.run(["qemu-img", "convert", "-fraw", "-Oqcow2", self.image, plain])
+        self.create("plain", "--image", plain, "--size=6MiB", "--stopped")
+        expect(read_image(self.file_of("plain")) == self.content + bytes(2 << 20),
+               "a standalone image in the same place is copied")
+
+    def rejections(self):
+        """invalid requests leave nothing behind"""
+        self.reject("volume_job_failed", "--image", self.image, "--size=1MiB")
+        self.reject("volume_job_failed", "--image", self.home / "absent.qcow2")
+        (self.home / "id_ed25519").write_text(PRIVATE_KEY)
+        self.reject("create_not_public_key", "--disk=4MiB", "--ssh-key", self.home / "id_ed25519")
+        self.reject("admission_denied", "--image", self.image, memory="4GiB")
+        self.create("taken", "--disk=4MiB", "--stopped")
+        self.reject("create_name_in_use", "--disk=8MiB", name="taken")
+
+        public = self.home / "public"
+        public.mkdir()
+        public.chmod(0o777)
+        require_applied(self.cluster, storage={"public": {"directory": str(public)}})
+        self.reject("volume_job_failed", "--disk=4MiB", storage="public")
+        expect(not list(public.iterdir()), "a directory that all users can write stays empty")
+
+        (self.storage / "link.qcow2").symlink_to(self.home / "target")
+        reply = apply(self.cluster,
+                      vms={"bad": stopped_vm(vda={"volume": "link.qcow2", "size": "4MiB"})})
+        expect(reply.rejected("volume_job_failed") and not (self.home / "target").exists(),
+               f"a symbolic link is not followed: {reply}")
+
+    def own_xml(self):
+        """`memory` must not contradict the XML of `domain`"""
+        guest = Guest("own", 0, self.cluster.topology.shared_directory)
+        guest.make_disk()
+        (self.home / "own.xml").write_text(guest.domain_xml())
+        vm = {"domain": str(self.home / "own.xml"), "state": "stopped"}
+        reply = apply(self.cluster, vms={"own": {**vm, "memory": f"{2 * MEMORY_MIB}MiB"}})
+        expect(reply.rejected("config_size_contradicts_domain", key="memory"), f"{reply}")
+        expect("own" not in view.vms(self.cluster, "n1"), "the VM is not declared")
+        require_applied(self.cluster, vms={"own": {**vm, "memory": f"{MEMORY_MIB}MiB"}})
+
+    def local_files(self):
+        """the only node with the image copies it, and a local directory causes a warning"""
+        image = "/var/log/local.raw"
+        content = write_sector_image(self.cluster.node("n3").disk(image))
+        self.create("remote", "--image", image, "--stopped")
+        expect(read_image(self.file_of("remote")) == content, "the volume has the image of n3")
+        require_applied(self.cluster, storage={"local": {"directory": "/var/log"}})
+        reply = self.create("local", "--image", self.image, storage="local")
         expect(reply.has("create_node_not_ready", node="n2"), f"{reply}")
         self.stop("local")
 
+    def changed_image(self):
+        """a volume from an unfinished apply is not used for another image"""
+        other, absent = str(self.home / "other.raw"), str(self.home / "absent.raw")
+        content = write_sector_image(other)
+        reply = apply(self.cluster,
+                      vms={"half": stopped_vm(vda={"image": self.image}, vdb={"image": absent})})
+        expect(reply.rejected("volume_job_failed") and reply.has("volumes_kept"), f"{reply}")
+        expect("half" not in view.vms(self.cluster, "n1"), "the VM is not declared")
+        volume = f"shared/{self.file_of('half').name}"
+        changed = {"half": stopped_vm(vda={"image": other})}
+        reply = apply(self.cluster, vms=changed)
+        expect(reply.rejected("config_volume_outdated", volume=volume), f"{reply}")
+        expect(read_image(self.file_of("half")) == self.content, "the volume is unchanged")
+        generated_vms.delete_volumes(self.cluster, volume)
+        require_applied(self.cluster, vms=changed)
+        expect(read_image(self.file_of("half")) == content, "the volume has the other image")
+
+    def reuse(self):
+        """an unrecorded volume, or a deleted VM's, needs --reuse-volumes and keeps its data"""
+        path = self.storage / "earlier.raw"
+        content = write_sector_image(path)
+        vms = {"rebuilt": stopped_vm(vda={"volume": path.name, "image": self.image})}
+        reply = apply(self.cluster, vms=vms)
+        expect(reply.rejected("volume_unexpected", volume=f"shared/{path.name}"), f"{reply}")
+        require_applied(self.cluster, "--reuse-volumes", vms=vms)
+        expect(volumes(self.cluster)[f"shared/{path.name}"]["used_by"] == "rebuilt"
+               and path.read_bytes() == content, "the VM has the volume with its earlier data")
+        self.ctl("delete", "vm", "rebuilt")
+        reply = apply(self.cluster, vms=vms)
+        expect(reply.rejected("config_volume_used_before", vm="rebuilt"), f"{reply}")
+        require_applied(self.cluster, "--reuse-volumes", vms=vms)
+        expect(path.read_bytes() == content, "the volume still has that data")
+
     def restore(self):
-        """a VM follows its profile, and a copy from its backup starts with the same size"""
+        """a VM follows its profile, and a copy from its backup boots with the same size and data"""
         vault = backups.Repository(self.cluster)
         vault.create()
-        (self.home / "cold.yaml").write_text(
-            f"{backups.section([vault])}\n"
-            f"profiles:\n  cold: {{state: stopped, {vault.policy()}}}\n")
-        self.cluster.ctl("n1", "apply", "-f", f"{self.home}/cold.yaml")
-        for words in (self.command("saved", "--disk=4M", "--memory=128M", "--profile=cold",
-                                   "--ssh-key", self.home / "admin.pub"),
-                      ("backup", "now", "saved", "--name", "first"),
-                      ("backup", "restore", "saved", "first", "--as", "copy"),
-                      ("vm", "start", "copy")):
-            print(self.cluster.ctl("n1", *words, timeout=DEADLINE))
-        expect(self.size("copy") == (128 << 20, 1), "the copy has the size of the original")
+        require_applied(
+            self.cluster, repositories={vault.name: vault.declaration()},
+            profiles={"cold": {"state": "stopped",
+                               "backup": {"repository": vault.name, "every": "0s"}}})
+        (self.home / "admin.pub").write_text(KEY)
+        self.create("saved", "--image", self.image, "--profile=cold", "--vcpus=2", "--ssh-key",
+                    self.home / "admin.pub", memory="128MiB")
+        self.ctl("backup", "now", "saved", "--name", "first")
+        self.ctl("backup", "restore", "saved", "first", "--as", "copy")
+        self.ctl("vm", "start", "copy")
+        self.wait_disk("copy", after_boot(self.content))
+        copy = view.vms(self.cluster, "n1")["copy"]
+        expect((copy["memory"], copy["vcpus"]) == (128 << 20, 2), f"it has the same size: {copy}")
+        expect(KEY.encode() in self.read_live_disk("copy", "sda"), "it has the cloud-init data")
         self.stop("copy")
-        self.cluster.ctl("n1", "backup", "files", "saved", "first", "/meta-data", "--to",
-                         f"{self.home}/files", timeout=DEADLINE)
-        expect(KEY in (self.home / "files/meta-data").read_text(), "cloud-init data is backed up")
+        expect(read_image(self.file_of("saved")) == self.content, "the original is unchanged")
 
-    def rejections(self):
-        """unsafe requests are rejected, and leave nothing behind"""
-        secret = make_image(self.home / "secret", "raw")
-        overlay = make_image(self.home / "overlay.raw", backing=secret)
-        split = self.home / "split.qcow2"
-        system.run(["qemu-img", "create", "-f", "qcow2", "-o", f"data_file={secret}", split, "4M"])
-        for option in ("--image", "--disk"):
-            self.reject("create_image_not_standalone", option, overlay)
-            self.reject("create_image_not_standalone", option, split)
-        reply = self.create("bad", "--disk", f"raw:{overlay}", "--dry-run")
-        driver = ElementTree.fromstring(reply.final["xml"]).find("devices/disk/driver")
-        expect(driver.get("type") == "raw", "a stated format is not detected again")
-        self.reject("create_image_format", "--image", make_image(self.home / "other", "vmdk"))
-        # Outside its sandbox, qemu-img would find the extent, and report the format.
-        flat = self.home / "flat.vmdk"
-        system.run(["qemu-img", "create", "-fvmdk", "-osubformat=monolithicFlat", flat, "4M"])
-        self.reject("create_file_unusable", "--image", flat)
-        self.reject("create_image_packed", "--image", "cloud.raw.xz")
-        self.reject("create_image_too_large", "--image", self.image, "--size=1MiB")
-        self.reject("create_name_in_use", "--disk=1G", name="web1")
-        self.reject("create_not_public_key", "--disk=1G", "--ssh-key", self.home / "user")
-        self.reject("create_step_failed", "--disk=1G", "--os=nonexistent")
-        self.reject("admission_denied", "--image", self.image, "--memory=4GiB")
-        self.storage.chmod(0o777)
-        self.reject("create_file_unusable", "--disk=1G")
-        self.storage.chmod(0o755)
-        (self.storage / "taken-disk1.qcow2").symlink_to(self.home / "missing")
-        self.reject("create_file_exists", "--disk=1G", name="taken")
-        (self.home / "own.xml").write_text(reply.final["xml"].replace(str(overlay), str(secret)))
-        self.node.run(["virsh", "define", self.home / "own.xml"])
-        self.reject("create_disk_of_domain", "--disk", secret, name="second")
-        self.node.run(["virsh", "undefine", "bad"])
-        expect(not self.node.run(["virsh", "-q", "pool-list", "--all"]).stdout.strip(),
-               "virt-install has defined no storage pool")
+    def rollback(self):
+        """after the rollback of a change of memory, the VM starts with its earlier size"""
+        vm = stopped_vm(vda={"image": self.image})
+        require_applied(self.cluster, vms={"resized": vm})
+        version = self.ctl("config", "diff", "--json")["to"]
+        require_applied(self.cluster, vms={"resized": {**vm, "memory": "192MiB"}})
+        expect(view.vms(self.cluster, "n1")["resized"]["memory"] == 192 << 20, "the VM has grown")
+        self.ctl("config", "rollback", version, "--yes")
+        self.ctl("vm", "start", "resized")
+        self.wait_disk("resized", after_boot(self.content))
+        memory = self.live("resized").findtext("memory")
+        expect(int(memory) == 64 << 10, f"the VM runs with 64 MiB, not with {memory} KiB")
+        self.stop("resized")
 
-    def late_failures(self):
-        """an interruption or a late rejection removes the files, and a lost reply keeps them"""
-        before = self.files()
-        slow = make_image(f"{self.cluster.topology.shared_directory}/slow", "raw")
-        os.truncate(slow, 1 << 40)  # a block device reports no holes
-        command = shlex.join(self.command("slow", "--image", attach_loop(slow)))
-        ended = self.node.run(
-            ["sh", "-c", f"clusterctl {command} & until [ -s {self.storage}/slow-disk1.qcow2 ];"
-             " do sleep 0.1; done; kill $!; wait $!"], check=False, timeout=DEADLINE)
-        expect(ended.returncode == 1 and self.files() == before, f"the copy is removed: {ended}")
+    def large_image(self):
+        path = self.home / "large.raw"
+        if not path.exists():
+            block = os.urandom(1 << 20)
+            with path.open("wb") as file:
+                file.writelines(b"%8d" % number + block[8:] for number in range(LARGE_MIB))
+        return str(path)
 
-        def take_name():
-            if (self.home / "vms/race.yaml").exists() and not self.is_declared("race"):
-                self.cluster.ctl("n2", "vm", "create", "race", "--network=none", "--stopped",
-                                 f"--disk={self.image}", f"--to={self.home}/rival",
-                                 timeout=DEADLINE)
-        reply = self.create_through_proxy("race", take_name)
-        expect(reply.rejected("create_name_in_use") and self.files() == before, f"{reply}")
+    def stall_copy(self, pool, vms):
+        """Applies `vms` on n2, and stops its copy midway. Returns the future Reply and the task."""
+        def has_begun():
+            if applying.done():
+                expect(False, f"the copy is still in progress: {applying.result()}")
+            return any(path.stat().st_size > 1 << 20 for path in self.storage.glob(".*.partial"))
+        applying = pool.submit(apply, self.cluster, via="n2", vms=vms)
+        wait_until(has_begun, DEADLINE, "n2 writes the volume", 0.01)
+        self.cluster.node("n2").run(["pkill", "-STOP", "--exact", "qemu-img"])
+        task, = (one for one in self.ctl("task", "list", "--json")["tasks"]
+                 if one["kind"] == "create_volume" and one["state"] != "ended")
+        expect(task["node"] == "n2", f"the node that has received the command copies: {task}")
+        expect(not any(list(self.storage.glob(f"{name}-*")) for name in vms),
+               "the incomplete volume does not have its name yet")
+        return applying, task["id"]
 
-        reply = self.create_through_proxy("lost", lambda: self.is_declared("lost"))
-        expect(reply.returncode == 4 and reply.has("create_outcome_unknown"), f"{reply}")
-        expect(len(self.files() - before) == 3, "the disk and the declaration are kept")
-        self.cluster.ctl("n1", "apply", "-f", f"{self.home}/vms/lost.yaml")
+    def cancel(self):
+        """a cancelled copy leaves no file"""
+        vms, before = {"cancelled": stopped_vm(vda={"image": self.large_image()})}, self.traces()
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            applying, task = self.stall_copy(pool, vms)
+            self.ctl("task", "cancel", task)
+            reply = applying.result()
+        expect(reply.rejected("volume_job_cancelled"), f"{reply}")
+        self.wait_traces(before)
 
-    def is_declared(self, name):
-        return name in view.vms(self.cluster, "n1")
+    def power_cut(self):
+        """the copying node loses power, and the repeated apply leads to a complete volume"""
+        vms = {"resumed": stopped_vm(vda={"image": self.large_image()})}
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            self.stall_copy(pool, vms)
+            self.cluster.node("n2").power_cut()
+        wait_until(lambda: view.node_state(self.cluster, "n1", "n2") == "dead", DEADLINE,
+                   "n2 is confirmed dead", 0.5)
+        require_applied(self.cluster, vms=vms)
+        expect("resumed" in view.vms(self.cluster, "n1"), "the VM is declared")
+        system.run(["qemu-img", "compare", "-fraw", "-Fqcow2", self.large_image(),
+                    self.file_of("resumed")], timeout=DEADLINE)
+        expect(not list(self.storage.glob(".*.partial")), "no partial file remains")
 
-    def create_through_proxy(self, name, drops):
-        """Calls drops() before each request and reply, and disconnects if it returns True."""
-        def relay(client, *_):
-            with socket.socket(socket.AF_UNIX) as daemon:
-                daemon.connect(self.node.live_path(f"/run/clusterd/{SOCKET}"))
-                client.sendall(daemon.recv(1 << 20))  # the greeting has a short timeout
-                while True:
-                    sender = select.select([client, daemon], [], [])[0][0]
-                    data = sender.recv(1 << 20)
-                    if not data or drops():
-                        return
-                    (client if sender is daemon else daemon).sendall(data)
-        (self.home / name).mkdir()
-        with socketserver.UnixStreamServer(f"{self.home}/{name}/{SOCKET}", relay) as server:
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            reply = self.create(name, "--disk=1G", "--stopped", "--run-dir", self.home / name)
-            server.shutdown()
-        return reply
+
+# The last case leaves n2 powered off.
+CASES = (Cases.iso, Cases.existing_volume, Cases.uefi, Cases.luns, Cases.unsafe_images,
+         Cases.rejections, Cases.own_xml, Cases.local_files, Cases.changed_image, Cases.reuse,
+         Cases.restore, Cases.rollback, Cases.cancel, Cases.power_cut)
 
 
 def body(scenario):
     cluster = scenario.cluster
-    with shared_mount(cluster, "vms") as storage:
-        cluster.wait_ready()
-        # Only n1 has room for 4 GiB.
-        cluster.initialize(workers=[], vm_capacity={"n1": 50, "n2": 25},
-                           migration=declarations.MIGRATION)
-        view.wait_online(cluster)
-        steps = Steps(cluster, storage)
-        with scenario.witness(data=False) as witness:
-            for step in (steps.cloud_image, steps.iso, steps.existing_disk, steps.proxmox,
-                         steps.uefi, steps.local_storage, steps.restore, steps.rejections,
-                         steps.late_failures):
-                scenario.step(step.__doc__)
-                step()
-        scenario.require_no_duplicates(witness)
+    selected = [case for case in CASES if re.search(os.environ.get("CASES", ""), case.__name__)]
+    expect(selected, "CASES matches no case")
+    # Only n1 has room for 4 GiB.
+    cluster.initialize(workers=[], vm_capacity={"n1": 50, "n2": 25, "n3": 25})
+    view.wait_online(cluster)
+    cases = Cases(cluster)
+    with scenario.witness(data=False) as witness:
+        for case in selected:
+            scenario.step(f"{case.__name__}: {case.__doc__}")
+            case(cases)
+    scenario.require_no_duplicates(witness)
 
 
 if __name__ == "__main__":
-    run(body, node_count=2, token_ms=10000,
-        programs={"virt-install": "virtinst", "bindfs": "bindfs"})
+    run(body, node_count=3, token_ms=5000, shared_files=True,
+        programs={**firmware.PROGRAMS, "bindfs": "bindfs", "restic": "restic",
+                  "xorriso": "xorriso"})
