@@ -12,11 +12,13 @@ BLOCK = re.compile(r"^ *```(\w+)\n(.*?)^ *```\n", re.M | re.S)
 
 @dataclasses.dataclass(frozen=True)
 class Block:
-    """A fenced code block. `prose` is the text since the previous block, on one line."""
+    """A fenced code block. `prose` is the text since the previous block, on one line.
+    `heading` is that of the innermost section."""
 
     language: str
     text: str
     prose: str
+    heading: str
 
     @property
     def commands(self):
@@ -38,5 +40,8 @@ def blocks(page, heading=None):
     if heading:
         text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     parts = BLOCK.split(text)
-    return [Block(language, textwrap.dedent(code), " ".join(prose.split()))
-            for prose, language, code in zip(parts[0::3], parts[1::3], parts[2::3])]
+    found = []
+    for prose, language, code in zip(parts[0::3], parts[1::3], parts[2::3]):
+        heading = [heading, *re.findall(r"^#+ (.*)", prose, re.M)][-1]
+        found.append(Block(language, textwrap.dedent(code), " ".join(prose.split()), heading))
+    return found

@@ -88,9 +88,13 @@ def example_addresses(topology):
 
 class Tutorial:
     """One pass through "Your first cluster", with the packages in the hosts' directory
-    `packages`. `typed` lists the commands that have run."""
+    `packages`. `typed` lists the commands that have run.
+
+    It adopts the VM, because only a guest with its own XML can acknowledge records."""
 
     page = "tutorial/first-cluster.md"
+    skipped = "Create a VM"  # the heading of the alternative that is not taken
+    vm = VM
 
     def __init__(self, scenario, packages=hosts.PACKAGES):
         self._packages = packages
@@ -121,6 +125,8 @@ class Tutorial:
         """Runs the next blocks, up to the one whose preceding prose contains `until`."""
         while self._blocks and not (until and until in self._blocks[0].prose):
             block = self._blocks.pop(0)
+            if block.heading == self.skipped:
+                continue
             self._place = ([self._place] + PLACE.findall(block.prose))[-1]
             self._heed(block.prose)
             for node in self._hosts():
@@ -153,7 +159,7 @@ class Tutorial:
                                     "cluster:\n  fencing: { allow_unsafe_watchdog: true }\n", 1)
             node.write(os.path.join("/root", files[-1]), self._for_lab(text))
         elif block.language == "text":
-            wait_vms(self._cluster, node.name, {VM: "n1"})
+            wait_vms(self._cluster, node.name, {self.vm: "n1"})
             wait_until(lambda: block.text.strip() in node.shell("clusterctl status"), DEADLINE,
                        f"`clusterctl status` shows {block.text!r}", 0.5)
         else:
@@ -230,11 +236,12 @@ class SiteTutorial(Tutorial):
     """One pass through "Your second site". Its host s1 is the node of the lab's recovery site."""
 
     page = "tutorial/second-site.md"
+    copy_deadline = 4 * DEADLINE
 
     def __init__(self, scenario):
         super().__init__(scenario)
         self._sites = scenario.sites
-        self._sites.vms = [VM]
+        self._sites.vms = [self.vm]
         self.s1 = self._sites.recovery.node("n1")
 
     def prepare(self):
@@ -242,6 +249,10 @@ class SiteTutorial(Tutorial):
         first = Tutorial(self._scenario)
         first.prepare(portable=True)
         first.follow(until="Test the failover")
+        self.prepare_s1()
+
+    def prepare_s1(self):
+        """Provides what "Before you begin" lists, except for the first cluster."""
         key = self._cluster.node("n1").shell("cat .ssh/authorized_keys").strip()
         self.s1.shell(f"hostname s1; echo 127.0.1.1 s1 >>/etc/hosts;"
                       f" echo '{key}' >>.ssh/authorized_keys")
@@ -258,7 +269,7 @@ class SiteTutorial(Tutorial):
         if "as reachable" in prose:
             wait_until(self._reaches_prod, DEADLINE, "south reaches prod", 0.5)
         if "When the replica is `ok`" in prose:
-            sites.wait_protected(sites.recovery)
+            sites.wait_protected(sites.recovery, self.copy_deadline)
         if "When that replica is `ok`" in prose:
             sites.wait_protected(sites.home)
 
