@@ -13,6 +13,8 @@ from .wait import wait_until
 
 RECIPE = os.path.join(os.path.dirname(DATABASE_RECIPE), "bootable")
 PACKAGE_SCRIPTS = [f"{DATABASE_RECIPE}/bootstrap", f"{RECIPE}/install"]
+CLOUD_SCRIPTS = [*PACKAGE_SCRIPTS, f"{RECIPE}/write-disk"]
+CLOUD_MODULES = "virtio_pci virtio_blk virtio_net virtio_scsi sd_mod"
 PROGRAMS = {"xorriso": "xorriso", "mmdebstrap": "mmdebstrap", "sfdisk": "fdisk",
             "dpkg-scanpackages": "dpkg-dev", "ssh": "openssh-client"}
 DEADLINE = 1200.0
@@ -20,13 +22,28 @@ DEADLINE = 1200.0
 
 def cloud_image():
     """Returns the path of a cached raw image that cloud-init configures at its first boot."""
-    modules = "virtio_pci virtio_blk virtio_net virtio_scsi sd_mod"
+    def build(folder):
+        with _root_copy(folder) as root:
+            _write_cloud_disk(root, f"{folder}/disk.raw")
+    return cached("cloud", CLOUD_SCRIPTS, build, CLOUD_MODULES) + "/disk.raw"
+
+
+def database_cloud_image():
+    """Like cloud_image(), but returns a qcow2 image with the database of database.py."""
+    create = f"{DATABASE_RECIPE}/create"
 
     def build(folder):
         with _root_copy(folder) as root:
-            run([f"{RECIPE}/write-disk", root, f"{folder}/disk.raw", *modules.split()],
-                timeout=DEADLINE)
-    return cached("cloud", [*PACKAGE_SCRIPTS, f"{RECIPE}/write-disk"], build, modules) + "/disk.raw"
+            # `install` has removed the server, but has left its user and its libraries.
+            for parent in ("etc", "usr/lib", "usr/share", "var/lib"):
+                run(["cp", "-a", f"{debian_root()}/{parent}/postgresql", f"{root}/{parent}"],
+                    timeout=DEADLINE)
+            run([create, root], timeout=DEADLINE)
+            _write_cloud_disk(root, f"{folder}/disk.raw")
+        run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", f"{folder}/disk.raw",
+             f"{folder}/disk.qcow2"], timeout=DEADLINE)
+        os.unlink(f"{folder}/disk.raw")
+    return cached("postgresql", [*CLOUD_SCRIPTS, create], build, CLOUD_MODULES) + "/disk.qcow2"
 
 
 def vmware_export(preparation):
@@ -55,6 +72,10 @@ class SshClient:
         wait_until(lambda: run([*self._ssh, "true"], check=False, timeout=DEADLINE).returncode == 0,
                    DEADLINE, f"{self._login} can log in", 5.0)
         return run([*self._ssh, command], timeout=DEADLINE).stdout
+
+
+def _write_cloud_disk(root, path):
+    run([f"{RECIPE}/write-disk", root, path, *CLOUD_MODULES.split()], timeout=DEADLINE)
 
 
 @contextlib.contextmanager

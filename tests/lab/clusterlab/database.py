@@ -2,22 +2,26 @@
 
 Four times a second, the guest commits a transfer between two accounts together with an entry of a
 ledger. It then acknowledges the entry through a virtio channel, which QEMU appends to db1.acks on
-the site's storage. All state is in the lab's directory, so a new Database can check a kept lab.
+the site's storage. With bootable.database_cloud_image, a client on the network does both.
+
+All state is in the lab's directory, so a new Database can check a kept lab.
 """
 
+import contextlib
+import functools
 import glob
 import os
 import re
 import shutil
 import tempfile
-from xml.etree import ElementTree
 
 from . import network
 from .guest_exec import run_in_guest, virsh_of
 from .guests import KERNEL_ARGUMENTS, attach_loop, shared_image
 from .image import database_image
 from .records import SUFFIX, DataLoss
-from .system import read_json, run, write_json
+from .scenario import expect
+from .system import read_json, run, spawn_detached, write_json
 from .wait import wait_until
 
 VM = "db1"
@@ -28,6 +32,10 @@ DEADLINE = 400.0
 DEVICE_BYTES = 2 << 30
 # An acknowledgement that a power cut has truncated does not match.
 ENTRY = re.compile(r"\(\d+:[0-9a-f]{8}\)")
+# psql prints a result only after the server has committed its transaction.
+CLIENT = r"""while sleep 2; do
+  printf '%s\n' 'select transfer() \watch 0.25' | psql -XAtq "$0" >>"$1"
+done"""
 
 
 def guest_options(shared):
@@ -40,27 +48,17 @@ def guest_options(shared):
             "xpath1.set=./source/@append=on"]
 
 
-def with_guest_options(xml, shared):
-    """Returns domain XML with the kernel and the channel of guest_options."""
-    domain = ElementTree.fromstring(xml)
-    for name, text in (("kernel", shared_image(shared).kernel),
-                       ("initrd", f"{shared}/database.cpio"),
-                       ("cmdline", f"{KERNEL_ARGUMENTS} mitigations=off")):
-        ElementTree.SubElement(domain.find("os"), name).text = text
-    domain.find("devices").append(ElementTree.fromstring(
-        f"<channel type='file'><source path='{shared}/{VM}{SUFFIX}' append='on'/>"
-        "<target type='virtio' name='acks'/></channel>"))
-    return ElementTree.tostring(domain, encoding="unicode")
-
-
 class Database:
     """The guest VM in a Cluster or in two Sites."""
 
     def __init__(self, sites):
         self._sites = sites
         self._virsh = virsh_of(sites)
-        self._image = database_image()
         self._forgotten = os.path.join(sites.topology.directory, "forgotten.json")
+
+    @functools.cached_property
+    def _image(self):
+        return database_image()
 
     def install(self, node):
         """Defines and starts the VM on a Node of the home site, with virt-install's default
@@ -76,6 +74,17 @@ class Database:
              "--network", f"bridge={network.GUEST_BRIDGE}", "--graphics", "default",
              "--channel", "unix,target.type=virtio,target.name=org.qemu.guest_agent.0",
              *(f"--{option}" for option in guest_options(shared))], timeout=DEADLINE)
+
+    @staticmethod
+    def start_client(site, address):
+        """Commits entries from the switch of a Cluster to the guest at `address`, and reconnects
+        after each failure. The client ends with the lab, or after an hour."""
+        topology = site.topology
+        server = (f"host={address} user=postgres connect_timeout=60 tcp_user_timeout=30000"
+                  " keepalives_idle=5 keepalives_interval=5")
+        spawn_detached([*network.enter(topology.switch_namespace), "timeout", "1h", "sh", "-c",
+                        CLIENT, server, f"{topology.shared_directory}/{VM}{SUFFIX}"],
+                       log=f"{topology.directory}/client.log")
 
     def acks(self):
         """Returns the set of the entries that the VM has acknowledged, except forgotten ones."""
@@ -110,6 +119,33 @@ class Database:
         if lost := set(expected).difference(ledger):
             raise DataLoss(f"{vm} lacks {len(lost)} acknowledged transactions: {sorted(lost)[:20]}")
         return ledger
+
+    @contextlib.contextmanager
+    def point(self, name):
+        """Remembers the entries from before and after a block that saves the running VM."""
+        self.wait_commits()
+        before = self.check_ledger(self.acks())
+        yield
+        during = self.check_ledger(self.acks())
+        self.wait_commits()
+        write_json(self._point_file(name),
+                   {"before": before, "after": sorted(self.acks().difference(during))})
+
+    def require_point(self, name, vm=VM):
+        """Like check_ledger. `vm` must have the entries from before a point, and no later ones."""
+        point = read_json(self._point_file(name))
+        ledger = self.check_ledger(point["before"], vm)
+        expect(not set(point["after"]) & set(ledger), f"{vm} has transactions from after {name}")
+        return ledger
+
+    def accept_rollback(self, name, earlier):
+        """Requires that the VM has returned to a point, and stops expecting those of the `earlier`
+        entries that are not in it."""
+        self.wait_commits()
+        self.forget(earlier.difference(self.require_point(name)))
+
+    def _point_file(self, name):
+        return os.path.join(self._sites.topology.directory, f"point-{name}.json")
 
     def check_file_system(self, vm=VM):
         """Copies the disk of the running `vm` while it is frozen. Raises CommandFailed if the

@@ -66,17 +66,14 @@ def debian_root():
 def database_image():
     """Returns the folder of the database guest, and builds it if it is not cached. It has
     disk.qcow2, database.cpio for the kernel of guest_image(), and the guest's own directory usr."""
-    bootstrap, configure, init = (os.path.join(DATABASE_RECIPE, name)
-                                  for name in ("bootstrap", "configure", "init"))
-
     def build(folder):
         with tempfile.TemporaryDirectory(dir=folder) as root:
             run(["cp", "-aT", debian_root(), root], timeout=300)
-            run([configure, root, os.path.join(folder, "disk.qcow2")], timeout=300)
+            run([f"{DATABASE_RECIPE}/configure", root, f"{folder}/disk.qcow2"], timeout=300)
             shutil.move(os.path.join(root, "usr"), folder)
         write_disk_initramfs(os.path.join(folder, "database.cpio"), newest_kernel(),
                              AGENT_MODULES + OTHER_MODULES)
-    return cached("database", [*_boot_inputs(), bootstrap, configure, init], build)
+    return cached("database", [*_boot_inputs(), *sorted(glob.glob(f"{DATABASE_RECIPE}/*"))], build)
 
 
 def write_disk_initramfs(target, version, modules, system="/"):

@@ -18,7 +18,7 @@ from clusterlab import backups, declarations, view  # noqa: E402
 from clusterlab.database import CHECK, DEADLINE, PROGRAMS, VM, Database  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.sites import PLAN  # noqa: E402
-from clusterlab.system import read_json, write_file, write_json  # noqa: E402
+from clusterlab.system import write_file  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 COPY = "db1-copy"
@@ -38,7 +38,6 @@ class Steps:
         self.database = Database(self.sites)
         self.vault = backups.Repository(self.home)
         self.folder = os.path.join(self.home.topology.directory, "declarations")
-        self.point_file = os.path.join(self.home.topology.directory, "point.json")
         self.image = os.path.join(self.home.topology.shared_directory, f"{VM}.qcow2")
 
     def perform(self, step):
@@ -64,18 +63,6 @@ class Steps:
         write_file(path, f"{sections}vms:\n  {VM}:\n    domain: domains/{VM}.xml\n"
                    f"    health: {health}\n    {self.vault.policy(quiesce='require')}\n")
         self.ctl("apply", "-f", path)
-
-    def require_point(self, vm=VM):
-        """Requires the transactions from before the point, and none from after its backup."""
-        point = read_json(self.point_file)
-        ledger = self.database.check_ledger(point["before"], vm)
-        expect(not set(point["after"]) & set(ledger), f"{vm} has transactions from after the point")
-        return ledger
-
-    def accept_rollback(self, earlier):
-        """Stops expecting those of the `earlier` transactions that are not in the point."""
-        self.database.wait_commits()
-        self.database.forget(earlier.difference(self.require_point()))
 
     def adopt(self):
         """virt-install defines the VM, and the cluster adopts it"""
@@ -118,19 +105,14 @@ class Steps:
         self.declare(sections=self.sites.plan_section(rpo="30s", after_start={}))
         self.sites.wait_protected(self.recovery)
         self.job("now", VM)
-        self.database.wait_commits()
-        before = self.ledger()
-        result = self.job("now", VM, "--name", POINT)
+        with self.database.point(POINT):
+            result = self.job("now", VM, "--name", POINT)
         expect(result["full_read"] is None and result["quiesced"], f"the second backup: {result}")
-        during = self.ledger()
-        self.database.wait_commits()
-        write_json(self.point_file, {"before": before,
-                                     "after": sorted(self.database.acks().difference(during))})
 
     def restore(self):
         """the running VM is restored in place"""
         self.ctl("backup", "restore", VM, POINT, "--overwrite")
-        self.accept_rollback(self.database.acks())
+        self.database.accept_rollback(POINT, self.database.acks())
 
     def restore_copy(self):
         """a restored copy runs beside the VM"""
@@ -139,7 +121,7 @@ class Steps:
         node = view.vms(self.home, "n1")[COPY]["node"]
         wait_until(lambda: self.home.agent_ping(node, COPY), DEADLINE, "the copy boots", 2.0)
         self.database.shell("systemctl start database", COPY)  # waits for the start in progress
-        self.require_point(COPY)
+        self.database.require_point(POINT, COPY)
         self.database.check_file_system(COPY)
         self.ctl("vm", "stop", COPY, "--force")
 
@@ -149,7 +131,7 @@ class Steps:
         os.unlink(self.image)
         earlier = self.database.acks()
         self.ctl("backup", "restore", VM, POINT, "--overwrite", "--instant")
-        self.accept_rollback(earlier)
+        self.database.accept_rollback(POINT, earlier)
         wait_until(lambda: self.database.disk() == self.image, DEADLINE, "the copy ends", 1.0)
         backups.wait_clean(self.home, DEADLINE)
 
