@@ -5,8 +5,10 @@ are emulated and take minutes to set up, so the rows share one lab.
 """
 
 import time
+from xml.etree import ElementTree
 
-from clusterlab import mirrors, network
+from clusterlab import bare_guest, mirrors, network, sector_guest
+from clusterlab.guests import disk_element
 from clusterlab.mirror_tutorial import MirrorTutorial
 from clusterlab.outages import pull_cords
 from clusterlab.sector_guest import WRITER
@@ -54,6 +56,7 @@ def measure(names, scenario):
     lab = tutorial.lab
     with lab.records:
         tutorial.follow(until="Test the failover")
+        _declare_own_xml(lab)
         for name in names:
             scenario.step(f"row {name}")
             _restore(lab)
@@ -63,6 +66,23 @@ def measure(names, scenario):
                 _restore(lab)  # the records are read from the VM's host
             lab.records.check()
             yield name, trial.result
+
+
+def _declare_own_xml(lab):
+    """Restarts the VM with the hardware of a sector_guest, and with the same mirrors. Its
+    serial ports give the time of each write."""
+    lab.scenario.step(f"{lab.vm} gets its own XML")
+    generated = ElementTree.fromstring(lab.ctl("vm", "export", lab.vm))
+    disks = "".join(
+        disk_element(source.get("dev"), target, kind="block") for source, target
+        in zip(generated.findall("devices/disk/source"), ("vda", "vdb"), strict=True))
+    domain = ElementTree.fromstring(bare_guest.domain_xml(disks + sector_guest.PORTS))
+    for name in ("name", "uuid"):
+        domain.find(name).text = generated.findtext(name)
+    path = lab.share(f"{lab.vm}.xml", ElementTree.tostring(domain, encoding="unicode"))
+    lab.ctl("vm", "stop", lab.vm, "--force")
+    lab.apply(vms={lab.vm: {"domain": path}})
+    lab.ctl("vm", "start", lab.vm)
 
 
 def _restore(lab):

@@ -1,15 +1,12 @@
 """Follows the tutorial "Two hosts without shared storage" on three emulated hosts.
 
-The third one is the quorum node q1. A sector_guest takes the place of the cloud image. It needs
-serial ports and a legacy virtio disk, so the VM gets its own XML after its first start.
+The third one is the quorum node q1. mirrors.IMAGE takes the place of the cloud image.
 """
 
 import json
 import re
-from xml.etree import ElementTree
 
-from . import bare_guest, data_disk, document, mirrors, network, sector_guest
-from .guests import disk_element
+from . import data_disk, document, mirrors, network
 from .outages import plug_cords, pull_cords
 from .scenario import expect
 from .tutorial import SET_SECRET, VM, example_addresses
@@ -53,7 +50,7 @@ REPLACEMENTS = {
 
 
 class MirrorTutorial:
-    """One pass through the page. Call follow() within `with tutorial.lab.records`."""
+    """One pass through the page. `lab.records` must follow the guest in mirrors.IMAGE."""
 
     def __init__(self, scenario):
         self.lab = mirrors.MirrorLab(scenario, VM, MIRROR)
@@ -101,24 +98,6 @@ class MirrorTutorial:
         if " migrate " in command:
             self.lab.wait_write()
         print(node.shell(f"{self._for_lab(command)} 2>&1", mirrors.DEADLINE), end="", flush=True)
-        if " vm create " in command:
-            self._declare_own_xml()
-
-    def _declare_own_xml(self):
-        """Restarts the VM with the hardware of a sector_guest, and with the same mirrors."""
-        lab = self.lab
-        lab.scenario.step(f"{VM} gets its own XML")
-        generated = ElementTree.fromstring(lab.ctl("vm", "export", VM))
-        disks = "".join(
-            disk_element(source.get("dev"), target, kind="block") for source, target
-            in zip(generated.findall("devices/disk/source"), ("vda", "vdb"), strict=True))
-        domain = ElementTree.fromstring(bare_guest.domain_xml(disks + sector_guest.PORTS))
-        for name in ("name", "uuid"):
-            domain.find(name).text = generated.findtext(name)
-        path = lab.share(f"{VM}.xml", ElementTree.tostring(domain, encoding="unicode"))
-        lab.ctl("vm", "stop", VM, "--force")
-        lab.apply(vms={VM: {"domain": path}})
-        lab.ctl("vm", "start", VM)
 
     def _pull_cords(self, name):
         """Takes the power from the VM's host until the guest writes on the other one."""

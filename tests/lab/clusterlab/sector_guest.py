@@ -25,10 +25,10 @@ PORTS = "".join(f"<serial type='dev'><source path='/dev/ttyS{port + 1}'/>"
                 f"<target port='{port}'/></serial>" for port in range(2))
 
 
-def write_image(path):
+def write_image(path, source=SOURCE):
     """Writes the boot sector, which needs a disk that is otherwise zero."""
     with tempfile.NamedTemporaryFile() as compiled:
-        run(["as", "--32", "-o", compiled.name, SOURCE])
+        run(["as", "--32", "-o", compiled.name, source])
         run(["ld", "-m", "elf_i386", "-Ttext=0x7c00", "-e", "0x7c00", "--oformat=binary",
              "-o", path, compiled.name])
 

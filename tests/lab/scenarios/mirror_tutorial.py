@@ -4,13 +4,14 @@
 loss of its host's power cords. The hosts are emulated and run AppArmor.
 """
 
+import functools
 import os
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import apparmor, mirrors  # noqa: E402
+from clusterlab import apparmor, bios_guest, mirrors  # noqa: E402
 from clusterlab.mirror_tutorial import MirrorTutorial  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 
@@ -19,10 +20,13 @@ def body(scenario):
     tutorial = MirrorTutorial(scenario)
     tutorial.prepare()
     lab = tutorial.lab
-    with lab.records:
-        tutorial.follow()
-        lab.check()
-        expect(lab.home.name == "n1" and lab.records.boots() == 2, "the VM has restarted once")
+    bios_guest.write_image(f"{lab.cluster.topology.shared_directory}/guest.img")
+    # A host without power cannot report where its volume is.
+    lab.records = bios_guest.BiosRecords(
+        functools.cache(lambda: [lab.volume(host) for host in tutorial.hosts]))
+    tutorial.follow()
+    lab.check()
+    expect(lab.home.name == "n1" and lab.records.boots() == 2, "the VM has restarted once")
     apparmor.expect_no_denials(*tutorial.hosts)
 
 
