@@ -1,5 +1,6 @@
 // Describes the backup part of the status.
 #include "clusterd/codec/json_object.h"
+#include "clusterd/codec/json_points.h"
 
 namespace clusterd {
 
@@ -25,6 +26,32 @@ void describe(JsonObject& out, const PointDisk& disk) {
   out("target", disk.target);
   out("size", disk.size, "In bytes. 0 unless the disk is stored.");
   out("state", disk.state);
+}
+
+static void describe(JsonObject& out, const RestorePointReport& point) {
+  out.component("RestorePoint");
+  out("repository", point.repository);
+  out("id", point.id, "A copy in another repository has the same id.");
+  out("vm", point.vm);
+  out("uuid", point.uuid, "The UUID of the VM.");
+  out("name", or_null(point.name));
+  out("time", point.time);
+  out("consistency", point.consistency);
+  out("size", point.size);
+  out("disks", point.disks);
+  out("complete", missing_targets(point.disks).empty(), "False if a disk is missing.");
+  out("bytes_read", point.bytes_read);
+  out("bytes_added", point.bytes_added);
+  out("snapshot", point.snapshot, "restic's id of the data.");
+}
+
+void describe(JsonObject& out, const RestorePointList& list) {
+  out.component("RestorePoints");
+  out("points", list.points, "The oldest first, for each repository.");
+}
+
+std::string points_json(const RestorePointList& list) {
+  return JsonObject::encode(list);
 }
 
 static void describe(JsonObject& out, const BackupResult& result) {

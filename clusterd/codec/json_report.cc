@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "clusterd/codec/json_object.h"
+#include "clusterd/codec/json_points.h"
 #include "clusterd/codec/json_schemas.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/storage_report.h"
@@ -744,6 +745,8 @@ std::string api_schemas() {
   add(TaskListReport{});
   add(HistoryPage<>{});
   add(FailoverList{});
+  add(StorageReport{});
+  add(RestorePointList{});
   return components.dump();
 }
 

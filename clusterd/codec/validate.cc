@@ -93,6 +93,8 @@ class Validator {
     not_empty(value.empty(), "name");
     text(value, limits::kDetail);
   }
+  // A path, or a label with a domain, may be longer than a name.
+  void map_key(const std::string& key) { key.find('/') == key.npos ? name(key) : label(key); }
   // Every reader of the text checks its digest, so its content is validated only where it enters
   // the cluster. Decompressing all texts of a message or a snapshot would stall each member.
   void domain_xml(const CompressedText& xml) {
@@ -455,6 +457,13 @@ void Validator::check_parts(const T& value) {
     at_most(value.state.size(), limits::kSnapshot, "snapshot");
   } else if constexpr (std::is_same_v<T, CompressedText>) {
     domain_xml(value);
+  } else if constexpr (std::is_same_v<T, LabelSelector>) {
+    at_most(value.size(), limits::kElements, "map");
+    for (const auto& [key, accepted] : value) {
+      map_key(key);
+      at_most(accepted.size(), limits::kElements, "list");
+      for (const std::string& one : accepted) text(one, limits::kDetail);  // it may be empty
+    }
   } else if constexpr (is_list<T>::value || is_set<T>::value) {
     at_most(value.size(), limits::kElements, "list");
     for (const auto& element : value) {
@@ -467,7 +476,7 @@ void Validator::check_parts(const T& value) {
     at_most(value.size(), limits::kElements, "map");
     for (const auto& [key, element] : value) {
       if constexpr (std::is_same_v<typename T::key_type, std::string>) {
-        name(key);
+        map_key(key);
       } else {
         check(key);
       }

@@ -7,7 +7,11 @@
 #include <utility>
 
 #include "clusterd/daemon/http_listener.h"
+#include "clusterd/daemon/point_api.h"
+#include "clusterd/notices/requests.h"
+#include "clusterd/os/worker.h"
 #include "clusterd/runtime/state_cache.h"
+#include "clusterd/web/api.h"
 #include "clusterd/web/site.h"
 
 namespace clusterd::node_daemon {
@@ -21,15 +25,41 @@ class WebFrontend {
       : cache_(std::move(cache)),
         site_(
             node, [this] { return cache_->responder(); }, with_actions),
-        listener_(loop, site_, std::move(options), "web_listen", std::move(on_change)) {}
+        worker_(loop),
+        points_({std::bind_front(&WebFrontend::run_on_worker, this)}),
+        listener_(loop, site_, with_points(std::move(options)), "web_listen",
+                  std::move(on_change)) {}
   // The loop has stopped, so the server's thread must stop waiting for it before it can be joined.
   ~WebFrontend() { cache_->close(); }
 
   [[nodiscard]] HttpListener& listener() { return listener_; }
 
  private:
+  void run_on_worker(std::function<void()> job) {
+    worker_.submit([job = std::move(job)] {
+      job();
+      return Worker::Completion([] {});
+    });
+  }
+
+  http::HttpServerOptions with_points(http::HttpServerOptions options) {
+    options.get_later = [this](const HttpRequest& request, const PostHandler::Respond& respond) {
+      if (!PointApi::serves(request.path)) return false;
+      bool has_state = false;
+      cache_->read([&](const StateCache::Source& source, ReserveWatch&) {
+        has_state = true;
+        points_.get(request, source.state, source.local.active, respond);
+      });
+      if (!has_state) respond(web::api_error(503, notice::request_node_unavailable()));
+      return true;
+    };
+    return options;
+  }
+
   const std::unique_ptr<StateCache> cache_;
   web::Site site_;
+  Worker worker_;
+  PointApi points_;
   HttpListener listener_;
 };
 

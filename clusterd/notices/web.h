@@ -12,6 +12,9 @@ CLUSTERD_NOTICE(api_unknown_parameter, (name, known),
 CLUSTERD_NOTICE(api_invalid_number, (name), "Parameter {name} must be a non-negative integer");
 CLUSTERD_NOTICE(api_invalid_time, (name),
                 "Parameter {name} must be a UTC time such as 2026-01-31T03:00:00Z");
+CLUSTERD_NOTICE(api_unknown_storage, (storage), "Storage {storage} is not declared");
+CLUSTERD_NOTICE(api_unknown_point, (point), "Restore point {point} does not exist");
+CLUSTERD_NOTICE(api_busy, (), "Too many requests wait for a repository. Try again later");
 CLUSTERD_NOTICE(api_invalid_body, (),
                 "The body must be a JSON object of strings. A login also needs the content type "
                 "application/json");

@@ -228,8 +228,9 @@ void ActionApi::respond_with_task(const Command& command, const ControlReply& re
     }
     notices.push_back(notice::api_migration_without_task(command.target.subject));
   }
-  nlohmann::json body{{"task", nullptr}, {"notices", nlohmann::json::array()}};
+  nlohmann::json body{{"task", nullptr}, {"result", nullptr}, {"notices", nlohmann::json::array()}};
   if (task) body["task"] = task->str();
+  if (command.target.action->immediate) body["result"] = yaml_value(TaskOutcome::succeeded);
   if (command.target.action->preview == Preview::screen) body["ticket"] = reply.payload;
   for (const Notice& one : notices) {
     body["notices"].push_back({{"code", one.code()}, {"message", render(one)}});

@@ -51,6 +51,11 @@ ControlRequest cancel_action(Arguments& given) {
   return CancelTask{given.task("name").value_or(TaskId{}), false};
 }
 
+Action immediate(Action action) {
+  action.immediate = true;
+  return action;
+}
+
 }  // namespace
 
 const std::vector<Action>& actions() {
@@ -72,10 +77,10 @@ const std::vector<Action>& actions() {
        "the policy `migration: restart` is restarted there.",
        Preview::targets,
        TaskKind::migration},
-      {{"/api/v1/vms/{name}/console", {}, console_action},
-       "Console",
-       "Returns the `ticket` for one WebSocket to the VM's screen.",
-       Preview::screen},
+      immediate({{"/api/v1/vms/{name}/console", {}, console_action},
+                 "Console",
+                 "Returns the `ticket` for one WebSocket to the VM's screen.",
+                 Preview::screen}),
       {{"/api/v1/vms/{name}/backup", {}, backup_action<BackupJobKind::backup>},
        "Back up",
        "The VM is backed up to the repository of its policy."},
@@ -87,14 +92,15 @@ const std::vector<Action>& actions() {
        "The node enters maintenance mode, and its VMs move to other nodes.",
        Preview::drain,
        TaskKind::drain},
-      {{"/api/v1/nodes/{name}/undrain", {"reason"}, node_action<NodeCommandKind::undrain>},
-       "Undrain",
-       "The node leaves maintenance mode."},
-      {{"/api/v1/nodes/{name}/confirm-dead", {"confirm", "reason"}, confirm_dead_action},
-       "Confirm dead",
-       "The node's VMs are recovered without fencing. If the node is still running, they will run "
-       "twice and corrupt their disks.",
-       Preview::death},
+      immediate(
+          {{"/api/v1/nodes/{name}/undrain", {"reason"}, node_action<NodeCommandKind::undrain>},
+           "Undrain",
+           "The node leaves maintenance mode."}),
+      immediate({{"/api/v1/nodes/{name}/confirm-dead", {"confirm", "reason"}, confirm_dead_action},
+                 "Confirm dead",
+                 "The node's VMs are recovered without fencing. If the node is still running, they "
+                 "will run twice and corrupt their disks.",
+                 Preview::death}),
       {{"/api/v1/plans/{name}/test", {}, plan_test_action},
        "Test",
        "Isolated copies of the plan's VMs are started and checked at this standby site."},

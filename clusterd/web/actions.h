@@ -25,6 +25,7 @@ struct Action {
   const char* effect;  // for the page and the OpenAPI description
   Preview preview = Preview::none;
   std::optional<TaskKind> task{};  // set if the command leads to a task that its reply omits
+  bool immediate = false;  // it is complete when the cluster has recorded it, and has no task
 };
 
 [[nodiscard]] const std::vector<Action>& actions();

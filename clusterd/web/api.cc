@@ -7,6 +7,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/requests.h"
 #include "clusterd/notices/tasks.h"
 #include "clusterd/notices/web.h"
 
@@ -23,6 +24,48 @@ std::vector<std::string> split_path(const std::string& path) {
     }
   }
   return parts;
+}
+
+using ReplyJson = nlohmann::ordered_json;
+
+// Keeps the elements of `list` whose `key` is `name`, or all if that is empty. Returns false if a
+// name has no element.
+bool keep_named(ReplyJson& list, const char* key, const std::string& name) {
+  if (name.empty()) return true;
+  std::erase_if(list.get_ref<ReplyJson::array_t&>(),
+                [&](const ReplyJson& element) { return element.at(key) != name; });
+  return !list.empty();
+}
+
+HttpResponse select_from_status(ReplyJson status, const char* list, const std::string& name,
+                                const Notice& unknown) {
+  const bool synced = status.at("cluster").at("synced");
+  if (!keep_named(status.at(list), "name", name)) return api_not_found(unknown, synced);
+  const ReplyJson body{{"synced", synced}, {list, std::move(status.at(list))}};
+  return {200, "application/json", body.dump()};
+}
+
+HttpResponse select_vms(ReplyJson status, const std::string& name) {
+  return select_from_status(std::move(status), "vms", name, notice::unknown_vm(name));
+}
+
+HttpResponse select_nodes(ReplyJson status, const std::string& name) {
+  std::vector<std::string> known;
+  for (const ReplyJson& node : status.at("nodes")) known.push_back(node.at("name"));
+  return select_from_status(std::move(status), "nodes", name, notice::unknown_node(name, known));
+}
+
+HttpResponse select_storage(ReplyJson report, const std::string& name) {
+  if (!keep_named(report.at("storage"), "name", name)) {
+    return api_not_found(notice::api_unknown_storage(name), report.at("synced"));
+  }
+  keep_named(report.at("volumes"), "storage", name);
+  return {200, "application/json", report.dump()};
+}
+
+template <class Request>
+ControlRequest plain_query(Arguments&) {
+  return Request{};
 }
 
 }  // namespace
@@ -42,14 +85,19 @@ std::optional<Parameters> match_route(const Route& route, const std::string& pat
   return found;
 }
 
-std::variant<ControlRequest, Notice> route_request(const Route& route, Parameters from_path,
-                                                   const Parameters& given) {
-  const auto& known = route.parameters;
+std::optional<Notice> check_parameters(const Parameters& given,
+                                       const std::vector<const char*>& known) {
   for (const auto& [name, value] : given) {
     if (std::find(known.begin(), known.end(), name) == known.end()) {
       return notice::api_unknown_parameter(name, known);
     }
   }
+  return std::nullopt;
+}
+
+std::variant<ControlRequest, Notice> route_request(const Route& route, Parameters from_path,
+                                                   const Parameters& given) {
+  if (auto unknown = check_parameters(given, route.parameters)) return std::move(*unknown);
   from_path.insert(from_path.end(), given.begin(), given.end());
   Arguments arguments(std::move(from_path));
   ControlRequest result = route.request(arguments);
@@ -97,7 +145,13 @@ std::optional<TaskId> Arguments::task(const char* name) {
 
 const std::vector<Route>& routes() {
   static const std::vector<Route> kRoutes = {
-      {"/api/v1/status", {}, [](Arguments&) -> ControlRequest { return GetStatus{}; }},
+      {"/api/v1/status", {}, plain_query<GetStatus>},
+      {"/api/v1/vms", {}, plain_query<GetStatus>, select_vms},
+      {"/api/v1/vms/{name}", {}, plain_query<GetStatus>, select_vms},
+      {"/api/v1/nodes", {}, plain_query<GetStatus>, select_nodes},
+      {"/api/v1/nodes/{name}", {}, plain_query<GetStatus>, select_nodes},
+      {"/api/v1/storage", {}, plain_query<GetStorage>},
+      {"/api/v1/storage/{name}", {}, plain_query<GetStorage>, select_storage},
       {"/api/v1/history",
        {"after", "since", "until", "vm", "node", "newest"},
        [](Arguments& given) -> ControlRequest {
@@ -109,11 +163,11 @@ const std::vector<Route>& routes() {
                            given.time("until"),
                            given.number("newest").value_or(after ? 0 : GetHistory::kMaxEvents)};
        }},
-      {"/api/v1/failovers", {}, [](Arguments&) -> ControlRequest { return GetFailovers{}; }},
+      {"/api/v1/failovers", {}, plain_query<GetFailovers>},
       {"/api/v1/failovers/{id}",
        {},
        [](Arguments& given) -> ControlRequest { return GetFailovers{given.number("id")}; }},
-      {"/api/v1/tasks", {}, [](Arguments&) -> ControlRequest { return GetTasks{}; }},
+      {"/api/v1/tasks", {}, plain_query<GetTasks>},
       {"/api/v1/tasks/{task}",
        {},
        [](Arguments& given) -> ControlRequest { return GetTasks{given.task("task")}; }},
@@ -137,6 +191,20 @@ std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& reques
   return api_error(404, notice::api_unknown_path());
 }
 
+HttpResponse api_response(const HttpRequest& request, ControlReply reply) {
+  // An infeasible what-if is rejected but has a payload, and counts as a successful query.
+  if (reply.payload.empty()) {
+    if (reply.code == ReplyCode::usage) return api_error(400, rejection_of(reply));
+    return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, rejection_of(reply));
+  }
+  for (const Route& route : routes()) {
+    const auto parameters = route.select ? match_route(route, request.path) : std::nullopt;
+    if (!parameters) continue;
+    return route.select(ReplyJson::parse(reply.payload), Arguments(*parameters).text("name"));
+  }
+  return {200, "application/json", std::move(reply.payload)};
+}
+
 HttpResponse json_response(int status, const nlohmann::json& body) {
   return {status, "application/json",
           body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
@@ -144,6 +212,10 @@ HttpResponse json_response(int status, const nlohmann::json& body) {
 
 HttpResponse api_error(int status, const Notice& cause) {
   return json_response(status, {{"code", cause.code()}, {"error", render(cause)}});
+}
+
+HttpResponse api_not_found(const Notice& cause, bool synced) {
+  return synced ? api_error(404, cause) : api_error(503, notice::request_node_unavailable());
 }
 
 Notice rejection_of(const ControlReply& reply) {

@@ -1,6 +1,6 @@
 // The routes of the HTTP API. Each route maps to a read-only request that clusterctl also sends,
-// and returns the same JSON. assets/openapi.json describes the routes, and the codec derives the
-// schemas of their responses.
+// and returns the same JSON, or a part of it. assets/openapi.json describes the routes, and the
+// codec derives the schemas of their responses.
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
@@ -41,12 +41,19 @@ struct Route {
   const char* path;                     // such as "/api/v1/vms/{name}/explain"
   std::vector<const char*> parameters;  // the permitted query parameters
   ControlRequest (*request)(Arguments& arguments);
+  // If set, returns the response from the JSON of the reply, of which it shows only a part. `name`
+  // is the parameter in the path, if there is one.
+  HttpResponse (*select)(nlohmann::ordered_json reply, const std::string& name) = nullptr;
 };
 
 [[nodiscard]] const std::vector<Route>& routes();
 
 // Returns the values of the route's path parameters, or nullopt if the path does not match.
 [[nodiscard]] std::optional<Parameters> match_route(const Route& route, const std::string& path);
+
+// Returns the notice for the first of `given` that is not `known`.
+[[nodiscard]] std::optional<Notice> check_parameters(const Parameters& given,
+                                                     const std::vector<const char*>& known);
 
 // Returns the route's request, or why a parameter is invalid or one of `given` is unknown.
 [[nodiscard]] std::variant<ControlRequest, Notice> route_request(const Route& route,
@@ -57,11 +64,18 @@ struct Route {
 // unknown or invalid parameter.
 [[nodiscard]] std::variant<ControlRequest, HttpResponse> api_request(const HttpRequest& request);
 
+// Returns the response to `request` from the daemon's reply to api_request(request).
+[[nodiscard]] HttpResponse api_response(const HttpRequest& request, ControlReply reply);
+
 // Returns a response with this body. Invalid UTF-8 is replaced.
 [[nodiscard]] HttpResponse json_response(int status, const nlohmann::json& body);
 
 // Returns a response with the body {"code": ..., "error": the text of `cause`}.
 [[nodiscard]] HttpResponse api_error(int status, const Notice& cause);
+
+// Returns 404 for an object that this node does not know. Unless the node is `synced`, the object
+// may exist nevertheless, and the status is 503.
+[[nodiscard]] HttpResponse api_not_found(const Notice& cause, bool synced);
 
 // Returns the cause of a reply that has no payload.
 [[nodiscard]] Notice rejection_of(const ControlReply& reply);

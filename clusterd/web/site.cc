@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <cctype>
 #include <fstream>
 #include <nlohmann/json.hpp>
 #include <sstream>
@@ -37,8 +38,21 @@ std::optional<HttpResponse> novnc_module(const std::string& path) {
   return HttpResponse{200, "text/javascript; charset=utf-8", text.str()};
 }
 
+// Returns "nodeConfirmDead" for "/api/v1/nodes/{name}/confirm-dead".
+std::string operation_id(std::string_view path) {
+  constexpr std::string_view kObject = "s/{name}";
+  path.remove_prefix(kApiRoot.size() + 1);
+  std::string id(path.substr(0, path.find(kObject)));
+  for (std::size_t i = id.size() + kObject.size(); i < path.size(); ++i) {
+    if (!std::isalnum(path[i])) continue;
+    id += std::isalnum(path[i - 1]) ? path[i] : static_cast<char>(std::toupper(path[i]));
+  }
+  return id;
+}
+
 nlohmann::ordered_json openapi_operation(const Action& action) {
   auto operation = nlohmann::ordered_json::parse(asset("openapi-action.json"));
+  operation["operationId"] = operation_id(action.route.path);
   operation["summary"] = action.title;
   operation["description"] =
       fmt::format("{} Requires the role {}.", action.effect, yaml_value(role_for(action)));
@@ -59,13 +73,6 @@ std::string openapi_document() {
     document["paths"][action.route.path]["post"] = openapi_operation(action);
   }
   return document.dump(2);
-}
-
-HttpResponse response_of(ControlReply reply) {
-  // An infeasible what-if is rejected but has a payload, and counts as a successful query.
-  if (!reply.payload.empty()) return {200, "application/json", std::move(reply.payload)};
-  if (reply.code == ReplyCode::usage) return api_error(400, rejection_of(reply));
-  return api_error(reply.code == ReplyCode::unavailable ? 503 : 404, rejection_of(reply));
 }
 
 }  // namespace
@@ -89,10 +96,11 @@ HttpResponse Site::get(const HttpRequest& request) {
   if (!request.path.starts_with("/api/")) {
     return {404, "text/plain; charset=utf-8", "Not found. The status page is at /\n"};
   }
-  return std::visit(
-      overloaded{[](const HttpResponse& error) { return error; },
-                 [&](const ControlRequest& query) { return response_of(take_snapshot_()(query)); }},
-      api_request(request));
+  return std::visit(overloaded{[](const HttpResponse& error) { return error; },
+                               [&](const ControlRequest& query) {
+                                 return api_response(request, take_snapshot_()(query));
+                               }},
+                    api_request(request));
 }
 
 // The stream begins with the next event, unless the client names the last event that it received.

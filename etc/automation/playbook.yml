@@ -20,12 +20,20 @@
       retries: 10
       delay: 3
 
+    - name: Compare the configuration with the files
+      ansible.builtin.command:
+        argv: "{{ clusterctl + ['apply', '-f', files, '--dry-run', '--exit-code'] }}"
+      check_mode: false
+      register: compared
+      # The exit code 5 means that they differ.
+      changed_when: ansible_check_mode and compared.rc == 5
+      failed_when: compared.rc not in [0, 5]
+
     - name: Apply the configuration
       ansible.builtin.command:
-        argv: "{{ clusterctl + ['apply', '-f', files] + (['--dry-run'] if ansible_check_mode else []) }}"
-      check_mode: false
-      register: applied
-      changed_when: (applied.stdout_lines[-1] | from_json).changes | default([]) | length > 0
+        argv: "{{ clusterctl + ['apply', '-f', files] }}"
+      when: compared.rc == 5
+      changed_when: true
 
     - name: Wait until the health is OK or a warning
       ansible.builtin.command:

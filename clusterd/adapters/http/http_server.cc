@@ -458,15 +458,32 @@ bool HttpServer::finish_post(MHD_Connection* to, Client& client) {
     return access != Access::later;
   };
   try {
-    post.handler->handle(post.request,
-                         [responses = responses_, waiting = &post](HttpResponse response) {
-                           responses->post({waiting, std::move(response)});
-                         });
+    post.handler->handle(post.request, responder_for(post));
   } catch (const std::exception& error) {
     options_.log(std::string("Cannot handle a POST request: ") + error.what());
     return reject(to, 500, "failed", "internal error: see the log of clusterd");
   }
   post.suspended = to;
+  MHD_suspend_connection(to);
+  return true;
+}
+
+PostHandler::Respond HttpServer::responder_for(Post& post) const {
+  return [responses = responses_, waiting = &post](HttpResponse response) {
+    responses->post({waiting, std::move(response)});
+  };
+}
+
+// finish_post() sends the response.
+bool HttpServer::defer_get(MHD_Connection* to, const HttpRequest& request) {
+  if (!options_.get_later) return false;
+  std::optional<Post>& post = Callbacks::client_of(to).post;
+  post = Post{};
+  if (!options_.get_later(request, responder_for(*post))) {
+    post.reset();
+    return false;
+  }
+  post->suspended = to;
   MHD_suspend_connection(to);
   return true;
 }
@@ -503,6 +520,7 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
     return reject(to, 503, "too_many_clients", "the server is busy: try again later");
   }
   try {
+    if (defer_get(to, request)) return true;
     const std::uint64_t change = changes_;
     if (const auto known = cache_.find(request, change)) return send(to, known);
     HttpResponse content = site_.get(request);

@@ -40,6 +40,10 @@ struct HttpServerOptions {
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
   std::vector<PostHandler> handlers;
+  // Serves the GET requests that take too long for the Website, with the same access rules. Returns
+  // false for a path that it does not serve. Otherwise it has the duties of PostHandler::handle,
+  // and must also bound the number of requests that wait.
+  std::function<bool(const HttpRequest& request, const PostHandler::Respond& respond)> get_later;
   // The response to a bearer token that a handler requires or does not accept.
   HttpResponse wrong_token{401, "text/plain; charset=utf-8", "a valid token is required\n"};
   // A WebSocket at this path carries the stream that `redeem` returns for its parameter `ticket`.
@@ -79,6 +83,7 @@ class HttpServer final {
 
  private:
   using Clock = std::chrono::steady_clock;
+  // Also a GET request that waits for `get_later`. That has neither a handler nor a request.
   struct Post {
     const PostHandler* handler = nullptr;
     HttpPost request;
@@ -118,6 +123,9 @@ class HttpServer final {
   [[nodiscard]] bool connections_are_scarce() const;
   [[nodiscard]] bool is_host_allowed(MHD_Connection* connection) const;
   [[nodiscard]] Access access_of(MHD_Connection* connection);
+  [[nodiscard]] PostHandler::Respond responder_for(Post& post) const;
+  // Returns true if `get_later` serves the request. The connection is then suspended.
+  [[nodiscard]] bool defer_get(MHD_Connection* to, const HttpRequest& request);
   void resume_posts();
   void serve_web_sockets(Clock::time_point now);
   void close_web_socket(Client& client);

@@ -7,6 +7,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/units.h"
+#include "clusterd/codec/json_points.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
@@ -15,6 +16,7 @@
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/render.h"
 #include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/protocol/listed_point.h"
 #include "resource-agents/backup/protocol/mover_process.h"
 
 namespace clusterd::ctl {
@@ -49,22 +51,6 @@ const std::string& label_of(const SelectedRepository& repository) {
   return repository.name.empty() ? repository.access.location : repository.name;
 }
 
-Json point_json(const SelectedRepository& repository, const mover::Point& point) {
-  return {{"repository", label_of(repository)},
-          {"id", point.id},
-          {"vm", point.vm_name},
-          {"uuid", point.vm},
-          {"name", point.name.empty() ? Json() : Json(point.name)},
-          {"time", format_time(ClusterTime{point.time_ms})},
-          {"consistency", point.consistency},
-          {"size", point.size},
-          {"disks", point_disks_json(point.disks)},
-          {"complete", missing_targets(point.disks).empty()},
-          {"bytes_read", point.bytes_read},
-          {"bytes_added", point.bytes_added},
-          {"snapshot", point.snapshot}};
-}
-
 // Returns the local time of `zone`, with its offset from UTC.
 std::string format_in_zone(ClusterTime at, const UtcOffsets& zone) {
   if (zone.empty()) return format_time(at);
@@ -82,7 +68,8 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
   const auto found = find_repositories(options, arguments, vm);
   if (const auto* failed = std::get_if<ControlReply>(&found)) return finish(options, *failed);
   ControlReply reply;
-  Json points = Json::array();
+  RestorePointList list;
+  auto& points = list.points;
   Table table(
       {"VM", "POINT", "TIME", "NAME", "CONSISTENCY", "SIZE", "ADDED", "REPOSITORY", "DISKS"});
   for (const SelectedRepository& repository : std::get<Selections>(found)) {
@@ -100,7 +87,7 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
     // The name also finds the points of a VM that was deleted and declared with another UUID.
     for (const mover::Point& point : std::get<mover::Points>(listed).points) {
       if (!vm.empty() && point.vm != repository.vm && point.vm_name != vm) continue;
-      points.push_back(point_json(repository, point));
+      points.push_back(mover::report_point(label_of(repository), point));
       const UtcOffsets& zone = std::get<Selections>(found).front().utc_offsets;
       table.add({point.vm_name, point.id, format_in_zone(ClusterTime{point.time_ms}, zone),
                  or_dash(point.name), point.consistency, format_size(point.size),
@@ -115,7 +102,7 @@ int list_points(const Options& options, const RepositoryArguments& arguments,
   if (!options.json && (reply.code == ReplyCode::done || !points.empty())) {
     print_text(table.empty() ? "There are no restore points\n" : table.str());
   }
-  return finish(options, reply, {{"points", points}});
+  return finish(options, reply, Json::parse(points_json(list)));
 }
 
 // Returns whether the status has a successful backup or copy into the repository.

@@ -9,6 +9,7 @@
 #include "clusterd/config/root_commands.h"
 #include "clusterd/ctl/cluster/forecast.h"
 #include "clusterd/ctl/config/apply.h"
+#include "clusterd/ctl/config/config_check.h"
 #include "clusterd/ctl/config/config_history.h"
 #include "clusterd/ctl/config/config_yaml.h"
 #include "clusterd/ctl/config/domain_schema.h"
@@ -107,17 +108,29 @@ std::string format_review(const Json& json) {
   return text + format_removals(review.removals);
 }
 
-// Returns why `path` is not found on the daemon's host. Another process checks it, because the
-// storage may hang.
-std::optional<std::string> image_lookup_error(const Options& options, const std::string& path) {
+// Returns the output of a program on the daemon's host, or its error. Storage or libvirt may hang.
+Result<std::string> look_up_on_host(const Options& options, std::vector<std::string> command) {
   constexpr Duration kLookupTimeout{15'000};
-  Result<std::vector<std::string>> line = std::vector<std::string>{"stat", "-L", "--", path};
+  Result<std::vector<std::string>> line = std::move(command);
   if (!options.host.empty()) line = ssh_command_line(options.host, line.value());
-  if (!line) return line.error().message;
+  if (!line) return line.error();
   const auto ran = run_tool(line.value(), kLookupTimeout, ToolStderr::captured);
-  if (!ran) return ran.error().message;
-  if (ran.value().succeeded) return std::nullopt;
-  return last_lines(ran.value().output, 500);
+  if (!ran) return ran.error();
+  if (!ran.value().succeeded) return Error{last_lines(ran.value().output, 500)};
+  return ran.value().output;
+}
+
+// Returns why `path` is not found on the daemon's host.
+std::optional<std::string> image_lookup_error(const Options& options, const std::string& path) {
+  const auto found = look_up_on_host(options, {"stat", "-L", "--", path});
+  return found ? std::nullopt : std::optional(found.error().message);
+}
+
+// A failure is no finding: a quorum node has no libvirt, and the nodes report a missing network.
+std::optional<std::string> network_xml_on_host(const Options& options, const std::string& name) {
+  const auto xml = look_up_on_host(options, {"virsh", "--readonly", "--connect", "qemu:///system",
+                                             "net-dumpxml", "--network", name});
+  return xml ? std::optional(xml.value()) : std::nullopt;
 }
 
 // The nodes check an image only once it is declared, so the review assumes that it exists. Warns
@@ -259,6 +272,9 @@ class ConfigurationChange {
       findings = review.at("findings");
       const auto missing = check_new_images(options_, request.upsert, review.at("consequences"));
       for (const Json& warning : json_of(missing)) findings.push_back(warning);
+      const auto nat =
+          check_nat_networks(request.upsert, std::bind_front(network_xml_on_host, options_));
+      for (const Json& warning : json_of(nat)) findings.push_back(warning);
     }
     if (auto rejection = report(findings, plan)) return rejection;
     if (reply.code != ReplyCode::done) return ApplyResult{reply};
@@ -335,6 +351,15 @@ ApplyResult prune_and_apply(const Options& options, ApplyConfiguration request,
   return ConfigurationChange(options, std::move(request), loaded, mode, findings, prunes).run();
 }
 
+// Prints the result of a dry run, and returns 5 if it has found something to do.
+int finish_drift_check(const Options& options, const ApplyResult& result) {
+  constexpr int kDriftExitCode = 5;  // follows those of ReplyCode
+  const int code = finish_apply(options, result);
+  if (result.reply.code != ReplyCode::done) return code;
+  const bool differs = !result.details.at("changes").empty() || result.details.contains("volumes");
+  return differs ? kDriftExitCode : code;
+}
+
 }  // namespace
 
 ApplyResult apply_file(const Options& options, const std::string& file, const ApplyMode& mode) {
@@ -398,6 +423,7 @@ Commands apply_commands() {
   static std::set<std::string> allowed_removals;
   static bool skip_schema = false;
   static bool prune = false;
+  static bool reports_drift = false;
   static bool reuse_volumes = false;
   const auto apply_files = [](const Options& options) {
     if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
@@ -410,12 +436,11 @@ Commands apply_commands() {
     const ApplyMode mode{
         .dry_run = dry_run, .allowed_removals = allowed_removals, .reuse_volumes = reuse_volumes};
     // The objects in a file that cannot be read would seem to be missing.
-    if (prune && loaded.errors.empty()) {
-      return finish_apply(options,
-                          prune_and_apply(options, std::move(request), loaded, mode, warnings));
-    }
-    return finish_apply(
-        options, ConfigurationChange(options, std::move(request), loaded, mode, warnings).run());
+    const ApplyResult result =
+        prune && loaded.errors.empty()
+            ? prune_and_apply(options, std::move(request), loaded, mode, warnings)
+            : ConfigurationChange(options, std::move(request), loaded, mode, warnings).run();
+    return reports_drift ? finish_drift_check(options, result) : finish_apply(options, result);
   };
   const auto delete_object = [](const Options& options) {
     ApplyConfiguration request;
@@ -444,7 +469,11 @@ Commands apply_commands() {
          "disk (repeatable)"},
         allow_removal_argument(allowed_removals),
         reuse_volumes_argument(reuse_volumes),
-        preview},
+        preview,
+        {.name = "--exit-code",
+         .target = &reports_drift,
+         .help = "Exit with 5 if the files differ from the cluster",
+         .needs = "--dry-run"}},
        apply_files},
       {"delete",
        "Remove a VM, node, or other object from the configuration",

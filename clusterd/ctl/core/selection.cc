@@ -24,6 +24,7 @@ std::optional<std::vector<SelectorTerm>> parse_selector(const std::string& text)
                      trimmed(part.substr(equals + (doubled ? 2 : 1))), negated});
     // An empty value is usually an unset shell variable, and `group!=` would select every VM.
     if (terms.back().key.empty() || terms.back().value.empty()) return std::nullopt;
+    if (terms.back().value == "\"\"") terms.back().value.clear();
   }
   return terms;
 }
@@ -66,19 +67,28 @@ std::map<std::string, std::string> selector_keys(const Json& config, Selectable 
   return keys;
 }
 
-// `key` has its unambiguous form. Returns an empty string if the object does not have the label.
-std::string node_label(const Json& config, const std::string& name, const std::string& key) {
-  const Json& node = member_or_empty(member_or_empty(config, "nodes"), name);
-  return member_or_empty(node, "labels").value(key.substr(key.find('/') + 1), "");
+// A label can have an empty value, which differs from a missing label.
+using LabelValue = std::optional<std::string>;
+
+// `key` has its unambiguous form.
+LabelValue label_in(const Json& labels, const std::string& key) {
+  const auto found = labels.find(key.substr(key.find('/') + 1));
+  return found == labels.end() ? LabelValue() : LabelValue(found->get<std::string>());
 }
 
-std::string vm_selector_value(const Json& config, const VmReport& vm, const std::string& key) {
-  if (key == "group") return vm.group;
-  if (key == "node") return vm.node;
+LabelValue node_label(const Json& config, const std::string& name, const std::string& key) {
+  const Json& node = member_or_empty(member_or_empty(config, "nodes"), name);
+  return label_in(member_or_empty(node, "labels"), key);
+}
+
+LabelValue vm_selector_value(const Json& config, const VmReport& vm, const std::string& key) {
+  const auto built_in = [](const std::string& name) { return name.empty() ? LabelValue() : name; };
+  if (key == "group") return built_in(vm.group);
+  if (key == "node") return built_in(vm.node);
   if (key.starts_with("node/")) return node_label(config, vm.node, key);
   const Json& declared = member_or_empty(member_or_empty(config, "vms"), vm.name);
-  if (key == "profile") return declared.value(key, "");
-  return labels_of_vm(config, declared).value(key.substr(key.find('/') + 1), "");
+  if (key == "profile") return built_in(declared.value(key, ""));
+  return label_in(labels_of_vm(config, declared), key);
 }
 
 // Returns the VMs that another site has declared here.
@@ -101,7 +111,9 @@ std::variant<std::set<std::string>, Notice> match_selector(const Json& config, S
     // With `!=`, a mistyped label would select everything.
     if (!keys.contains(term.key)) {
       std::set<std::string> known;
-      for (const auto& entry : keys) known.insert(entry.first.substr(entry.first.find('/') + 1));
+      for (const auto& [key, qualified] : keys) {
+        if (!key.starts_with("vm/") && !key.starts_with("node/")) known.insert(key);
+      }
       return notice::ctl_selector_unknown_label(term.key, known);
     }
     if (keys.at(term.key).empty()) return notice::ctl_selector_ambiguous_label(term.key);
@@ -113,11 +125,11 @@ std::variant<std::set<std::string>, Notice> match_selector(const Json& config, S
   for (std::size_t i = 0; i < (of_vms ? status.vms.size() : status.nodes.size()); ++i) {
     const std::string& name = of_vms ? status.vms[i].name : status.nodes[i].name;
     const auto holds = [&](const SelectorTerm& term) {
-      const std::string value = of_vms ? vm_selector_value(config, status.vms[i], term.key)
-                                       : node_label(config, name, term.key);
+      const LabelValue value = of_vms ? vm_selector_value(config, status.vms[i], term.key)
+                                      : node_label(config, name, term.key);
       // The VM may have this label at its home site, so `env!=prod` must not select it here.
-      const bool is_unknown = value.empty() && term.key != "node" &&
-                              !term.key.starts_with("node/") && received.contains(name);
+      const bool is_unknown =
+          !value && term.key != "node" && !term.key.starts_with("node/") && received.contains(name);
       return !is_unknown && (value == term.value) != term.negated;
     };
     if (std::ranges::all_of(terms, holds)) names.insert(name);

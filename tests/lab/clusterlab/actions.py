@@ -19,11 +19,12 @@ def enable(cluster, name):
 
 
 class Client:
-    """Creates a token that is named after its role, and uses it on one node."""
+    """Creates a token, by default named after its role, and uses it on one node."""
 
-    def __init__(self, cluster, name, role):
+    def __init__(self, cluster, name, role, token_name=None, options=()):
         self._node = cluster.node(name)
-        self._token = cluster.ctl(name, "token", "create", role, "--role", role).strip()
+        self._token = cluster.ctl(name, "token", "create", token_name or role, "--role", role,
+                                  *options).strip()
 
     def _request(self, path, *options):
         output = self._node.run(
@@ -31,6 +32,10 @@ class Client:
              f"http://127.0.0.1:{configs.WEB_PORT}/api/v1/{path}"],
             stdin_text=f"Authorization: Bearer {self._token}", timeout=TASK_TIMEOUT).stdout
         return int(output[-3:]), output[:-3]
+
+    def get(self, path):
+        """Returns the status and the text of the response. `path` is relative to /api/v1/."""
+        return self._request(path)
 
     def post(self, path, **body):
         """Returns the status and the text of the response. `path` is relative to /api/v1/."""

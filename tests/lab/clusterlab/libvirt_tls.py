@@ -24,13 +24,14 @@ sys.stdin.read()
 """
 
 
-def install_certificates(cluster, settings=""):
+def install_certificates(cluster, settings="", addresses=None):
     """Installs the certificates on every node, and restarts libvirtd with TLS enabled and with the
-    additional lines `settings`."""
+    additional lines `settings`. `addresses` has the `address` of each node, if they declare one."""
     folder = cluster.topology.directory
-    system.run(["env", "-C", folder, "QEMU_GROUP=libvirt-qemu", PROGRAM, *cluster.nodes])
+    hosts = addresses or {name: name for name in cluster.nodes}
+    system.run(["env", "-C", folder, "QEMU_GROUP=libvirt-qemu", PROGRAM, *hosts.values()])
     for name, node in cluster.nodes.items():
-        node.run(["tar", "-C", "/", "-xf", f"{folder}/migration-certificates/{name}.tar"])
+        node.run(["tar", "-C", "/", "-xf", f"{folder}/migration-certificates/{hosts[name]}.tar"])
         with open(node.disk(SETTINGS), encoding="utf-8") as file:
             text = file.read()
         system.write_file(node.disk(SETTINGS),

@@ -6,6 +6,7 @@ root out, or delay a fence. The HTTP API and clusterctl return the same replies.
 import contextlib
 import json
 import os
+import re
 import signal
 import sys
 import time
@@ -180,7 +181,9 @@ def api_equals_clusterctl(scenario, cluster):
     number = str(failovers[0]["id"]) if failovers else "1"
     commands["/api/v1/failovers/{id}"] = ("", ["failover", "show", number])
     paths = json.loads(get(node, configs.WEB_PORT, "/api/v1/openapi.json"))["paths"]
-    routes = {path for path, methods in paths.items() if "get" in methods}
+    # automation.py compares the resources, which need storage and a repository.
+    routes = {path for path, methods in paths.items() if "get" in methods and not re.fullmatch(
+        r"/api/v1/(vms|nodes|storage|restore-points)(/\{\w+\})?", path)}
     expect(routes - set(commands) <= {"/api/v1/events", "/api/v1/openapi.json"},
            f"every route has a command: {routes}")
 

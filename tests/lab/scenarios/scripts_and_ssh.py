@@ -110,16 +110,25 @@ def examples_are_idempotent(scenario, cluster, client):
            "the host cannot read the files")
     variables = json.dumps({"node": "root@n2", "cluster_name": cluster.topology.prefix,
                             "files": files})
-    for changed, options in ((2, []), (0, []), (0, ["--check"])):
+
+    def play(changed, *options):
         played = client.run("ansible-playbook", f"{EXAMPLES}/playbook.yml", "-e", variables,
                             *options)
         expect(played.returncode == 0 and f" changed={changed} " in played.stdout,
                f"the playbook makes {changed} changes: {played}")
-    for job in ("review", "deploy"):
+    play(2)
+    play(0)
+    play(0, "--check")
+    with open(files, "a", encoding="utf-8") as file:
+        file.write("profiles: { spare: {} }\n")
+    play(1, "--check")
+    expect(client.run(f"{EXAMPLES}/ci-job", "drift", "n2", files).returncode == 5,
+           "the CI job finds the drift, which --check has left")
+    for job in ("review", "deploy", "drift"):
         result = client.run(f"{EXAMPLES}/ci-job", job, "n2", files)
         expect(result.returncode == 0, f"the CI job {job} passes: {result}")
     write_file(f"{client.folder}/bad.yaml", "vms: { vm2: { no_such_key: 1 } }\n")
-    for job in ("review", "deploy"):
+    for job in ("review", "deploy", "drift"):
         expect(client.run(f"{EXAMPLES}/ci-job", job, "n2", "bad.yaml").returncode == 1,
                f"the CI job {job} fails for an invalid file")
     wait_online(cluster)

@@ -55,6 +55,17 @@ TEST_CASE("validate: texts are bounded, UTF-8, and without control characters") 
   CHECK(check(std::string("a\0b", 3)) == notice::invalid_text_character);
 }
 
+TEST_CASE("validate: a label may have a long domain, and a selector may accept an empty value") {
+  const std::string key = std::string(253, 'd') + "/" + std::string(63, 'n');
+  ApplyConfiguration request;
+  request.upsert.nodes["n1"].labels[key] = "";
+  LabelSelector& selector = request.upsert.profiles["p"].placement.emplace().node_selector;
+  selector[key] = {""};
+  CHECK_FALSE(validate(ControlRequest(request)));
+  selector[std::string(256, 'n')] = {"a"};
+  CHECK(validate(ControlRequest(request)) == notice::invalid_text_length);
+}
+
 TEST_CASE("validate: names must not be empty or too long") {
   CHECK(problem_after([](Declarations& d) { d.nodes[""]; }));
   CHECK(problem_after([](Declarations& d) { d.vms[std::string(256, 'n')]; }));

@@ -66,6 +66,24 @@ TEST_CASE("selector: a VM of another site does not match `!=` for a label that i
   CHECK(others("rack", "a") == Names{"own", "plain"});
 }
 
+TEST_CASE("selector: a key may have a domain, and an empty value differs from a missing label") {
+  const Json config = Json::parse(R"({"nodes": {"n1": {"labels": {"example.com/rack": "a"}}},
+    "vms": {"empty": {"labels": {"example.com/tier": ""}}, "none": {},
+            "web": {"labels": {"example.com/tier": "web"}}}})");
+  const StatusReport status{
+      .vms = {{.name = "empty"}, {.name = "none", .node = "n1"}, {.name = "web"}}};
+  const auto matches = [&](const std::string& text) {
+    const auto terms = parse_selector(text).value();
+    return std::get<Names>(match_selector(config, Selectable::vms, status, terms));
+  };
+  CHECK(matches("example.com/tier=web") == Names{"web"});
+  CHECK(matches("vm/example.com/tier=\"\"") == Names{"empty"});
+  CHECK(matches("example.com/tier!=\"\"") == Names{"none", "web"});
+  CHECK(matches("node/example.com/rack=a") == Names{"none"});
+  CHECK(matches("group=\"\"").empty());
+  CHECK_FALSE(parse_selector("example.com/tier="));  // probably an unset variable
+}
+
 TEST_CASE("selector: a label that both VMs and nodes have needs a prefix") {
   CHECK((std::get<Notice>(vms_with({"zone", "x"})) == notice::ctl_selector_ambiguous_label));
   CHECK(selected({"vm/zone", "x"}) == Names{"own"});

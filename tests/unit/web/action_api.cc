@@ -273,6 +273,11 @@ TEST_CASE("actions: the response names the new task, and an unknown result is no
   CHECK(task_of("/vms/own/backup") == "5.101");
   CHECK(task_of("/vms/own/migrate") == "5.102");  // not the VM's earlier migration
   CHECK(task_of("/nodes/n1/undrain").is_null());
+  const auto result_of = [&](const std::string& path) -> Json {
+    return Json::parse(console.post(path, bearer("operator")).body).at("result");
+  };
+  CHECK(result_of("/nodes/n1/undrain") == "succeeded");
+  CHECK(result_of("/vms/own/backup").is_null());
   for (const auto& [code, status] : {std::pair{ReplyCode::rejected, 409},
                                      {ReplyCode::unavailable, 503},
                                      {ReplyCode::unknown, 504}}) {

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 #include <tuple>
 
+#include "clusterd/daemon/point_api.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/runtime/read_requests.h"
@@ -49,6 +50,7 @@ class SiteFixture {
     record.names[cluster.vm_id("web1")] = "web1";
     record.vms[cluster.vm_id("web1")].planned = state.time + Duration(510);
     cluster.record_death("n1");
+    state.config.storage["pool"].directory = "/srv/pool";
     VmState& vm = cluster.vm_state("web1");
     vm.operation.emplace();
     vm.operation->executor = cluster.host("n2");
@@ -61,7 +63,8 @@ class SiteFixture {
   }
   ControlReply query_daemon(const ControlRequest& request) {
     LocalView local;
-    local.in_view = local.quorate = local.active = true;
+    local.in_view = local.quorate = true;
+    local.active = synced;
     local.load = std::make_shared<LoadSamples>(load);
     return serve_query(request, cluster.state(), local, cluster.state().time, reserve);
   }
@@ -70,6 +73,7 @@ class SiteFixture {
   LoadSamples load;
   ReserveWatch reserve;
   std::size_t snapshots = 0;
+  bool synced = true;
   web::Site site{"n2", [this] {
                    ++snapshots;
                    return [this](const ControlRequest& request) { return query_daemon(request); };
@@ -120,8 +124,10 @@ void check_shape(const Json& document, Json schema, const Json& value, const std
 }
 
 std::string with_path_parameters(std::string path) {
-  for (const auto& [part, value] :
-       {std::pair{"{name}", "web1"}, {"{id}", "1"}, {"{task}", "1.2"}}) {
+  const char* name = path.starts_with("/api/v1/nodes/")     ? "n2"
+                     : path.starts_with("/api/v1/storage/") ? "pool"
+                                                            : "web1";
+  for (const auto& [part, value] : {std::pair{"{name}", name}, {"{id}", "1"}, {"{task}", "1.2"}}) {
     const std::size_t at = path.find(part);
     if (at != path.npos) path.replace(at, std::string(part).size(), value);
   }
@@ -161,7 +167,7 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
   for (const auto& [path, item] : document.at("paths").items()) {
     INFO(path);
     CHECK(item.size() == 1);
-    if (item.contains("post")) continue;
+    if (item.contains("post") || node_daemon::PointApi::serves(path)) continue;
     const auto query =
         path == "/api/v1/what-if" ? web::Parameters{{"down", "n2"}} : web::Parameters{};
     const HttpResponse serve_query = fixture.get(with_path_parameters(path), query);
@@ -193,6 +199,145 @@ TEST_CASE("web: openapi.json describes every action and the keys of its body") {
     CHECK(body.at("content").at("application/json").at("schema").at("properties").size() ==
           action.route.parameters.size());
   }
+}
+
+TEST_CASE("web: every operation of openapi.json has its own id") {
+  const Json paths = description().at("paths");
+  std::set<std::string> ids;
+  for (const Json& item : paths) ids.insert(item.front().at("operationId"));
+  CHECK(ids.size() == paths.size());
+  CHECK(paths.at("/api/v1/nodes/{name}/confirm-dead").at("post").at("operationId") ==
+        "nodeConfirmDead");
+}
+
+TEST_CASE("web: a resource is a part of the status, and only a synced node denies that it exists") {
+  SiteFixture fixture;
+  const Json status = Json::parse(fixture.get("/api/v1/status").body);
+  for (const std::string list : {"vms", "nodes"}) {
+    const Json& all = status.at(list);
+    CHECK(Json::parse(fixture.get("/api/v1/" + list).body) == Json{{"synced", true}, {list, all}});
+    const std::string path = "/api/v1/" + list + "/" + all.at(1).at("name").get<std::string>();
+    CHECK(Json::parse(fixture.get(path).body).at(list) == Json::array({all.at(1)}));
+  }
+  ClusterState& state = fixture.cluster.state();
+  state.config.storage["other"].directory = "/srv/other";
+  state.volumes.records[{"other", "a"}];
+  state.volumes.records[{"pool", "b"}];
+  const Json pool = Json::parse(fixture.get("/api/v1/storage/pool").body);
+  CHECK(pool.at("storage").size() == 1);
+  REQUIRE(pool.at("volumes").size() == 1);
+  CHECK(pool.at("volumes").at(0).at("name") == "b");
+  fixture.synced = false;
+  CHECK(Json::parse(fixture.get("/api/v1/vms/db1").body).at("synced") == false);
+  CHECK(fixture.get("/api/v1/vms/missing").status == 503);
+  CHECK(fixture.get("/api/v1/storage/missing").status == 503);
+}
+
+namespace {
+
+using node_daemon::PointApi;
+
+// Two repositories, each with a point of db1 and one of a deleted VM. The test runs the jobs.
+struct PointFixture {
+  PointFixture() {
+    cluster.node("n1").vm("db1").vm("web1");
+    for (const char* name : {"far", "near"}) config.repositories[name].location = name;
+    config.vms["db1"].policy.backup.emplace().repository = "near";
+  }
+
+  mover::Outcome<mover::Points> list(const mover::Repository& repository,
+                                     const std::function<bool()>& cancelled) {
+    ++listings;
+    if (repository.location == hanging) now += PointApi::kTimeout;
+    if (cancelled()) return mover::Failure{mover::FailureCode::cancelled, ""};
+    const mover::Point own{.id = "a1", .vm = cluster.vm_id("db1").str(), .vm_name = "old-name"};
+    return mover::Points{{own, {.id = "b2", .vm = "x", .vm_name = "deleted", .disks = {{}}}},
+                         repository.location == damaged ? "a snapshot is unreadable" : ""};
+  }
+  void send(const std::string& path, web::Parameters query = {}) {
+    api.get({"/api/v1/restore-points" + path, std::move(query), {}}, cluster.state(), true,
+            [this](HttpResponse response) { responses.push_back(std::move(response)); });
+  }
+  // Returns the points as "REPOSITORY/ID ...", or the status and the code of the error.
+  std::string get(const std::string& path, web::Parameters query = {}) {
+    send(path, std::move(query));
+    for (const auto& job : std::exchange(jobs, {})) job();
+    const Json body = Json::parse(responses.back().body);
+    if (responses.back().status != 200) {
+      return std::to_string(responses.back().status) + " " + body.value("code", "");
+    }
+    std::string text;
+    for (const Json& point : body.at("points")) {
+      text += point.value("repository", "") + "/" + point.value("id", "") + " ";
+    }
+    return text;
+  }
+
+  ClusterBuilder cluster;
+  Configuration& config = cluster.state().config;
+  std::string hanging;
+  std::string damaged;
+  int listings = 0;
+  PointApi::Clock::time_point now;
+  std::vector<std::function<void()>> jobs;
+  std::vector<HttpResponse> responses;
+  PointApi api{{[this](std::function<void()> job) { jobs.push_back(std::move(job)); },
+                std::bind_front(&PointFixture::list, this), [this] { return now; }}};
+};
+
+}  // namespace
+
+TEST_CASE("restore points: they are selected like those of `backup list`") {
+  PointFixture points;
+  CHECK(points.get("") == "far/a1 far/b2 near/a1 near/b2 ");
+  const Json document = description();
+  check_shape(document, document.at("components").at("schemas").at("RestorePoints"),
+              Json::parse(points.responses.back().body), "");
+  CHECK(points.get("/b2") == "far/b2 near/b2 ");
+  CHECK(points.get("", {{"vm", "db1"}}) == "near/a1 ");
+  CHECK(points.get("", {{"vm", "db1"}, {"repository", "far"}}) == "far/a1 ");
+  CHECK(points.get("", {{"vm", "deleted"}}) == "far/b2 near/b2 ");
+  CHECK(points.get("", {{"vm", "web1"}}).empty());
+  CHECK(points.get("", {{"vm", "missing"}}) == "404 unknown_vm");
+  CHECK(points.get("", {{"repository", "missing"}}) == "404 repository_unknown");
+  CHECK(points.get("/c3") == "404 api_unknown_point");
+  CHECK(points.get("", {{"id", "a1"}}) == "400 api_unknown_parameter");
+}
+
+TEST_CASE("restore points: a listing is reused until it expires or a task ends") {
+  PointFixture points;
+  const auto listings_for_two_requests = [&] {
+    points.listings = 0;
+    for (int i = 0; i < 2; ++i) CHECK(points.get("", {{"vm", "db1"}}) == "near/a1 ");
+    return points.listings;
+  };
+  CHECK(listings_for_two_requests() == 1);
+  CHECK(listings_for_two_requests() == 0);
+  points.now += PointApi::kLifetime;
+  CHECK(listings_for_two_requests() == 1);
+  points.cluster.state().tasks.ended.push_back({.id = {{Epoch(1), LogIndex(2)}}});
+  CHECK(listings_for_two_requests() == 1);
+  points.config.repositories.at("near").location = "elsewhere";
+  CHECK(listings_for_two_requests() == 1);
+}
+
+TEST_CASE("restore points: a failing repository gives no partial list, and the queue is bounded") {
+  PointFixture points;
+  points.damaged = "near";
+  CHECK(points.get("") == "503 ctl_repository_failed");
+  CHECK(points.get("", {{"repository", "far"}}) == "far/a1 far/b2 ");
+  points.hanging = std::exchange(points.damaged, "");
+  points.listings = 0;
+  points.responses.clear();
+  for (std::size_t i = 0; i < PointApi::kMaxWaiting; ++i) points.send("");
+  CHECK(points.responses.empty());
+  points.get("");
+  CHECK(Json::parse(points.responses.front().body).at("code") == "api_busy");
+  CHECK(std::ranges::count(points.responses, 503, &HttpResponse::status) ==
+        PointApi::kMaxWaiting + 1);
+  CHECK(points.listings == 1);  // the later requests were already late
+  points.hanging.clear();
+  CHECK(points.get("/a1") == "far/a1 near/a1 ");
 }
 
 TEST_CASE("web: no path leaves the library of noVNC") {
@@ -275,6 +420,9 @@ TEST_CASE("web: an invalid request is rejected with a code and a message") {
     return std::to_string(response.status) + " " + body.value("code", "");
   };
   CHECK(error("/api/v1/vms/missing/explain") == "404 unknown_vm");
+  CHECK(error("/api/v1/vms/missing") == "404 unknown_vm");
+  CHECK(error("/api/v1/nodes/missing") == "404 unknown_node");
+  CHECK(error("/api/v1/storage/missing") == "404 api_unknown_storage");
   CHECK(error("/api/v1/vms//explain") == "404 api_unknown_path");
   CHECK(error("/api/v1/what-if", {{"down", "n9"}}) == "404 unknown_node");
   CHECK(error("/api/v1/statu") == "404 api_unknown_path");

@@ -507,6 +507,27 @@ TEST_CASE("http: a request that waits for the webhook delays neither other clien
   }
 }
 
+TEST_CASE("http: a slow GET request needs the password, and does not delay other clients") {
+  std::promise<PostHandler::Respond> called;
+  Served served([&](HttpServerOptions& options) {
+    options.access.users = {{"alice", hash_of("wonder land")}};
+    options.get_later = [&](const HttpRequest& request, const PostHandler::Respond& respond) {
+      if (request.path == "/slow") called.set_value(respond);
+      return request.path == "/slow";
+    };
+  });
+  CHECK(http_get(served.port(), "/slow").status == 401);
+  const std::string right = login("YWxpY2U6d29uZGVyIGxhbmQ=");  // alice:wonder land
+  const HttpClient client(served.port());
+  REQUIRE(client.write("GET /slow HTTP/1.1\r\nConnection: close\r\n" + right + "\r\n"));
+  const PostHandler::Respond respond = called.get_future().get();
+  CHECK(http_get(served.port(), "/page", right).body == "/page");
+  const bool stops = GENERATE(false, true);
+  if (stops) served.server.reset();
+  respond({200, "text/plain", "listed"});
+  CHECK(parse_reply(client.read()).body == (stops ? "" : "listed"));
+}
+
 TEST_CASE("http: a WebSocket needs a ticket and the same origin, and ends with either side") {
   int ends[2];
   REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);

@@ -1,0 +1,166 @@
+#include "clusterd/daemon/point_api.h"
+
+#include <atomic>
+#include <map>
+#include <variant>
+
+#include "clusterd/codec/json_points.h"
+#include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/model/state.h"
+#include "clusterd/notices/backup.h"
+#include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/web.h"
+#include "clusterd/web/api.h"
+#include "resource-agents/backup/protocol/from_model.h"
+#include "resource-agents/backup/protocol/listed_point.h"
+
+namespace clusterd::node_daemon {
+namespace {
+
+// Returns the parameters in the path, or nullopt for another path.
+std::optional<web::Parameters> match_points(const std::string& path) {
+  for (const char* pattern : {"/api/v1/restore-points", "/api/v1/restore-points/{id}"}) {
+    if (auto found = web::match_route({.path = pattern}, path)) return found;
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+// All that a job needs, because it cannot read the state.
+struct PointApi::Query {
+  std::map<std::string, Repository> repositories;
+  std::string id;    // empty: all points
+  std::string vm;    // empty: those of all VMs
+  std::string uuid;  // of `vm`, if it is declared
+  bool synced = false;
+  // Each job that adds or removes a point is a task, so its end makes a listing outdated.
+  std::optional<TaskId> last_task;
+  Clock::time_point received;
+};
+
+// Only the jobs use it, except for its atomic members and now().
+class PointApi::Lister {
+ public:
+  Lister(List list, std::function<Clock::time_point()> now)
+      : list_(std::move(list)), now_(std::move(now)) {}
+
+  [[nodiscard]] Clock::time_point now() const { return now_(); }
+
+  // A client could mistake a partial list for the whole, so one failure fails the request.
+  HttpResponse respond_to(const Query& query) {
+    RestorePointList found;
+    for (const auto& [name, repository] : query.repositories) {
+      if (const auto failure = renew(name, repository, query)) {
+        const auto error = yaml_value(mover::error_of(failure->code));
+        return web::api_error(503, notice::ctl_repository_failed(name, error, failure->message));
+      }
+      for (const mover::Point& point : listings_.at(name).points) {
+        // The name also finds the points of a VM that was deleted and declared with another UUID.
+        const bool of_vm = query.vm.empty() || point.vm_name == query.vm || point.vm == query.vm ||
+                           point.vm == query.uuid;
+        if (!of_vm || (!query.id.empty() && point.id != query.id)) continue;
+        found.points.push_back(mover::report_point(name, point));
+      }
+    }
+    if (found.points.empty() && !query.vm.empty() && query.uuid.empty()) {
+      return web::api_not_found(notice::unknown_vm(query.vm), query.synced);
+    }
+    if (found.points.empty() && !query.id.empty()) {
+      return web::api_not_found(notice::api_unknown_point(query.id), query.synced);
+    }
+    return {200, "application/json", points_json(found)};
+  }
+
+  std::atomic<std::size_t> waiting = 0;
+  std::atomic<bool> stopping = false;
+
+ private:
+  struct Listing {
+    Repository repository;
+    std::optional<TaskId> last_task;
+    Clock::time_point expires;
+    std::vector<mover::Point> points;
+  };
+
+  // Lists the repository, unless its listing is recent enough for the query.
+  std::optional<mover::Failure> renew(const std::string& name, const Repository& repository,
+                                      const Query& query) {
+    std::erase_if(listings_, [&](const auto& one) { return one.second.expires <= query.received; });
+    if (const auto known = listings_.find(name); known != listings_.end() &&
+                                                 known->second.repository == repository &&
+                                                 known->second.last_task == query.last_task) {
+      return std::nullopt;
+    }
+    const auto is_over = [&] { return stopping || now() >= query.received + kTimeout; };
+    const mover::Failure late{mover::FailureCode::repository_stalled, "it was not listed in time"};
+    if (is_over()) return late;
+    auto listed = list_(mover::repository_of(repository), is_over);
+    if (const auto* failure = std::get_if<mover::Failure>(&listed)) {
+      return failure->code == mover::FailureCode::cancelled ? late : *failure;
+    }
+    auto& [points, unreadable] = std::get<mover::Points>(listed);
+    if (!unreadable.empty()) {
+      return mover::Failure{mover::FailureCode::repository_damaged, unreadable};
+    }
+    listings_[name] = {repository, query.last_task, now() + kLifetime, std::move(points)};
+    return std::nullopt;
+  }
+
+  const List list_;
+  const std::function<Clock::time_point()> now_;
+  std::map<std::string, Listing> listings_;
+};
+
+mover::Outcome<mover::Points> PointApi::list_with_mover(const mover::Repository& repository,
+                                                        const std::function<bool()>& cancelled) {
+  return mover::run_mover(repository, mover::List{}, {}, cancelled);
+}
+
+PointApi::PointApi(Ports ports)
+    : submit_(std::move(ports.submit)),
+      lister_(std::make_shared<Lister>(std::move(ports.list), std::move(ports.now))) {}
+
+PointApi::~PointApi() {
+  lister_->stopping = true;
+}
+
+bool PointApi::serves(const std::string& path) {
+  return match_points(path).has_value();
+}
+
+void PointApi::get(const HttpRequest& request, const ClusterState& state, bool synced,
+                   const PostHandler::Respond& respond) {
+  web::Parameters parameters = match_points(request.path).value();
+  if (const auto unknown = web::check_parameters(request.query, {"vm", "repository"})) {
+    return respond(web::api_error(400, *unknown));
+  }
+  parameters.insert(parameters.end(), request.query.begin(), request.query.end());
+  const web::Arguments given(std::move(parameters));
+  const Configuration& config = state.config;
+  Query query{.id = given.text("id"), .vm = given.text("vm"), .synced = synced};
+  query.received = lister_->now();
+  if (!state.tasks.ended.empty()) query.last_task = state.tasks.ended.back().id;
+  std::string wanted = given.text("repository");
+  if (const auto declared = config.vms.find(query.vm); declared != config.vms.end()) {
+    query.uuid = declared->second.domain.uuid.str();
+    const BackupPolicy* policy = backup_policy(config, declared->second);
+    if (wanted.empty() && policy != nullptr) wanted = policy->repository;
+  }
+  for (const auto& [name, repository] : config.repositories) {
+    if (wanted.empty() || name == wanted) query.repositories.emplace(name, repository);
+  }
+  if (!wanted.empty() && query.repositories.empty()) {
+    return respond(web::api_not_found(notice::repository_unknown(wanted), synced));
+  }
+  if (lister_->waiting >= kMaxWaiting) return respond(web::api_error(503, notice::api_busy()));
+  ++lister_->waiting;
+  submit_([lister = lister_, query = std::move(query), respond] {
+    HttpResponse response = lister->respond_to(query);
+    --lister->waiting;
+    respond(std::move(response));
+  });
+}
+
+}  // namespace clusterd::node_daemon
