@@ -85,6 +85,11 @@ foreach(kind cluster node-settings)
 endforeach()
 install(TARGETS clusterd-sim RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT clusterd-sim)
 
+# --- The fence agent, for clusters inside guests --------------------------------------------------
+
+install(PROGRAMS fencing/guest/fence_clusterd DESTINATION ${CMAKE_INSTALL_SBINDIR}
+  COMPONENT fence-agents-clusterd)
+
 # --- Manual pages, from docs/reference/man/NAME.SECTION.md and each program's --help --------------
 
 find_program(LOWDOWN lowdown REQUIRED)
@@ -95,15 +100,20 @@ foreach(source ${sources})
   set(program ${CMAKE_MATCH_1})
   set(section ${CMAKE_MATCH_2})
   set(component clusterd)
+  set(built clusterd)
   if(program IN_LIST components)
     set(component ${program})
+    set(built ${program})
+  elseif(program STREQUAL fence_clusterd)
+    set(component fence-agents-clusterd)
+    set(built "")
   elseif(NOT TARGET ${program} AND NOT section EQUAL 5)
     continue() # The program is not part of this build.
   endif()
   set(page ${documents}/${manual}.gz)
   add_custom_command(OUTPUT ${page}
     COMMAND ${packaging}/manual ${source} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY} ${page}
-    DEPENDS ${packaging}/manual ${source} ${component} VERBATIM)
+    DEPENDS ${packaging}/manual ${source} ${built} VERBATIM)
   install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section} COMPONENT ${component})
   list(APPEND pages ${page})
 endforeach()

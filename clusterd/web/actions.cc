@@ -67,6 +67,11 @@ const std::vector<Action>& actions() {
        "Stop",
        "The guest is shut down, and stays off until it is started again.",
        Preview::vm},
+      {{"/api/v1/vms/{name}/power-off", {}, vm_action<VmCommandKind::force_stop>},
+       "Power off",
+       "The guest is powered off without a shutdown, and stays off until it is started again. Data "
+       "that it has not written to its disks is lost.",
+       Preview::vm},
       {{"/api/v1/vms/{name}/restart", {}, vm_action<VmCommandKind::restart>},
        "Restart",
        "The guest is shut down and started again. Its services are unavailable meanwhile.",

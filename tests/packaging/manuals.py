@@ -89,7 +89,7 @@ def check_versions():
         problems.append(f"`clusterctl version` does not print version {version}")
     for page in os.listdir(os.path.join(TREE, MANUALS)):
         program, section, _ = page.rsplit(".", 2)
-        if section == "5":
+        if section == "5" or program.startswith("fence_"):  # an agent prints its library's version
             continue
         result = run(os.path.join(BIN, program), "--version")
         if (result.returncode, result.stdout) != (0, f"{program} {version}\n"):

@@ -96,6 +96,7 @@ inline void add_vm_cases(std::vector<AccessCase>& cases) {
     add_kinds<K>(cases, name,
                  {{K::start, runs},
                   {K::stop, runs},
+                  {K::force_stop, runs},
                   {K::restart, runs},
                   {K::migrate, moves},
                   {K::migrate_cancel, moves}},

@@ -18,6 +18,7 @@ bool is_for_operators(const VmCommand& request) {
   switch (kind) {
     case start:  // with `to`, it confirms that no copy runs on that node
     case stop:
+    case force_stop:  // a cluster inside the guests needs it for fencing (decision 0139)
     case restart:
       return to.empty();
     case migrate:
@@ -27,7 +28,6 @@ bool is_for_operators(const VmCommand& request) {
     case unmanage:
     case release:         // can start a second copy
     case accept_storage:  // can start the VM from stale disks
-    case force_stop:      // loses what the guest has not written yet
       break;
   }
   return false;

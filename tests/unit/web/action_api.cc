@@ -174,9 +174,12 @@ HttpForm to_http(ControlRequest& request) {
             if (vm.group || (!vm.to.empty() && vm.kind != migrate)) return {};
             vm.wait = false;
             vm.as_task = vm.kind != migrate;
-            HttpForm form = form_for(
-                "/vms/" + vm.name, vm.kind,
-                {{start, "start"}, {stop, "stop"}, {restart, "restart"}, {migrate, "migrate"}});
+            HttpForm form = form_for("/vms/" + vm.name, vm.kind,
+                                     {{start, "start"},
+                                      {stop, "stop"},
+                                      {force_stop, "power-off"},
+                                      {restart, "restart"},
+                                      {migrate, "migrate"}});
             if (!vm.to.empty()) form.body["to"] = vm.to;
             return form;
           },
