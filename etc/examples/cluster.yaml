@@ -105,6 +105,11 @@ nodes:
     exclusive: false # true: accept only VMs that list this node in placement.allow
     address: 192.0.2.101 # for migrations to this node; the default is the node name
 
+storage:
+  shared: { directory: /srv/vms } # the same shared directory on every node
+  san:
+    luns: { db1: /dev/san-a/db1 } # existing block devices
+
 repositories: # create each one once, with `clusterctl backup init NAME`
   vault:
     location: /mnt/backup/vault # the same shared directory on every node
@@ -127,7 +132,7 @@ recovery_plans: # only at the home site; recovery-site.yaml has the other side
     vms: [db1, web1]
     rpo: 15s
     history: 10m # how far back a failover can go
-    disks: { /dev/san-a/: /srv/replicas/ }
+    disks: { /srv/vms/: /srv/replicas/, /dev/san-a/: /srv/replicas/ }
     bridges: { vlan12: br-south }
     placement: { rules: relax } # south has one host; `nodes` and `labels` would map the rules
     after_start: { web1: [/usr/local/sbin/readdress] } # in the guest, with the site's name appended
@@ -135,6 +140,8 @@ recovery_plans: # only at the home site; recovery-site.yaml has the other side
 
 profiles:
   web:
+    memory: 4GiB
+    vcpus: 2
     priority: 600
     requires: [san-a, vlan-12]
     health: { guest_agent: {} }
@@ -142,7 +149,10 @@ profiles:
 
 vms:
   db1:
-    domain: domains/db1.xml
+    memory: 16GiB
+    vcpus: 2
+    disks: { vda: { storage: san, volume: db1 } } # used in place
+    networks: { eth0: { bridge: vlan12, mac: "52:54:00:12:00:01" } }
     description: The database of the shop
     labels: { env: prod } # for clusterctl --selector
     state: running
@@ -178,12 +188,26 @@ vms:
       test_every: 168h # boot the newest point in isolation, and run the health checks
   web1:
     profile: web
-    domain: domains/web1.xml
+    disks:
+      vda: { storage: shared, image: /srv/images/debian-13-genericcloud-amd64.qcow2, size: 20GiB }
+      vdb: { storage: shared, size: 100GiB } # created empty
+    networks:
+      eth0: { bridge: vlan12, address: 10.0.12.31/24, gateway: 10.0.12.1, dns: 10.0.12.1 }
+    cloud_init:
+      ssh_keys: ["ssh-ed25519 AAAA... admin@example.com"]
+      user_data: |
+        #cloud-config
+        packages: [qemu-guest-agent, nginx]
     start_after: [db1]
     placement: { prefer: { nodes: [n2], anti_affinity: [db1] }, anti_affinity: [web2], avoid: [n3] }
   web2:
     profile: web
-    domain: domains/web2.xml
+    max_memory: 32GiB # the limit for growth without a restart
+    firmware: uefi
+    tpm: true
+    disks: { vda: { storage: shared, size: 40GiB } }
+    isos: [/srv/vms/installer.iso] # boots while the disk is empty
+    networks: { eth0: { bridge: vlan12 } }
     preemptible: true
     health:
       networks: [10.0.12.0/24] # an address that the guest agent reports is probed only in these

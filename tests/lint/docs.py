@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Builds the documentation site, which checks every link, every anchor and the navigation. Also
 checks that the pages and the decisions that any file names exist, and that the links of the
-installed pages resolve.
+installed pages resolve. The tutorials and the examples must need neither XML nor virsh.
 
   docs.py             prints each problem; exits with 1 if there is any
   docs.py --selftest  checks that each kind of problem is detected
@@ -20,6 +20,11 @@ PAGE = re.compile(r"\b(?:how-to|tutorial|explanation|development|reference)/[a-z
 DECISIONS = re.compile(r"ecisions?[\s/#]+(0\d{3}(?:(?:,|\sand)\s0\d{3})*)")
 LINK = re.compile(r"\]\(([^#:)]+)[#)]")
 CODE = re.compile(r"(`+).*?\1", re.S)
+BEGINNERS = ("README.md", "docs/tutorial/", "etc/examples/")
+LIBVIRT = re.compile(r"\bxml\b|\bvirsh\b|\bdomain:|<domain\b", re.I)
+ADOPTION = re.compile(r"^#+ Adopt .*?(?=^#+ |\Z)", re.M | re.S)
+# A reader only runs this program, which queries libvirt.
+PROGRAM = "etc/examples/migration-certificates"
 NUMBER = re.compile(r"\d{4}")
 
 
@@ -38,6 +43,9 @@ def problems(root, paths):
         for page in PAGE.findall(text) if ".md" in text else ():
             if not (root / "docs" / page).is_file():
                 yield f"{path} names {page}, which does not exist"
+        if path.startswith(BEGINNERS) and path != PROGRAM:
+            for word in LIBVIRT.findall(f"{path}\n{ADOPTION.sub('', text)}"):
+                yield f'{path} has "{word}" outside a section "Adopt ..."; use the hardware keys'
         for number in NUMBER.findall(" ".join(DECISIONS.findall(text))):
             if number not in recorded:
                 yield f"{path} cites decision {number}, which has no heading in docs/decisions"
@@ -57,16 +65,18 @@ def selftest():
     valid = {name: pathlib.Path(REPOSITORY, name).read_text("utf-8")
              for name in ("mkdocs.yml", "packaging/docs_site.py")}
     valid["docs/README.md"] = "# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
-    valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n"
+    valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n## Adopt it\nvirsh\n"
     # The references are split, so that this file passes the check.
     broken = {"README.md": "# A `b_c`\n[a](gone.md) [b](#lost) ![c](gone.png) <img src=x>\n",
-              "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md"}
-    for files, expected in ((valid, ()), (valid | broken, ("gone.md", "#lost", "gone.png", "<img",
-                                                           "orphan.md", "0999", "old.md"))):
+              "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md",
+              "etc/examples/a.xml": "# Adopt it\n# Start it\nvirsh"}
+    faults = ("gone.md", "#lost", "gone.png", "<img", "orphan.md", "0999", "old.md", '"xml"',
+              '"virsh"')
+    for files, expected in ((valid, ()), (valid | broken, faults)):
         with tempfile.TemporaryDirectory() as folder:
             root = pathlib.Path(folder)
             for name, text in files.items():
-                (root / name).parent.mkdir(exist_ok=True)
+                (root / name).parent.mkdir(parents=True, exist_ok=True)
                 (root / name).write_text(text, "utf-8")
             found = "\n".join(problems(root, files))
         if bool(found) != bool(expected) or not all(word in found for word in expected):

@@ -4,6 +4,7 @@
 #include <fstream>
 
 #include "clusterd/config/declarations_file.h"
+#include "clusterd/config/generate_domains.h"
 #include "clusterd/config/write_declarations.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/notices/config.h"
@@ -571,8 +572,9 @@ TEST_CASE("declarations: the example of a recovery site has no findings") {
 
 TEST_CASE("declarations: the example has no findings, and all its keys are documented") {
   const std::string file = test::source_file("etc/examples/cluster.yaml");
-  const LoadedDeclarations loaded = load_declarations(file, {});
+  LoadedDeclarations loaded = load_declarations(file, {});
   REQUIRE(loaded.errors.empty());
+  CHECK(generate_domains(loaded.declarations, {}, {}).empty());
   CHECK(check(merge(Configuration{}, loaded.declarations)).empty());
   std::ifstream in(test::source_file("docs/reference/configuration.md"));
   const std::string manual{std::istreambuf_iterator<char>(in), {}};
@@ -582,6 +584,7 @@ TEST_CASE("declarations: the example has no findings, and all its keys are docum
     const bool own_name = loaded.declarations.vms.contains(key) ||
                           loaded.declarations.nodes.contains(key) ||
                           loaded.declarations.profiles.contains(key) ||
+                          loaded.declarations.storage.contains(key) ||
                           loaded.declarations.repositories.contains(key) ||
                           loaded.declarations.fence_devices.contains(key);
     const bool agents = path.find(".options.") != path.npos || path.find(".secrets.") != path.npos;
