@@ -17,6 +17,7 @@
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/ctl/storage/storage_commands.h"
+#include "clusterd/ctl/update/update.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/render.h"
@@ -283,6 +284,9 @@ int run(int argc, char** argv) {
   }
   options.terminal = isatty(STDOUT_FILENO) == 1;
   options.timeout = Duration(timeout_s * 1000);
+  if (app.count("--timeout") == 0 && parsed_path(app) == "cluster update") {
+    options.timeout = kUpdateStepTimeout;
+  }
   if (on_host->count() != 0) options.host.clear();
   try {
     if (!options.host.empty()) {

@@ -88,6 +88,7 @@ struct Registration {
 #include "clusterd/notices/storage.h"
 #include "clusterd/notices/storage_config.h"
 #include "clusterd/notices/tasks.h"
+#include "clusterd/notices/update.h"
 #include "clusterd/notices/vm.h"
 #include "clusterd/notices/vm_create.h"
 #include "clusterd/notices/volumes.h"

@@ -99,6 +99,7 @@ LAYERS = {
                            "clusterd/os/child_process.h",
                            "clusterd/os/pause_lock.h",
                            "clusterd/os/file.h",
+                           "clusterd/os/safe_file.h",
                            "clusterd/os/mounts.h",
                            "clusterd/os/helper/sandbox.h",
                            "clusterd/os/helper/supervise.h",

@@ -5,6 +5,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/setup/setup.h"
+#include "clusterd/ctl/update/update.h"
 #include "clusterd/notices/core.h"
 
 namespace clusterd::ctl {
@@ -68,6 +69,7 @@ Commands cluster_commands() {
        "Start the VMs in dependency order after `cluster shutdown`",
        {},
        send(ClusterCommandKind::start)},
+      cluster_update_command(),
       {"upgrade-check",
        "Show each node's version and whether its daemon can be restarted now",
        {{"name", &name, "Check only this node"}},
@@ -99,7 +101,7 @@ Commands cluster_commands() {
            send(ClusterCommandKind::disarm)},
           {"arm", "Resume automatic actions after `disarm`", {}, send(ClusterCommandKind::arm)},
           {.name = "cluster",
-           .help = "Set up a cluster, stop or start all VMs, or prepare a rolling upgrade",
+           .help = "Set up a cluster, update its hosts, or stop or start all VMs",
            .subcommands = cluster}};
 }
 

@@ -57,6 +57,8 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
       "vm diagnostics"};
   const auto graphical = std::ranges::find(command.arguments, "--graphical", &Argument::name);
   if (graphical != command.arguments.end()) return *std::get<bool*>(graphical->target);
+  // An update reboots options.host too, and reaches all nodes by itself.
+  if (path == "cluster update") return true;
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }

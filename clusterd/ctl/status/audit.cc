@@ -63,7 +63,8 @@ AuditAction action_of_command(const Command& command, const std::string& path) {
         argument.target);
     if (value.empty()) continue;
     const bool is_option = argument.name.starts_with('-');
-    const bool may_be_secret = is_option && value.find_first_of("@=:") != value.npos;
+    const bool may_be_secret =
+        argument.name == "--run" || (is_option && value.find_first_of("@=:") != value.npos);
     value = may_be_secret ? "[hidden]" : sanitize_line(value, limits::kDetail);
     if (!is_option && action.target.empty()) {
       action.target = value;
@@ -100,7 +101,8 @@ int run_audited(const Options& options, const Command& command, const std::strin
       "cluster set-secret",  "node add",
       "node remove",         "vm console",
       "vm pause-captures",   "backup replace-password",
-      "cluster replace-key", "cluster replace-certificates"};
+      "cluster replace-key", "cluster replace-certificates",
+      "cluster update"};
   if (!kReported.contains(path)) return command.run(options);
   ReportAction report{action_of_command(command, path)};
   // The daemon records this form of `vm console` itself.
