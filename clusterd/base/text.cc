@@ -1,5 +1,6 @@
 #include "clusterd/base/text.h"
 
+#include <algorithm>
 #include <cstdint>
 
 namespace clusterd {
@@ -85,6 +86,18 @@ bool is_name_within(std::string_view text, std::size_t limit) {
 
 bool is_name(std::string_view text) {
   return is_name_within(text, 63);
+}
+
+bool is_label(std::string_view text) {
+  const std::size_t slash = text.find('/');
+  if (slash == text.npos) return is_name(text);
+  const std::string prefix(text.substr(0, slash));
+  if (!is_name_within(prefix, 253) || !is_alphanumeric(prefix.back())) return false;
+  if (prefix == "vm" || prefix == "node" || prefix != lower_ascii(prefix)) return false;
+  for (const char* invalid : {"_", "..", ".-", "-."}) {
+    if (prefix.find(invalid) != prefix.npos) return false;
+  }
+  return is_name(text.substr(slash + 1));
 }
 
 bool has_control(std::string_view text) {

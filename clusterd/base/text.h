@@ -32,6 +32,10 @@ namespace clusterd {
 // Returns whether the text is a valid object name, which has at most 63 such characters.
 [[nodiscard]] bool is_name(std::string_view text);
 
+// Returns whether the text is a valid key of a label: a name, which may follow a DNS subdomain and
+// a slash, as in Kubernetes. Selectors reserve the prefixes `vm/` and `node/`.
+[[nodiscard]] bool is_label(std::string_view text);
+
 // Sanitizes untrusted text. Invalid UTF-8, C0 and C1 control characters, bidirectional formatting
 // characters and the Unicode line and paragraph separators become '?'. Tab, newline and carriage
 // return are kept. The result is cut after a whole character, to at most `limit` bytes.

@@ -91,7 +91,7 @@ class SectionReader {
         typename T::mapped_type element;
         if (read(v, element, format)) into.emplace(name, std::move(element));
       };
-      const bool is_mapping = value.entries(add, format.has_text_keys);
+      const bool is_mapping = value.entries(add, schema::key_format(format));
       if (is_text<typename T::mapped_type> && into.size() > format.max_items) {
         value.error(fmt::format("too many items: expected at most {}", format.max_items));
       }
@@ -131,7 +131,7 @@ class SectionReader {
       Item item;
       if (!read(v, item, format)) return;
       if constexpr (std::is_same_v<Item, std::string>) {
-        if (format.kind == schema::Kind::name) claim_name(v, item);
+        if (schema::has_unique_items(format)) claim_name(v, item);
         // The confidential lists are command lines, which no shell splits into arguments.
         if (format.is_confidential && !value.is_list() &&
             item.find_first_of(" \t\n") != item.npos) {

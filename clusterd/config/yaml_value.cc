@@ -44,6 +44,15 @@ std::string syntax_error(const std::string& input, schema::Kind kind) {
       return invalid("address", "an IPv4 or IPv6 address");
     case schema::Kind::network:
       return invalid("network", "CIDR notation without host bits, such as 192.0.2.0/24");
+    case schema::Kind::host:
+      return invalid("address",
+                     "a host name, or an IPv4 or IPv6 address without brackets and a port");
+    case schema::Kind::label:
+      return invalid("label",
+                     "a name of at most 63 letters, digits, '.', '_' and '-', which may follow a "
+                     "domain in lower case and a slash, as in example.com/team (but not vm/ or "
+                     "node/)");
+    case schema::Kind::label_value:
     case schema::Kind::text:
     case schema::Kind::implied:
       break;
@@ -53,6 +62,8 @@ std::string syntax_error(const std::string& input, schema::Kind kind) {
 
 bool has_syntax(const std::string& input, schema::Kind kind) {
   if (kind == schema::Kind::name) return is_name(input);
+  if (kind == schema::Kind::label) return is_label(input);
+  if (kind == schema::Kind::host) return is_name(input) || IpAddress::parse(input);
   if (kind == schema::Kind::path) return input.starts_with('/');
   if (kind == schema::Kind::address) return IpAddress::parse(input).has_value();
   return kind != schema::Kind::network || IpNetwork::parse(input).has_value();
@@ -164,7 +175,7 @@ bool YamlValue::keys(const Keys& known) const {
 }
 
 bool YamlValue::entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
-                        bool text_keys) const {
+                        const schema::Format& key_format) const {
   if (!is_map() && !is_null()) {
     error("expected a mapping with names as keys");
     return false;
@@ -174,9 +185,9 @@ bool YamlValue::entries(const std::function<void(const std::string&, const YamlV
     const YamlValue key = child(node_->children[i], path_);
     const YamlNode& value = node_->children[i + 1];
     const std::string& name = node_->children[i].text;
-    if (text_keys && !key.text(schema::formats::text(limits::kName))) continue;
-    if (!text_keys && !is_name(name)) {
-      key.error(syntax_error(name, schema::Kind::name));
+    if (key_format.kind == schema::Kind::text && !key.text(key_format)) continue;
+    if (!has_syntax(name, key_format.kind)) {
+      key.error(syntax_error(name, key_format.kind));
     } else if (!seen.insert(name).second) {
       key.error("duplicate key " + in_quotes(name));
     } else {
@@ -221,7 +232,7 @@ std::optional<bool> YamlValue::boolean() const {
 std::optional<std::string> YamlValue::text(const schema::Format& format) const {
   auto input = scalar();
   if (!input) return std::nullopt;
-  if (input->empty()) {
+  if (input->empty() && format.kind != schema::Kind::label_value) {
     error("must not be empty");
   } else if (input->size() > format.max) {
     error(fmt::format("too long ({} bytes): expected at most {} bytes", input->size(), format.max));

@@ -60,9 +60,9 @@ class YamlValue {
   // if the value has another type.
   // Reads a mapping with fixed keys, which may be dotted. Unknown and repeated keys are errors.
   bool keys(const Keys& known) const;
-  // Reads a mapping whose keys are names (is_name), or any short text if `text_keys` is set.
+  // Reads a mapping whose keys are any texts with the syntax `key_format`.
   bool entries(const std::function<void(const std::string&, const YamlValue&)>& visit,
-               bool text_keys = false) const;
+               const schema::Format& key_format = schema::formats::kName) const;
 
   // Reads a list. Null is an empty list, and any other value is a list of one item.
   void items(const Visit& visit) const;

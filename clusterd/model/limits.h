@@ -10,6 +10,7 @@
 namespace clusterd::limits {
 
 inline constexpr std::size_t kName = 255;        // bytes of a name
+inline constexpr std::size_t kLabel = 317;       // bytes of the key of a label, with its prefix
 inline constexpr std::size_t kText = 64 * 1024;  // bytes of any other text
 inline constexpr std::size_t kDetail = 4096;     // bytes of a message from an agent or libvirt
 inline constexpr std::size_t kDomainXml = 256 * 1024;

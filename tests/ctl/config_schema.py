@@ -27,7 +27,8 @@ VALUES = [None, True, "True", "yes", "off", "maybe", 0, 1, 200, "7", -1, 1.25, 1
           "two words", "a\tb", "n" * 64, "x" * 5000, "/bin/true", "192.0.2.1", "192.0.2.0/24", "0s",
           "10s", "1h30m", "1.5s", "2d", "10 s", "10x", "4GiB", "4G", "1.5GiB", "4Gi", "4GB", "4g",
           "4 GiB", "50%", "101%", "never", [], ["n1"], ["n1", "n1"], [["n1", "n2"]], [[]], [None],
-          ["/bin/true"], ["/bin/true", "x"], {}, {"unknown": 1}, {"two words": "n1"}]
+          ["/bin/true"], ["/bin/true", "x"], {}, {"unknown": 1}, {"two words": "n1"},
+          "2001:db8::1", "[2001:db8::1]", "example.com/rack", {"example.com/rack": ""}]
 # The smallest valid content of the mappings that have required keys, by the end of their path.
 REQUIRED = {"fence_devices.*": {"agent": "fence_dummy"}, "resources.*": {"agent": "ocf:a:b"},
             "repositories.*": {"location": "/srv"}, "sites.*": {"addresses": ["192.0.2.1"]},
@@ -169,6 +170,35 @@ class Schema(unittest.TestCase):
                 self.assertFalse(CLUSTER.is_valid(yaml.safe_load(text)))
         self.assertFalse(NODE.is_valid({"virt_type": "xen"}))
         self.assertFalse(NODE.is_valid({"nodes": {}}))
+
+    def assert_results(self, valid, invalid):
+        """Asserts that both the schema and the loader accept only the first list of documents."""
+        documents = [*valid, *invalid]
+        expected = set(range(len(valid), len(documents)))
+        self.assertEqual(rejected_by_loader(documents), expected)
+        self.assertEqual({index for index, document in enumerate(documents)
+                          if not CLUSTER.is_valid(document)}, expected)
+
+    def test_labels_have_the_form_of_kubernetes(self):
+        longest = ".".join(["a" * 63] * 4)[:253]
+        valid = ["rack", "app.kubernetes.io/name", "x/A_b.c-1", f"{longest}/{'n' * 63}"]
+        invalid = ["", "/a", "a/", "a/b/c", "Example.com/a", "a_b/c", "a..b/c", "a-.b/c", "a./b",
+                   "a/-b", "vm/team", "node/rack", f"{longest}a/n", f"a/{'n' * 64}"]
+        uses = [lambda key, name: {"nodes": {name: {"labels": {key: ""}}}},
+                lambda key, name: {"profiles": {name: {"labels": {key: "web"}}}},
+                lambda key, name: {"profiles": {name: {"placement": {"node_selector": {key: ""}}}}},
+                lambda key, name: {"profiles": {name: {"placement": {"anti_affinity_by": key}}}},
+                lambda key, name: {"cluster": {"reserve": {"failure_domains": [key]}}}]
+        names = (f"x{number}" for number in range(1000))
+        self.assert_results(*([use(key, next(names)) for use in uses for key in keys]
+                               for keys in (valid, invalid)))
+
+    def test_the_address_of_a_node_is_a_name_or_any_ip_address(self):
+        valid = ["n1.example.com", "192.0.2.1", "2001:db8::1", "::1"]
+        invalid = ["", "[2001:db8::1]", "n1:16514", "fe80::1%eth0", "n1/system"]
+        names = (f"x{number}" for number in range(1000))
+        self.assert_results(*([{"nodes": {next(names): {"address": text}}} for text in texts]
+                               for texts in (valid, invalid)))
 
     def test_the_schema_and_the_loader_agree_about_each_kind_of_key(self):
         # A VM has the keys of a profile, and would also need domain XML. Of the keys that differ

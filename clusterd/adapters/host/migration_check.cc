@@ -14,6 +14,7 @@
 #include <tuple>
 
 #include "clusterd/adapters/host/virsh.h"
+#include "clusterd/base/ip_address.h"
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
@@ -76,8 +77,9 @@ Status rehearse_migration(MigrationTransport transport, const std::string& sourc
   auto done = domain.create(source_uri, newest_machine(target_uri));
   if (!done) done = domain.create(source_uri, "");
   if (!done) return done.error().in("cannot start the test domain");
-  std::vector<std::string> words{"migrate",   "--p2p",    "--suspend",    domain.name(),
-                                 "--desturi", target_uri, "--migrateuri", "tcp://" + address};
+  std::vector<std::string> words{
+      "migrate",   "--p2p",    "--suspend",    domain.name(),
+      "--desturi", target_uri, "--migrateuri", migration_data_uri(address)};
   if (transport == MigrationTransport::tls) words.emplace_back("--tls");
   done = run_virsh(source_uri, std::move(words));
   if (!done) {
@@ -126,7 +128,7 @@ class DeferredSignals {
 
 Status check_libvirt_connection(MigrationTransport transport, const std::string& address) {
   // Other characters can have a special meaning in a URI.
-  if (!is_plain_text(address)) {
+  if (!is_plain_text(address) && !IpAddress::parse(address)) {
     return Error{fmt::format("invalid address \"{}\"", sanitize_text(address, 40))};
   }
   const auto name = run_virsh(libvirt_uri(transport, address), {"hostname"}, Duration(5000));

@@ -21,6 +21,10 @@ using schema::Format;
 using schema::Kind;
 
 constexpr const char* kNamePattern = "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$";
+constexpr const char* kAddressPattern = "^[0-9A-Fa-f]*[.:][0-9A-Fa-f.:]+$";
+constexpr const char* kLabelPattern =
+    "^((?!(vm|node)/)(?=[^/]{1,253}/)[a-z0-9]([a-z0-9-]*[a-z0-9])?"
+    "(\\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*/)?[A-Za-z0-9][A-Za-z0-9._-]{0,62}$";
 
 Json of_type(const char* type) {
   return {{"type", Json::array({type})}};
@@ -57,15 +61,19 @@ Json of_boolean() {
 // A YAML parser may deliver a text such as `1` or `no` as a number or a boolean.
 Json of_text(const Format& format) {
   Json described = of_type("string");
-  if (format.kind == Kind::text || format.kind == Kind::name) {
+  if (format.kind != Kind::path && format.kind != Kind::address && format.kind != Kind::network) {
     allow_type(described, "number");
     allow_type(described, "boolean");
   }
-  described["minLength"] = 1;
+  described["minLength"] = format.kind == Kind::label_value ? 0 : 1;
   described["maxLength"] = format.max;
   if (format.kind == Kind::name) described["pattern"] = kNamePattern;
   if (format.kind == Kind::path) described["pattern"] = "^/";
-  if (format.kind == Kind::address) described["pattern"] = "^[0-9A-Fa-f]*[.:][0-9A-Fa-f.:]+$";
+  if (format.kind == Kind::address) described["pattern"] = kAddressPattern;
+  if (format.kind == Kind::label) described["pattern"] = kLabelPattern;
+  if (format.kind == Kind::host) {
+    described["pattern"] = fmt::format("{}|{}", kNamePattern, kAddressPattern);
+  }
   if (format.kind == Kind::network)
     described["pattern"] = "^[0-9A-Fa-f]*[.:][0-9A-Fa-f.:]+(/[0-9]+)?$";
   return described;
@@ -93,7 +101,7 @@ Json of_list(const Json& item, const Format& format) {
   described["items"] = item;
   described["minItems"] = format.allows_single || format.kind == Kind::network ? 1 : 0;
   described["maxItems"] = format.max_items;
-  described["uniqueItems"] = format.kind == Kind::name;
+  described["uniqueItems"] = schema::has_unique_items(format);
   // The confidential lists are command lines, which no shell splits into arguments.
   if (format.is_confidential) described["pattern"] = "^[^ \\t\\n]*$";
   add_forms(described, item);
@@ -264,11 +272,9 @@ Json of(const T& value, const Format& format) {
   } else if constexpr (is_map<T>::value) {
     Json element = of(typename T::mapped_type{}, format);
     if (element.contains("items") && !format.allows_single) allow_type(element, "null");
-    Json mapping{
-        {"type", Json::array({"object", "null"})},
-        {"propertyNames", of_text(format.has_text_keys ? schema::formats::text(limits::kName)
-                                                       : schema::formats::kName)},
-        {"additionalProperties", element}};
+    Json mapping{{"type", Json::array({"object", "null"})},
+                 {"propertyNames", of_text(schema::key_format(format))},
+                 {"additionalProperties", element}};
     if (is_text<typename T::mapped_type>) mapping["maxProperties"] = format.max_items;
     return mapping;
   } else if constexpr (is_container<T>) {

@@ -146,7 +146,7 @@ std::optional<Notice> check_binding(const RoleBinding& binding) {
   }
   for (const auto& [label, values] : binding.vm_selector) {
     const bool built_in = std::count(kBuiltInVmLabels.begin(), kBuiltInVmLabels.end(), label) != 0;
-    if (built_in || !is_name(label) || values.empty())
+    if (built_in || !is_label(label) || values.empty())
       return notice::access_selector_invalid(label);
   }
   return std::nullopt;

@@ -154,7 +154,7 @@ class SiteChecker {
   void check_mappings(const std::string& path, const RecoveryPlan& plan) {
     for (const auto& [from, to] : plan.placement.labels) {
       const std::string label = from.substr(0, from.find('='));
-      if (is_name(label) && (label != from || is_name(to))) continue;
+      if (is_label(label) && (label != from || is_label(to))) continue;
       error(path + ".placement.labels", notice::config_label_mapping_invalid(from, to));
     }
     for (const auto& [from, to] : plan.repositories) {

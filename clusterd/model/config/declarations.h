@@ -246,7 +246,7 @@ struct ClusterSettings {
   CLUSTERD_KEYS(
       Key("name", s.name, as::kName),
       Key("reserve.host_failures", s.reserve_host_failures, as::count(0, limits::kNodes)),
-      Key("reserve.failure_domains", s.reserve_failure_domains, as::kName.items(16)),
+      Key("reserve.failure_domains", s.reserve_failure_domains, as::kLabel.items(16)),
       Key("admission", s.admission), Key("on_quorum_loss", s.on_quorum_loss),
       Key("on_daemon_death", s.on_daemon_death), Key("overcommit", s.overcommit),
       Key("limits.parallel_starts_per_node", s.parallel_starts_per_node, as::kLimit),
@@ -329,10 +329,9 @@ struct NodeDeclaration {
   std::optional<NodeMirroring> mirroring{};
 
   CLUSTERD_KEYS(Key("role", s.role), Key("provides", s.provides, as::kName),
-                Key("labels", s.labels, as::text(limits::kName)),
-                Key("host_reserved", s.host_reserved), Key("capacity", s.capacity),
-                Key("fencing", s.fencing, as::kName.items(16)), Key("exclusive", s.exclusive),
-                Key("address", s.address, as::kName),
+                Key("labels", s.labels, as::kLabels), Key("host_reserved", s.host_reserved),
+                Key("capacity", s.capacity), Key("fencing", s.fencing, as::kName.items(16)),
+                Key("exclusive", s.exclusive), Key("address", s.address, as::kHost),
                 Key("description", s.description, as::kDescription), Key("mirroring", s.mirroring));
   friend bool operator==(const NodeDeclaration&, const NodeDeclaration&) = default;
 };
@@ -363,8 +362,8 @@ struct PlacementRules {
   CLUSTERD_KEYS(Key("allow", s.allow, as::kName), Key("avoid", s.avoid, as::kName),
                 Key("anti_affinity", s.anti_affinity, as::kName),
                 Key("affinity", s.affinity, as::kName), Key("prefer", s.prefer),
-                Key("node_selector", s.node_selector, as::text(limits::kName).or_single()),
-                Key("anti_affinity_by", s.anti_affinity_by, as::kName));
+                Key("node_selector", s.node_selector, as::kLabels.or_single()),
+                Key("anti_affinity_by", s.anti_affinity_by, as::kLabel));
   friend bool operator==(const PlacementRules&, const PlacementRules&) = default;
 };
 
@@ -509,7 +508,7 @@ struct VmSettings {
                 Key("migration_timeout", s.migration_timeout, as::kTimeout),
                 Key("on_guest_shutdown", s.on_guest_shutdown), Key("backup", s.backup),
                 Key("description", s.description, as::kDescription),
-                Key("labels", s.labels, as::text(limits::kName).items(64)));
+                Key("labels", s.labels, as::kLabels.items(64)));
   friend bool operator==(const VmSettings&, const VmSettings&) = default;
 };
 

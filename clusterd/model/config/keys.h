@@ -39,9 +39,12 @@ enum class Kind : std::uint8_t {
   percent,   // 50%
   name,      // letters, digits, '.', '_' and '-'
   text,
-  path,     // text that starts with '/'
-  address,  // an IPv4 or IPv6 address
-  network,  // CIDR notation
+  path,         // text that starts with '/'
+  address,      // an IPv4 or IPv6 address
+  network,      // CIDR notation
+  host,         // a name or an address
+  label,        // the key of a label, such as rack or app.kubernetes.io/name
+  label_value,  // text that may be empty; the keys of its mapping are labels
 };
 
 // The syntax and the range of a key. For an optional or a container, it describes the elements.
@@ -118,10 +121,26 @@ inline constexpr Format kDescription = text(1024);
 inline constexpr Format kPath{Kind::path, 0, limits::kDetail};
 inline constexpr Format kAddress{Kind::address, 0, limits::kName};
 inline constexpr Format kNetwork{Kind::network, 0, limits::kName};
+inline constexpr Format kHost{Kind::host, 0, limits::kName};
+inline constexpr Format kLabel{Kind::label, 0, limits::kLabel};
+inline constexpr Format kLabels{Kind::label_value, 0, limits::kName};
 // A program and its arguments, which are run without a shell.
 inline constexpr Format kCommand = text(limits::kDetail).items(256).confidential();
 
 }  // namespace formats
+
+// Returns the syntax of the keys of a mapping whose values have this format.
+constexpr Format key_format(const Format& format) {
+  if (format.has_text_keys) {
+    return formats::text(format.max > limits::kName ? format.max : limits::kName);
+  }
+  return format.kind == Kind::label_value ? formats::kLabel : formats::kName;
+}
+
+// Returns whether the items of a list with this format identify something, and must thus differ.
+constexpr bool has_unique_items(const Format& format) {
+  return format.kind == Kind::name || format.kind == Kind::label;
+}
 
 // A row for a YAML key. The name "a.b" stands for the key b in the mapping a.
 template <class T>

@@ -64,7 +64,7 @@ class RangeChecker {
       return reject(notice::config_too_many_items(format.max_items));
     }
     // Names must not be empty, and neither must the fencing levels that list them.
-    format.is_required = format.kind == schema::Kind::name;
+    format.is_required = schema::has_unique_items(format);
     std::size_t index = 0;
     for (const auto& item : list) {
       if (!check(item, format)) return prepend("[" + std::to_string(index) + "]");

@@ -25,7 +25,7 @@ struct RoleBinding {
   LabelSelector vm_selector{};  // only for an operator; empty: all VMs, and the nodes
 
   CLUSTERD_KEYS(Key("role", s.role, schema::Format().required()),
-                Key("vm_selector", s.vm_selector, as::text(limits::kName).or_single().items(64)));
+                Key("vm_selector", s.vm_selector, as::kLabels.or_single().items(64)));
   friend bool operator==(const RoleBinding&, const RoleBinding&) = default;
 };
 

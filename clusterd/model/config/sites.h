@@ -73,8 +73,10 @@ struct PlanPlacement {
   // Maps LABEL to a label, and LABEL=VALUE to a value. Those without an entry stay the same.
   std::map<std::string, std::string> labels{};
 
+  static constexpr schema::Format kLabelOrValue{schema::Kind::label_value, 0,
+                                                limits::kLabel + 1 + limits::kName};
   CLUSTERD_KEYS(Key("rules", s.rules), Key("nodes", s.nodes, as::kName),
-                Key("labels", s.labels, as::text(limits::kName).text_keys()));
+                Key("labels", s.labels, kLabelOrValue.text_keys()));
   friend bool operator==(const PlanPlacement&, const PlanPlacement&) = default;
 };
 

@@ -92,7 +92,7 @@ Status transfer_guest(Session& session, const OperationContext& context,
   const DomainFacts facts = read_domain_facts(queried.value().xml);
   if (Status idle = check_no_job(session, domain.get(), facts); !idle) return idle;
   Parameters parameters;
-  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, "tcp://" + request.address);
+  bool ok = parameters.add(VIR_MIGRATE_PARAM_URI, migration_data_uri(request.address));
   if (request.settings.bandwidth) {
     ok = ok && parameters.add(VIR_MIGRATE_PARAM_BANDWIDTH, *request.settings.bandwidth);
   }

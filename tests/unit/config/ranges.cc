@@ -99,7 +99,8 @@ class BoundsWalk {
   }
 
   void walk_text(std::string& member, const std::string& path, const schema::Format& format) {
-    const bool is_free = format.kind == schema::Kind::text || format.kind == schema::Kind::path;
+    const bool is_free = format.kind == schema::Kind::text || format.kind == schema::Kind::path ||
+                         format.kind == schema::Kind::label_value;
     // The loader also requires that a time zone exists.
     if (is_free && path != "cluster.time_zone")
       expect(member, std::string(format.max, '/'), path, true);

@@ -95,6 +95,7 @@ TEST_CASE("sites: a label maps to a label, and a value to any text") {
   Configuration config = two_sites();
   auto& labels = config.recovery_plans.at("shop").placement.labels;
   labels = {{"rack", "row"}, {"rack=a", "first floor"}};
+  labels.insert({{"example.com/zone", "example.org/zone"}, {"example.com/zone=a", ""}});
   CHECK(check_sites(config).empty());
   labels["disk"] = "tier=fast";
   CHECK(only_finding(config) == notice::config_label_mapping_invalid);

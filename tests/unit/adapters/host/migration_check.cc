@@ -46,6 +46,11 @@ TEST_CASE("migration check: it connects to the URI that migrations use") {
              Catch::Contains("qemu+tls://n2/system"));
 }
 
+TEST_CASE("migration check: an IPv6 address is enclosed in brackets") {
+  const FakeVirsh virsh("[ \"$*\" = '--connect qemu+tls://[2001:db8::2]/system hostname' ]");
+  CHECK(check_libvirt_connection(MigrationTransport::tls, "2001:db8::2").ok());
+}
+
 TEST_CASE("migration check: the error is the last one that virsh prints") {
   const FakeVirsh virsh(
       "echo 'error: failed to connect to the hypervisor' >&2\n"
