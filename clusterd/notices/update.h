@@ -13,6 +13,13 @@ CLUSTERD_NOTICE(update_continues, (started), "This continues the update of {star
 CLUSTERD_NOTICE(update_replaces, (started),
                 "This replaces the unfinished update of {started}, which --resume would continue");
 CLUSTERD_NOTICE(update_stays_drained, (node), "{node} is already drained, and stays drained");
+CLUSTERD_NOTICE(update_ends_drain, (node),
+                "An unfinished update has drained {node}, so this update undrains it. If the "
+                "present drain has another reason, omit {node}");
+CLUSTERD_NOTICE(update_without_forecasts, (),
+                "A node is in the middle of an update, so each drain is checked only just before "
+                "it begins");
+CLUSTERD_NOTICE(update_node_not_empty, (node), "{node} is no longer drained, or still runs a VM");
 CLUSTERD_NOTICE(update_stops_vms, (node, vms), "The drain of {node} stops or restarts {vms}");
 CLUSTERD_NOTICE(update_breaks_reserve, (nodes),
                 "The reserve is insufficient during the update of {nodes}, so the failure of "

@@ -57,6 +57,8 @@ class UpdatePlanner {
       rejections_.push_back(notice::update_not_confirmed());
       return reject_all();
     }
+    announce_to_other_hosts();
+    if (!rejections_.empty()) return reject_all();
     print_update_progress(options_, notice::update_how_to_resume());
     return run_update_plan(options_, plan_, leases_);
   }
@@ -169,6 +171,28 @@ class UpdatePlanner {
     }
   }
 
+  // The node at which a replaced update has stopped comes first, and must be as sound as before
+  // that update. Its drain must not be mistaken for one by the operator.
+  void inherit_progress(UpdateHost& host) {
+    UpdateRecord& record = host.record;
+    const bool drained = is_drained(status_, host.name);
+    if (record.phase == UpdatePhase::returning) record.keep_drained = drained;
+    record.phase = is_in_progress(record) ? UpdatePhase::started : UpdatePhase::pending;
+    record.boot_before_reboot.clear();
+    if (record.phase == UpdatePhase::started && drained && !record.keep_drained) {
+      findings_.push_back(notice::update_ends_drain(host.name));
+    }
+  }
+
+  // Lets --resume find this update on any host, even while all selected ones are unreachable.
+  void announce_to_other_hosts() {
+    for (UpdateHost& host : reachable_) {
+      if (plan_.request.nodes.contains(host.name) || is_in_progress(host.record)) continue;
+      host.record = {.request = plan_.request, .phase = UpdatePhase::done};
+      if (const Status saved = save_record(host); !saved) reject_host(host.name, saved.error());
+    }
+  }
+
   // Gives each selected host its record for this update, and sorts the hosts.
   void select_hosts() {
     plan_.request.timeout = options_.timeout;
@@ -179,12 +203,7 @@ class UpdatePlanner {
       if (!plan_.request.nodes.contains(host.name)) continue;
       UpdateRecord& record = host.record;
       if (record.request.started != plan_.request.started) {
-        // The drain of a replaced update must not be mistaken for one by the operator.
-        const bool inherits =
-            is_in_progress(record) && record.phase != UpdatePhase::returning &&
-            field(*find_named(status_.at("nodes"), host.name), "state") != "online";
-        record.phase = inherits ? UpdatePhase::started : UpdatePhase::pending;
-        record.boot_to_end.clear();
+        inherit_progress(host);
       }
       record.request = plan_.request;
       plan_.hosts.push_back(std::move(host));
@@ -198,7 +217,9 @@ class UpdatePlanner {
   // Finds the obstacles of all nodes before the first one is touched. While a node is in progress,
   // the forecasts for the others would be wrong, and only the check before each drain applies.
   void check_hosts() {
-    if (std::ranges::any_of(plan_.hosts, is_in_progress, &UpdateHost::record)) return;
+    if (std::ranges::any_of(plan_.hosts, is_in_progress, &UpdateHost::record)) {
+      return findings_.push_back(notice::update_without_forecasts());
+    }
     std::vector<std::string> without_reserve;
     for (const UpdateHost& host : plan_.hosts) {
       if (host.record.phase == UpdatePhase::done) continue;
@@ -208,11 +229,7 @@ class UpdatePlanner {
       rejections_.insert(rejections_.end(), blockers.begin(), blockers.end());
       if (is_drained(status, host.name))
         findings_.push_back(notice::update_stays_drained(host.name));
-      std::set<std::string> stopped;
-      for (const Json& action : forecast.at("actions")) {
-        const std::string kind = field(action, "action");
-        if (kind == "stop" || kind == "preempt") stopped.insert(field(action, "vm"));
-      }
+      const std::set<std::string> stopped = stopped_vms(forecast);
       if (!stopped.empty()) findings_.push_back(notice::update_stops_vms(host.name, stopped));
       const Json& reserve = forecast.at("reserve");
       if (!reserve.is_null() && !reserve.at("ok").get<bool>()) without_reserve.push_back(host.name);
@@ -240,7 +257,7 @@ int complete_after_boot(Options options) {
   const auto state = read_host_state({});
   if (!state) return reject(options, notice::update_host_error("This host", state.error().message));
   const UpdateRecord& record = state.value().record;
-  if (record.phase != UpdatePhase::updated || record.boot_to_end == state.value().boot) {
+  if (record.phase != UpdatePhase::updated || record.boot_before_reboot == state.value().boot) {
     return finish(options, {ReplyCode::done, {notice::update_none()}});
   }
   options.timeout = record.request.timeout;
@@ -256,34 +273,35 @@ namespace clusterd::ctl {
 
 Command cluster_update_command() {
   static update::UpdateArguments given;
-  return {"update",
-          "Drain, update and reboot the hosts one after the other, over SSH",
-          {{"name", &given.request.nodes, "Names of the nodes (default: all)"},
-           {"--run", &given.request.command, "Shell command to run as root on each drained host"},
-           {.name = "--reboot",
-            .target = &given.request.reboot,
-            .help = "Whether to reboot each host (default: auto, if it needs a reboot)",
-            .choices = {"auto", "always", "never"}},
-           {"--force", &given.request.force,
-            "Update even if powering off all drained nodes would lose quorum"},
-           {.name = "--resume",
-            .target = &given.resume,
-            .help = "Continue the last update, or confirm that it is complete",
-            .excludes = {"name", "--run", "--reboot"}},
-           {"--dry-run", &given.dry_run, "Only check the nodes, and show the plan"},
-           {.name = "--after-boot",
-            .target = &given.after_boot,
-            .help = "Complete the update of this host, as clusterd-update.service does",
-            .excludes = {"name", "--run", "--reboot", "--force", "--resume", "--dry-run"}}},
-          [](const Options& options) {
-            if (!is_utf8(given.request.command)) {
-              return finish(
-                  options,
-                  {ReplyCode::usage, {notice::ctl_usage_invalid("--run: expected text in UTF-8")}});
-            }
-            if (given.after_boot) return update::complete_after_boot(options);
-            return update::UpdatePlanner(options, given).run();
-          }};
+  return {
+      "update",
+      "Drain, update and reboot the hosts one after the other, over SSH",
+      {{"name", &given.request.nodes, "Names of the nodes (default: all)"},
+       {"--run", &given.request.command, "Shell command to run as root on each drained host"},
+       {.name = "--reboot",
+        .target = &given.request.reboot,
+        .help = "Whether to reboot each host (default: auto, if it needs a reboot)",
+        .choices = {"auto", "always", "never"}},
+       {"--force", &given.request.force,
+        "Update even if powering off all drained nodes would lose quorum, or if an earlier update "
+        "has left a node with a fault"},
+       {.name = "--resume",
+        .target = &given.resume,
+        .help = "Continue the last update, or confirm that it is complete",
+        .excludes = {"name", "--run", "--reboot"}},
+       {"--dry-run", &given.dry_run, "Only check the nodes, and show the plan"},
+       {.name = "--after-boot",
+        .target = &given.after_boot,
+        .help = "Complete the update of this host, as clusterd-update.service does",
+        .excludes = {"name", "--run", "--reboot", "--force", "--resume", "--dry-run"}}},
+      [](const Options& options) {
+        if (!is_utf8(given.request.command)) {
+          return finish(options, {ReplyCode::usage,
+                                  {notice::ctl_usage_invalid("--run: expected text in UTF-8")}});
+        }
+        if (given.after_boot) return update::complete_after_boot(options);
+        return update::UpdatePlanner(options, given).run();
+      }};
 }
 
 }  // namespace clusterd::ctl

@@ -46,7 +46,7 @@ Result<UpdateRecord> parse_record(const std::string& text) {
     json.at("keep_drained").get_to(record.keep_drained);
     json.at("vms").get_to(record.vms);
     json.at("faults").get_to(record.faults);
-    json.at("boot_to_end").get_to(record.boot_to_end);
+    json.at("boot_before_reboot").get_to(record.boot_before_reboot);
   } catch (const Json::exception&) {
     return unreadable;
   }
@@ -126,7 +126,7 @@ Status save_record(const UpdateHost& host) {
                   {"keep_drained", record.keep_drained},
                   {"vms", record.vms},
                   {"faults", record.faults},
-                  {"boot_to_end", record.boot_to_end}};
+                  {"boot_before_reboot", record.boot_before_reboot}};
   if (!host.ssh) return replace_file(kRecordFile, json.dump());
   return setup::run_step(*host.ssh, {"update_record"}, json.dump());
 }

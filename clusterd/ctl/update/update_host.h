@@ -41,10 +41,10 @@ struct UpdateRecord {
   UpdateRequest request;
   std::string node;
   UpdatePhase phase = UpdatePhase::done;
-  bool keep_drained = false;       // the operator had drained the node
-  std::set<std::string> vms{};     // that the drain migrates, and that are to return
-  std::set<std::string> faults{};  // known_faults() before the drain
-  std::string boot_to_end{};       // the boot id in which a reboot was found to be necessary
+  bool keep_drained = false;         // the operator had drained the node
+  std::set<std::string> vms{};       // that the drain migrates, and that are to return
+  std::set<std::string> faults{};    // known_faults() before the drain
+  std::string boot_before_reboot{};  // the boot id in which a reboot was found to be necessary
 };
 
 struct HostState {

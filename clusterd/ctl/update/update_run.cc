@@ -35,11 +35,11 @@ class NodeUpdate {
     if (record_.phase == pending && request_.command.empty() && !wants_reboot()) return end();
     if (record_.phase <= started) {
       if (!empty_node() || !run_command() || !read_state()) return false;
-      record_.boot_to_end = wants_reboot() ? state_.boot : "";
+      record_.boot_before_reboot = wants_reboot() ? state_.boot : "";
       if (!save(updated)) return false;
     }
     if (record_.phase == updated) {
-      if (state_.boot == record_.boot_to_end && !reboot()) return false;
+      if (state_.boot == record_.boot_before_reboot && !reboot()) return false;
       if (!enter(notice::update_step_wait(name_)) || !wait_ready()) return false;
       if (!undrain() || !save(returning)) return false;
     }
@@ -112,6 +112,7 @@ class NodeUpdate {
       if (!outlook) return outlook.error();
       status_ = outlook.value().status;
       forecast_ = outlook.value().forecast;
+      is_drained_by_update_ = is_drained_by_update_ && is_drained(status_, name_);
       return outlook.value().blockers;
     });
   }
@@ -119,9 +120,11 @@ class NodeUpdate {
   // Records what is to be restored. After the update's own drain, that is no longer visible.
   bool record_origin() {
     const bool drained = is_drained(status_, name_);
-    if (drained && record_.phase != UpdatePhase::pending) return true;
+    const bool has_begun = record_.phase != UpdatePhase::pending;
+    // A fault that has appeared since then may be the work of an update.
+    if (!has_begun || request_.force) record_.faults = known_faults(status_, name_);
+    if (drained && has_begun) return true;
     record_.keep_drained = drained;
-    record_.faults = known_faults(status_, name_);
     record_.vms.clear();
     for (const Json& migration : forecast_.at("migrations")) {
       if (!drained && field(migration, "from") == name_) record_.vms.insert(field(migration, "vm"));
@@ -132,6 +135,9 @@ class NodeUpdate {
   // A drain can take long, so the cluster is checked both before and after it.
   bool empty_node() {
     if (!enter(notice::update_step_check(name_)) || !wait_dispensable()) return false;
+    if (const auto stopped = stopped_vms(forecast_); !stopped.empty()) {
+      print_update_progress(options_, notice::update_stops_vms(name_, stopped));
+    }
     if (!record_origin() || !enter(notice::setup_step_drain(name_))) return false;
     std::vector<std::string> drain{"node", "drain", name_, "--reason", "cluster update"};
     if (request_.force) drain.emplace_back("--force");
@@ -139,7 +145,11 @@ class NodeUpdate {
     if (record_.keep_drained) drain.emplace_back("--until-boot");
     is_drained_by_update_ = !record_.keep_drained;
     if (!require(call_clusterctl(host_, drain, options_.timeout))) return false;
-    return is_empty_ = wait_dispensable();
+    if (!wait_dispensable()) return false;
+    // An operator may have undrained the node during that wait.
+    const bool has_vms = find_named(status_.at("nodes"), name_)->at("vms") != 0;
+    is_empty_ = is_drained(status_, name_) && (!has_vms || request_.reboot == "never");
+    return is_empty_ || fail({notice::update_node_not_empty(name_)});
   }
 
   // The host starts the command unless it is running or has succeeded.
@@ -168,7 +178,7 @@ class NodeUpdate {
 
   bool reboot() {
     if ((!is_empty_ && !empty_node()) || !enter(notice::update_step_reboot(name_))) return false;
-    const std::vector<std::string> action{"update_reboot", record_.boot_to_end,
+    const std::vector<std::string> action{"update_reboot", record_.boot_before_reboot,
                                           host_.is_this_host ? "continue" : ""};
     if (!require(setup::run_step(*host_.ssh, action))) return false;
     if (!host_.is_this_host) return true;
@@ -179,12 +189,12 @@ class NodeUpdate {
 
   bool wait_ready() {
     return wait_for("ready", [&]() -> Result<std::vector<Notice>> {
-      if (state_.boot == record_.boot_to_end) {
+      if (state_.boot == record_.boot_before_reboot) {
         const auto read = read_host_state(host_);
         if (!read) return read.error();
         state_ = read.value();
       }
-      if (state_.boot == record_.boot_to_end) {
+      if (state_.boot == record_.boot_before_reboot) {
         return std::vector{notice::update_node_not_ready(name_, notice::update_not_rebooted())};
       }
       const auto status = call_clusterctl(host_, {"status"});
@@ -209,7 +219,9 @@ class NodeUpdate {
     if (!status) return status.error();
     const Json* vm = find_named(status.value().at("vms"), name);
     if (vm == nullptr || is_drained(status.value(), name_)) return ok_status();
-    if (field(*vm, "state") != "running" && field(*vm, "state") != "migrating") return ok_status();
+    const std::string state = field(*vm, "state");
+    if (field(*vm, "desired") != "running" || state == "stopped") return ok_status();
+    if (state != "running" && state != "migrating") return Error{"its state is " + state};
     const auto migrated =
         call_clusterctl(host_, {"vm", "migrate", name, "--to", name_}, options_.timeout);
     return migrated ? ok_status() : migrated.error();
@@ -255,6 +267,15 @@ class NodeUpdate {
 };
 
 }  // namespace
+
+std::set<std::string> stopped_vms(const Json& forecast) {
+  std::set<std::string> stopped;
+  for (const Json& action : forecast.at("actions")) {
+    const std::string kind = field(action, "action");
+    if (kind == "stop" || kind == "preempt") stopped.insert(field(action, "vm"));
+  }
+  return stopped;
+}
 
 Result<Outlook> query_outlook(const UpdatePlan& plan, const UpdateHost& host) {
   const auto forecast = call_clusterctl(host, {"what-if", "--drain", host.name});

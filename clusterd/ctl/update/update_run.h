@@ -37,4 +37,7 @@ void print_update_progress(const Options& options, const Notice& progress);
 // members that have `ssh`.
 [[nodiscard]] int run_update_plan(const Options& options, UpdatePlan plan, HostLeases& leases);
 
+// Returns the VMs that the forecast of a drain stops or restarts.
+[[nodiscard]] std::set<std::string> stopped_vms(const Json& forecast);
+
 }  // namespace clusterd::ctl::update
