@@ -82,6 +82,7 @@ class PointApi::Lister {
     std::optional<TaskId> last_task;
     Clock::time_point expires;
     std::vector<mover::Point> points;
+    std::optional<mover::Failure> damage;  // finding it again would take as long as a listing
   };
 
   // Lists the repository, unless its listing is recent enough for the query.
@@ -91,7 +92,7 @@ class PointApi::Lister {
     if (const auto known = listings_.find(name); known != listings_.end() &&
                                                  known->second.repository == repository &&
                                                  known->second.last_task == query.last_task) {
-      return std::nullopt;
+      return known->second.damage;
     }
     const auto is_over = [&] { return stopping || now() >= query.received + kTimeout; };
     const mover::Failure late{mover::FailureCode::repository_stalled, "it was not listed in time"};
@@ -101,11 +102,10 @@ class PointApi::Lister {
       return failure->code == mover::FailureCode::cancelled ? late : *failure;
     }
     auto& [points, unreadable] = std::get<mover::Points>(listed);
-    if (!unreadable.empty()) {
-      return mover::Failure{mover::FailureCode::repository_damaged, unreadable};
-    }
-    listings_[name] = {repository, query.last_task, now() + kLifetime, std::move(points)};
-    return std::nullopt;
+    std::optional<mover::Failure> damage;
+    if (!unreadable.empty()) damage = {mover::FailureCode::repository_damaged, unreadable};
+    listings_[name] = {repository, query.last_task, now() + kLifetime, std::move(points), damage};
+    return damage;
   }
 
   const List list_;
