@@ -161,13 +161,23 @@ struct Describer {
             r.mirror,
             {{"node", r.node}, {"no_wait", shown(!r.wait)}}};
   }
+  AuditAction operator()(const GetSnapshots& r) const { return {"vm snapshot list", r.vm}; }
+  AuditAction operator()(const SnapshotCommand& r) const {
+    return {words("vm snapshot", yaml_value(r.action)),
+            r.vm,
+            {{"snapshot", r.name},
+             {"keep_firmware", shown(r.keep_firmware)},
+             {"no_wait", shown(!r.wait)}}};
+  }
   AuditAction operator()(const GetStorage&) const { return {"storage list"}; }
   // The cloud-init data may contain secrets.
   AuditAction operator()(const VolumeCommand& r) const {
+    const auto& clone = r.order.content.clone;
     return {words("storage", yaml_value(r.order.action)),
             r.order.volume.str(),
             {{"vm", r.order.vm},
              {"image", r.order.content.image},
+             {"from", clone ? clone->vm + "@" + clone->snapshot : ""},
              {"reuse_volumes", shown(r.order.may_exist)}}};
   }
   AuditAction operator()(const PairSite& r) const {

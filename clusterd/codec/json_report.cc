@@ -446,6 +446,32 @@ static void describe(JsonObject& out, const StorageReport& report) {
   out("volumes", report.volumes);
 }
 
+// Snapshots.
+
+static void describe(JsonObject& out, const SnapshotReport& report) {
+  const DiskSnapshot& snapshot = report.snapshot;
+  std::vector<std::string> targets;
+  for (const auto& disk : snapshot.disks) targets.push_back(disk.first);
+  out("vm", report.vm);
+  out("name", snapshot.name);
+  out("state", report.state);
+  out("reason", report.reason, "Why the snapshot is not ready.");
+  out("time", snapshot.date);
+  out("by", or_null(snapshot.by));
+  out("description", or_null(snapshot.description));
+  out("running", snapshot.running, "The guest was active.");
+  out("quiesced", snapshot.quiesced, "Its file systems were frozen.");
+  out("disks", targets, "By the targets that they had.");
+  out("later_disks", report.later, "The writable disks that a revert leaves as they are.");
+  out("tag", snapshot.tag(), "The name of the snapshot inside the images.");
+}
+
+static void describe(JsonObject& out, const SnapshotListReport& report) {
+  out.component("Snapshots");
+  out("synced", report.synced, "False if the report may be outdated.");
+  out("snapshots", report.snapshots);
+}
+
 // Forecasts.
 
 void describe(JsonObject& out, const MigrationReport& migration) {
@@ -766,6 +792,7 @@ template std::string to_json(const MirrorReport&);
 template std::string to_json(const RebalanceReport&);
 template std::string to_json(const RecoveryPlanReport&);
 template std::string to_json(const ReserveReport&);
+template std::string to_json(const SnapshotListReport&);
 template std::string to_json(const StatusReport&);
 template std::string to_json(const StorageReport&);
 template std::string to_json(const TaskListReport&);

@@ -177,6 +177,9 @@ class Validator {
     for (const auto& [vm, disks] : s.former_disks) not_empty(disks.empty(), "former_disks");
     for (const auto& [id, task] : s.tasks.open) not_empty(!task.status, "status");
     for (const Task& task : s.tasks.ended) not_empty(!task.result || !task.ended, "result");
+    for (const auto& [vm, snapshots] : s.backups.snapshots) {
+      not_empty(snapshots.empty() || !s.vms.contains(vm), "snapshots");
+    }
     const auto require_storage = [&](const std::string& storage) {
       not_empty(!s.config.storage.contains(storage), "storage");
     };
@@ -269,6 +272,16 @@ class Validator {
     text(r.parent, kPointNameLimit);
     at_most(r.checks.size(), kTestCheckLimit, "checks");
     at_most(r.disks.size(), kRestoreDiskLimit, "disks");
+    at_most(r.snapshot_disks.size(), kRestoreDiskLimit, "snapshot_disks");
+  }
+  void rules(const SnapshotDisk& d) { text(d.source, limits::kDetail); }
+  void rules(const SnapshotCommand& c) {
+    for (const auto* part : {&c.vm, &c.name}) text(*part, limits::kName);
+    text(c.description, kSnapshotDescriptionLimit);
+  }
+  void rules(const GetSnapshots& g) { text(g.vm, limits::kName); }
+  void rules(const ClonedDisk& d) {
+    for (const auto* part : {&d.vm, &d.snapshot, &d.target, &d.id}) name(*part);
   }
   void rules(const DiskDifference& d) { text(d.disk, limits::kName); }
   void rules(const PointDisk& d) { text(d.target, limits::kName); }
@@ -387,7 +400,7 @@ class Validator {
   }
   void rules(const AcceptState& a) { node(a.node); }
   void rules(const RestoreOrder& o) {
-    name(o.repository);
+    if (!o.is_revert()) name(o.repository);
     name(o.point);
     not_empty(o.disks.empty(), "disks");
     at_most(o.disks.size(), kRestoreDiskLimit, "disks");

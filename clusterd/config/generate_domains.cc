@@ -204,7 +204,11 @@ class VmCompletion {
         place(key, target, disk.storage, disk.volume,
               old ? std::optional(VolumeName{old->storage, old->volume}) : std::nullopt);
     if (pool == nullptr) return;
-    if (is_new && size == 0 && disk.image.empty()) return error(key, notice::config_disk_content());
+    const bool is_filled = !disk.image.empty() || !disk.from.empty();
+    if (is_new && size == 0 && !is_filled) return error(key, notice::config_disk_content());
+    if (!disk.from.empty() && (!disk.image.empty() || !cloned_disk(target, disk))) {
+      return error(key + ".from", notice::config_disk_from());
+    }
     if (!pool->mirrors) {
       if (size != 0) vm_.disk_sizes[target] = size;
     } else if (size >= kSeedSize || config_.mirrors.contains(disk.volume)) {
@@ -218,6 +222,9 @@ class VmCompletion {
     }
     if (!disk.image.empty() && disk.image != old->image) {
       warn(key + ".image", notice::config_first_boot_only(name_));
+    }
+    if (!disk.from.empty() && disk.from != old->from) {
+      warn(key + ".from", notice::config_first_boot_only(name_));
     }
   }
 

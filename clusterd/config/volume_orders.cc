@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "clusterd/base/text.h"
 #include "clusterd/domain/generated_domain.h"
 #include "clusterd/model/config/storage_queries.h"
 
@@ -18,6 +19,16 @@ runcmd:
   - [systemctl, start, --no-block, qemu-guest-agent]
 )";
 
+// cloud-init renews the host name and the SSH keys of a new instance, but not its machine id. In a
+// VM, systemd derives a new one from the UUID.
+constexpr const char* kCloneVendorData = R"(#!/bin/sh
+if command -v systemd-machine-id-setup >/dev/null; then
+  [ -L /var/lib/dbus/machine-id ] || rm -f /var/lib/dbus/machine-id
+  rm -f /etc/machine-id
+  systemd-machine-id-setup
+fi
+)";
+
 // cloud-init reads YAML 1.1, in which an unquoted MAC address or host name can be a number.
 template <class Value>
 std::string quoted_yaml(const Value& value) {
@@ -28,6 +39,11 @@ std::string quoted_yaml(const Value& value) {
   return out.c_str();
 }
 
+bool is_clone(const VmHardware& hardware) {
+  return std::ranges::any_of(hardware.disks,
+                             [](const auto& disk) { return !disk.second.from.empty(); });
+}
+
 // The format is "Networking config Version 2" of cloud-init's reference.
 std::string network_config_of(const VmHardware& hardware) {
   std::string text = "version: 2\nethernets:\n";
@@ -36,6 +52,8 @@ std::string network_config_of(const VmHardware& hardware) {
                         quoted_yaml(domain::mac_address(hardware, name)));
     if (network.address.empty()) {
       text += "    dhcp4: true\n";
+      // By default, the client would identify itself by the machine id of the original.
+      if (is_clone(hardware)) text += "    dhcp-identifier: mac\n";
       continue;
     }
     text += "    addresses: " + quoted_yaml(network.address) + "\n";
@@ -71,10 +89,19 @@ std::map<std::string, std::string> seed_files(const std::string& vm, const VmHar
   std::map<std::string, std::string> files{
       {"meta-data", meta},
       {"user-data", seed.user_data.empty() ? "#cloud-config\n{}\n" : seed.user_data},
-      {"vendor-data", kAgentVendorData}};
-  if (has_addresses(hardware)) files["network-config"] = network_config_of(hardware);
+      {"vendor-data", is_clone(hardware) ? kCloneVendorData : kAgentVendorData}};
+  if (has_addresses(hardware) || (is_clone(hardware) && !hardware.networks.empty())) {
+    files["network-config"] = network_config_of(hardware);
+  }
   if (!seed.network_config.empty()) files["network-config"] = seed.network_config;
   return files;
+}
+
+std::optional<ClonedDisk> cloned_disk(const std::string& target, const DeclaredDisk& disk) {
+  const std::size_t at = disk.from.find('@');
+  if (at == disk.from.npos) return std::nullopt;
+  const ClonedDisk found{disk.from.substr(0, at), disk.from.substr(at + 1), target};
+  return is_name(found.vm) && is_name(found.snapshot) ? std::optional(found) : std::nullopt;
 }
 
 std::vector<VolumeOrder> volume_orders(const std::string& name, const VmDeclaration& vm) {
@@ -87,7 +114,9 @@ std::vector<VolumeOrder> volume_orders(const std::string& name, const VmDeclarat
     if (volume.target == kSeedTarget) {
       order.content.seed = seed_files(name, vm.hardware);
     } else {
-      order.content.image = vm.hardware.disks.at(volume.target).image;
+      const DeclaredDisk& disk = vm.hardware.disks.at(volume.target);
+      order.content.image = disk.image;
+      order.content.clone = cloned_disk(volume.target, disk);
     }
   }
   return orders;

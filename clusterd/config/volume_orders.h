@@ -26,4 +26,9 @@ namespace clusterd::config {
 [[nodiscard]] std::vector<VolumeOrder> volume_orders(const std::string& name,
                                                      const VmDeclaration& vm);
 
+// Returns what `from` names, without the id of the snapshot. Returns nullopt if it is empty or
+// malformed.
+[[nodiscard]] std::optional<ClonedDisk> cloned_disk(const std::string& target,
+                                                    const DeclaredDisk& disk);
+
 }  // namespace clusterd::config

@@ -139,8 +139,8 @@ std::string invocation(const CLI::App& app) {
 // mislead, as `get` does for `vm set`.
 constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = {
     {"clusterctl vm set", "clusterctl edit vm NAME"},
-    {"clusterctl vm resize", "clusterctl edit vm NAME"},
-    {"clusterctl vm snapshot", "virsh snapshot-create-as"},
+    {"clusterctl vm delete", "clusterctl delete"},
+    {"clusterctl vm rollback", "clusterctl vm snapshot revert"},
     {"clusterctl vm config", "clusterctl vm export"},
     {"clusterctl vm status", "clusterctl vm show"},
     {"clusterctl vm shutdown", "clusterctl vm stop"},
@@ -151,7 +151,7 @@ constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = 
 };
 
 // Returns the commands that `word` resembles most. It searches the subcommands of `parent`, then
-// theirs, as for `drain`, and then the commands beside `parent`, as for `vm delete`.
+// theirs, as for `drain`, and then the commands beside `parent`, as for `vm wait`.
 std::vector<std::string> similar_commands(const CLI::App& parent, const std::string& word) {
   for (const auto& [tried, equivalent] : kEquivalentCommands) {
     if (tried == invocation(parent) + " " + word) return {std::string(equivalent)};

@@ -194,6 +194,7 @@ auto commands() {
       [](const MirrorCommandEntry& b) { return by_operator(b.command); },
       [](const AcceptState& b) { return by_operator(b.command); },
       [](const BackupCommandEntry& b) { return by_operator(b.command); },
+      [](const SnapshotCommandEntry& b) { return by_operator(b.command); },
   };
 }
 

@@ -55,7 +55,7 @@ struct BodyTypes {
       GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
       ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
-      StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked>;
+      StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -18,7 +18,9 @@ constexpr Kinds any_of(std::initializer_list<TaskKind> kinds) {
   return set;
 }
 
-constexpr Kinds kWriters = any_of({restore, merge});
+constexpr Kinds kRestores = any_of({restore, merge});  // they read a repository
+constexpr Kinds kWriters = kRestores | any_of({revert});
+constexpr Kinds kSnapshots = any_of({snapshot, delete_snapshot});
 constexpr Kinds kMovers = any_of({migration, drain});  // a drain migrates the VMs of its node
 constexpr Kinds kExclusive = any_of({delete_point, prune, check});  // restic's exclusive lock
 constexpr Kinds kShared = any_of({backup, restore_test, copy});
@@ -49,9 +51,14 @@ constexpr Rule kRules[] = {
     {any_of({copy}), any_of({copy}), waits},
     {any_of({scan}), any_of({scan}), waits},
     // A VM is down while it waits for its restore, so only a short job may delay one.
-    {any_of({prune, check}), kWriters, ends},
-    {kExclusive, kExclusive | kShared | kWriters, waits},
-    {kShared | kWriters, kExclusive, waits},
+    {any_of({prune, check}), kRestores, ends},
+    {kExclusive, kExclusive | kShared | kRestores, waits},
+    {kShared | kRestores, kExclusive, waits},
+    // A snapshot needs the disks for itself, but delays no stop and no migration (V14).
+    {kSnapshots, kMovers | any_of({switchover}), ends},
+    {kSnapshots, kSnapshots | kWriters | any_of({backup, reconfigure}), waits},
+    {kWriters | kMovers | any_of({backup, reconfigure}), kSnapshots, waits},
+    {any_of({switchover}), kSnapshots, rejected},
     // A plan has one operation, which takes precedence over a test and over the VMs' own work.
     {kPlanOperations, kPlanOperations | any_of({plan_test}), rejected},
     {any_of({switchover}), kWriters | any_of({migration}), rejected},
@@ -94,12 +101,12 @@ TaskConflict task_conflict(TaskKind running, TaskKind arriving) {
   return beside;
 }
 
-TaskKind task_kind(BackupJobKind kind) {
-  switch (kind) {
+TaskKind task_kind(const BackupTask& task) {
+  switch (task.kind) {
     case BackupJobKind::backup:
       return TaskKind::backup;
     case BackupJobKind::restore:
-      return TaskKind::restore;
+      return task.concerns_snapshot() ? TaskKind::revert : TaskKind::restore;
     case BackupJobKind::test:
       return TaskKind::restore_test;
     case BackupJobKind::delete_point:
@@ -110,6 +117,10 @@ TaskKind task_kind(BackupJobKind kind) {
       return TaskKind::check;
     case BackupJobKind::scan:
       return TaskKind::scan;
+    case BackupJobKind::snapshot:
+      return TaskKind::snapshot;
+    case BackupJobKind::delete_snapshot:
+      return TaskKind::delete_snapshot;
     case BackupJobKind::copy:
       break;
   }

@@ -59,13 +59,16 @@ enum class TaskKind : std::uint8_t {
   verify,
   create_volume,
   delete_volume,
+  snapshot,
+  delete_snapshot,
+  revert,
 };
 constexpr auto yaml_values(TaskKind) {
-  return schema::values_up_to<TaskKind::delete_volume>(
+  return schema::values_up_to<TaskKind::revert>(
       "backup", "restore", "merge", "restore_test", "delete", "copy", "prune", "check", "scan",
       "plan_test", "switchover", "takeover", "failover", "resume", "reprotect", "failback",
       "migration", "drain", "reconfigure", "start", "stop", "restart", "resync", "verify",
-      "create_volume", "delete_volume");
+      "create_volume", "delete_volume", "snapshot", "delete_snapshot", "revert");
 }
 
 // What happens when a task arrives while another one works on the same VM, repository or plan.
@@ -83,7 +86,7 @@ constexpr auto yaml_values(TaskConflict) {
 [[nodiscard]] TaskConflict task_conflict(TaskKind running, TaskKind arriving);
 
 // Returns the kind of task that a job is. For a restore job, that may also be a merge.
-[[nodiscard]] TaskKind task_kind(BackupJobKind kind);
+[[nodiscard]] TaskKind task_kind(const BackupTask& task);
 
 enum class TaskActivity : std::uint8_t {
   queued,

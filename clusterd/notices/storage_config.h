@@ -32,6 +32,9 @@ CLUSTERD_NOTICE(config_storage_needed, (known),
                 "the disk needs a `storage`. Declare one in the section `storage`"
                 "{known:?, or name one of %}");
 CLUSTERD_NOTICE(config_disk_target, (first, last), "expected a disk name from {first} to {last}");
+CLUSTERD_NOTICE(
+    config_disk_from, (),
+    "expected a VM and its snapshot, such as web1@before-patch, and no `image` beside it");
 CLUSTERD_NOTICE(config_disk_content, (),
                 "a new disk needs a `size` or an `image`. To use an existing one, name its "
                 "`volume`");

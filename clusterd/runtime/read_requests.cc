@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/placement/protection/tolerance.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/engine/whatif/forecast.h"
 #include "clusterd/engine/whatif/review.h"
@@ -174,6 +175,15 @@ ControlReply serve_query(const ControlRequest& request, const ClusterState& stat
             return payload_reply(failovers_json(state, query.id, local.detection));
           },
           [&](const GetTasks& query) { return tasks_reply(query, state, local, now); },
+          [&](const GetSnapshots& query) {
+            const auto vm = vm_by_name(state, query.vm);
+            if (!vm && !query.vm.empty()) {
+              return ControlReply{ReplyCode::rejected, {notice::unknown_vm(query.vm)}};
+            }
+            SnapshotListReport report = report_snapshots(state, vm);
+            report.synced = local.active;
+            return report_reply(report, query.binary);
+          },
           [&](const GetStorage& query) {
             StorageReport report = report_storage(state);
             report.synced = local.active;

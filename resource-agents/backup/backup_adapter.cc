@@ -13,6 +13,7 @@
 #include "resource-agents/backup/repository_scan.h"
 #include "resource-agents/backup/restore_job.h"
 #include "resource-agents/backup/restore_test.h"
+#include "resource-agents/backup/snapshot_job.h"
 #include "resource-agents/block/capture/capture.h"
 #include "resource-agents/block/guest/active_domain.h"
 
@@ -24,6 +25,7 @@ constexpr Duration kProgressInterval{500};
 BackupResult perform_job(block::JobContext& context, const RunBackupJob& request,
                          const BackupHooks& hooks) {
   try {
+    if (request.snapshot) return run_snapshot_job(context, request, hooks);
     if (request.kind == BackupJobKind::backup) return run_backup(context, request, hooks);
     if (request.kind == BackupJobKind::restore) return run_restore(context, request);
     if (request.kind == BackupJobKind::test) return run_restore_test(context, request);
@@ -81,7 +83,7 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
   }
 
   void run_job(libvirt::Session& session, const RunBackupJob& request, const JobSignals& signals) {
-    std::string unlocks = unlock_request(request.repository);
+    std::string unlocks = request.snapshot ? "" : unlock_request(request.repository);
     if (request.copy_to) unlocks += unlock_request(*request.copy_to);
     const BackupHooks hooks{[this](BackupEvent event) { post(std::move(event)); },
                             [&signals] { return signals.may_seal.load(); }};
@@ -94,7 +96,7 @@ class BackupAdapter::Shared : public std::enable_shared_from_this<Shared> {
     const Status begun = runner_->run_job(
         session, [&signals] { return signals.cancelled.load(); }, perform, unlocks);
     if (!begun) {
-      if (request.quiesce != Quiesce::never && request.kind == BackupJobKind::backup) {
+      if (request.quiesce != Quiesce::never) {
         post(GuestThawed{request.vm.id, true, ""});
       }
       return post(BackupJobEnded{request.job,

@@ -7,6 +7,7 @@
 #include "resource-agents/block/guest/active_domain.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 #include "resource-agents/libvirt/files/guard_files.h"
+#include "resource-agents/libvirt/files/tpm_state.h"
 
 namespace clusterd::backup {
 namespace {
@@ -93,6 +94,15 @@ Result<mover::Changes> end_guest(block::JobContext& context, const mover::Reposi
     return libvirt::last_error("cannot resume the guest").in(problem.message);
   }
   return problem;
+}
+
+Status replace_firmware(const block::JobContext& context, libvirt::FirmwareStore& store,
+                        const BackupSubject& vm, const std::string& xml, FirmwareFiles replicated,
+                        const block::FirmwareContents& files) {
+  std::erase_if(replicated, [&](const auto& file) { return files.contains(file.first); });
+  Status done = libvirt::restore_tpm_state(context.options.firmware.swtpm_dir, vm.id.uuid);
+  if (done) done = store.restore(vm.id, vm.name, xml, replicated);
+  return done ? block::install_firmware(files, store.paths(vm.id, vm.name, xml)) : done;
 }
 
 }  // namespace clusterd::backup

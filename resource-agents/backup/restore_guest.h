@@ -6,8 +6,10 @@
 #include <string>
 
 #include "clusterd/base/result.h"
+#include "clusterd/model/data/backup.h"
 #include "clusterd/model/ids.h"
 #include "resource-agents/backup/protocol/protocol.h"
+#include "resource-agents/block/guest/point_firmware.h"
 #include "resource-agents/block/job/job_context.h"
 
 namespace clusterd::backup {
@@ -18,5 +20,12 @@ namespace clusterd::backup {
 [[nodiscard]] Result<mover::Changes> end_guest(block::JobContext& context,
                                                const mover::Repository& repository, VmId vm,
                                                const std::set<std::string>& tracked);
+
+// Writes `files` to this node's firmware files of the domain `xml`, and `replicated` to the others,
+// so that none is outdated. Fails if a file cannot be decrypted or written.
+[[nodiscard]] Status replace_firmware(const block::JobContext& context,
+                                      libvirt::FirmwareStore& store, const BackupSubject& vm,
+                                      const std::string& xml, FirmwareFiles replicated,
+                                      const block::FirmwareContents& files);
 
 }  // namespace clusterd::backup

@@ -26,7 +26,6 @@
 #include "resource-agents/block/image/destination.h"
 #include "resource-agents/block/image/overlay.h"
 #include "resource-agents/block/image/restored_devices.h"
-#include "resource-agents/libvirt/files/tpm_state.h"
 #include "resource-agents/libvirt/operations/instant_disks.h"
 
 namespace clusterd::backup {
@@ -363,12 +362,7 @@ class RestoreJob {
   }
 
   Status write_firmware() {
-    const block::FirmwareContents files = restored_firmware();
-    FirmwareFiles replicated = task_.firmware;
-    std::erase_if(replicated, [&](const auto& file) { return files.contains(file.first); });
-    Status done = libvirt::restore_tpm_state(context_.options.firmware.swtpm_dir, vm_.id.uuid);
-    if (done) done = firmware_.restore(vm_.id, vm_.name, xml_, replicated);
-    return done ? block::install_firmware(files, firmware_.paths(vm_.id, vm_.name, xml_)) : done;
+    return replace_firmware(context_, firmware_, vm_, xml_, task_.firmware, restored_firmware());
   }
 
   Failed prepare_instant() {

@@ -54,9 +54,7 @@ class RbdVolume final : public VolumeStore {
   }
 
   Status create(std::uint64_t size, const SourceImage* source) override {
-    Status done = block::create_image(context_, {.image = partial_}, size);
-    if (done && source != nullptr) done = source->copy(partial_, 0, source->size(), true);
-    if (!done) return done;
+    if (const Status filled = fill(size, source); !filled) return filled;
     const auto renamed = call_ceph(context_.session, pool_, "rename",
                                    {pool_.rbd->pool, name_of(partial_), name_of(image_)});
     return renamed ? ok_status() : renamed.error();
@@ -67,6 +65,20 @@ class RbdVolume final : public VolumeStore {
  private:
   static std::string name_of(const block::DiskImage& image) {
     return image.options.at("file").at("image").get<std::string>();
+  }
+
+  // Within one Ceph cluster, the new image shares the blocks of the snapshot.
+  Status fill(std::uint64_t size, const SourceImage* source) const {
+    const CloneSource* saved = source != nullptr ? source->snapshot() : nullptr;
+    if (saved != nullptr && saved->pool.rbd && saved->pool.rbd->monitors == pool_.rbd->monitors &&
+        saved->pool.rbd->user == pool_.rbd->user) {
+      const auto cloned = call_ceph(context_.session, pool_, "clone",
+                                    {saved->pool.rbd->pool, saved->volume.name, saved->tag,
+                                     pool_.rbd->pool, name_of(partial_), std::to_string(size)});
+      return cloned ? ok_status() : cloned.error();
+    }
+    const Status created = block::create_image(context_, {.image = partial_}, size);
+    return created && source != nullptr ? source->copy(partial_, 0, source->size(), true) : created;
   }
 
   Status remove_image(const block::DiskImage& image, int wait_seconds) const {

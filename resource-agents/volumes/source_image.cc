@@ -121,6 +121,35 @@ Result<SourceImage> SourceImage::pack_seed(const block::JobContext& context,
   return open(context, image);
 }
 
+// The clusters of a qcow2 snapshot and its tables stay in place while the guest writes.
+Result<SourceImage> SourceImage::open_snapshot(const block::JobContext& context,
+                                               const CloneSource& source) {
+  auto found = find_volume(context.session, source.pool, source.volume.name, "");
+  if (!found) return found.error();
+  block::DiskImage image = std::move(found).value();
+  std::vector<std::string> arguments{"--read-only"};
+  if (source.pool.rbd) {
+    image.options["file"]["snapshot"] = source.tag;
+  } else {
+    image.options["backing"] = nullptr;
+    image.options["force-share"] = true;
+    arguments.push_back("--load-snapshot=snapshot.name=" + source.tag);
+  }
+  auto server = block::DiskServer::start(context, image, arguments);
+  const auto served =
+      server ? block::inspect_image(context, server.value().as_image()) : server.error();
+  if (!served) return served.error().in("cannot read the snapshot of " + source.volume.str());
+  // QEMU serves a qcow2 snapshot with the present size of the image.
+  if (served.value().size < source.size) {
+    return Error{source.volume.str() + " is now smaller than its snapshot. Start its VM once, so " +
+                 "that the disk grows to its declared size"};
+  }
+  SourceImage opened(context, std::move(server).value(), source.size);
+  opened.snapshot_ = source;
+  if (!source.pool.rbd && served.value().size == source.size) opened.file_ = std::move(image);
+  return Result<SourceImage>(std::move(opened));
+}
+
 Status SourceImage::copy(const block::DiskImage& target, std::uint64_t begin, std::uint64_t end,
                          bool is_zero) const {
   if (begin >= end) return ok_status();
@@ -132,7 +161,17 @@ Status SourceImage::copy(const block::DiskImage& target, std::uint64_t begin, st
   // The page cache of a shared device would be outdated on the next node.
   std::vector<std::string> arguments{"-p", "-n", "-t", is_zero ? "writeback" : "none", "-O", "raw"};
   if (is_zero) arguments.push_back("--target-is-zero");
-  arguments.push_back(part_of(server_.as_image().options, begin, end));
+  const auto uid_of = [](const block::DiskImage& image) {
+    return image.user ? image.user->uid : 0;
+  };
+  if (file_ && is_zero && end - begin == size_ && !target.path.empty() &&
+      uid_of(*file_) == uid_of(target)) {
+    // With -C, a file system that has reflinks shares the blocks between both files.
+    arguments.insert(arguments.end(), {"-C", "-l", "snapshot.name=" + snapshot_->tag});
+    arguments.push_back(file_->name());
+  } else {
+    arguments.push_back(part_of(server_.as_image().options, begin, end));
+  }
   arguments.push_back(part_of(target.options, begin, end));
   const auto show = [&](std::string_view output) {
     unsigned percent = 0;

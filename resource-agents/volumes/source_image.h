@@ -4,8 +4,10 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 
+#include "clusterd/model/vm/volume.h"
 #include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::volumes {
@@ -28,6 +30,12 @@ class SourceImage {
   [[nodiscard]] static Result<SourceImage> pack_seed(
       const block::JobContext& context, const std::map<std::string, std::string>& files);
 
+  // Opens a disk of a snapshot, without a lock. Fails if the volume lacks the snapshot.
+  [[nodiscard]] static Result<SourceImage> open_snapshot(const block::JobContext& context,
+                                                         const CloneSource& source);
+
+  // Returns the snapshot that this is, or nullptr.
+  [[nodiscard]] const CloneSource* snapshot() const { return snapshot_ ? &*snapshot_ : nullptr; }
   // Returns the bytes that a guest would see.
   [[nodiscard]] std::uint64_t size() const { return size_; }
 
@@ -43,6 +51,8 @@ class SourceImage {
   const block::JobContext& context_;
   block::DiskServer server_;
   std::uint64_t size_;
+  std::optional<CloneSource> snapshot_;
+  std::optional<block::DiskImage> file_;  // that has the snapshot, if it still has the same size
 };
 
 }  // namespace clusterd::volumes

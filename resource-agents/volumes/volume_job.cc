@@ -41,8 +41,13 @@ class VolumeCreation {
       const Status present = check_image_present(context_, content_.image);
       if (!present) return {request_.op, VolumeOutcome::unable, 0, present.error().message};
     }
-    auto source = content_.seed.empty() ? SourceImage::open(context_, content_.image)
-                                        : SourceImage::pack_seed(context_, content_.seed);
+    if (const auto& saved = request_.source) {
+      const auto reached = open_store(context_, saved->pool, {.volume = saved->volume});
+      if (!reached) return {request_.op, VolumeOutcome::unable, 0, reached.error().message};
+    }
+    auto source = request_.source         ? SourceImage::open_snapshot(context_, *request_.source)
+                  : content_.seed.empty() ? SourceImage::open(context_, content_.image)
+                                          : SourceImage::pack_seed(context_, content_.seed);
     return source ? create(&source.value(), volume) : failure(source.error());
   }
 

@@ -16,8 +16,8 @@ void check_jobs(const ClusterState& state) {
   std::set<NodeId> nodes;
   bool exclusive = false;
   for (const auto& [id, job] : state.backups.jobs) {
-    const bool has_own_slots =
-        job.task.kind == BackupJobKind::restore || job.task.kind == BackupJobKind::scan;
+    const bool has_own_slots = job.task.kind == BackupJobKind::restore ||
+                               job.task.kind == BackupJobKind::scan || job.task.concerns_snapshot();
     if (!job.run || has_own_slots) continue;
     REQUIRE(nodes.insert(job.run->executor.node).second);
     REQUIRE(state.view.members.contains(job.run->executor.node));

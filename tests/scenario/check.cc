@@ -75,6 +75,7 @@ std::string Player::check(Words condition) const {
   if (first == "backup") return check_backup(condition);
   if (first == "mirror") return check_mirror(condition);
   if (first == "volume") return check_volume(condition);
+  if (first == "snapshot") return check_disk_snapshot(condition);
   if (first == "site") return check_site(condition);
   if (first == "source") return check_source(condition);
   if (first == "disks" || first == "image") return check_disks(condition);

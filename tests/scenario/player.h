@@ -66,6 +66,8 @@ class Player {
   [[nodiscard]] std::string check_mirror(const Words& condition) const;
   void add_volumes();
   [[nodiscard]] std::string check_volume(const Words& condition) const;
+  void add_disk_snapshots();
+  [[nodiscard]] std::string check_disk_snapshot(const Words& condition) const;
   void add_sites();
   static void declare_plan(Declarations& all, const Words& words);
   void site_command(const Words& words);

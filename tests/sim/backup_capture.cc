@@ -69,7 +69,8 @@ void SimBackups::freeze(Serial serial, SimJob& job) {
   if (!job.result.quiesced && job.request.quiesce == Quiesce::require) {
     return end(serial, BackupError::freeze_failed);
   }
-  next(serial, moment(), &SimBackups::begin_capture);
+  next(serial, moment(),
+       job.request.snapshot ? &SimBackups::change_snapshots : &SimBackups::begin_capture);
 }
 
 void SimBackups::begin_capture(Serial serial, SimJob& job) {

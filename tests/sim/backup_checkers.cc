@@ -37,20 +37,22 @@ void Checkers::on_backup_job(const SimHost& host, const RunBackupJob& request) {
   if (!begun_jobs_.emplace(NodeBoot{host.id, host.boot}, request.job).second) {
     fail("S2", name_of(host.id) + " " + what + " twice");
   }
+  check_ready_snapshots(host.id);
   if (request.kind == BackupJobKind::scan) return;
-  check_job_limits(host, request, request.repository);
+  if (!request.snapshot) check_job_limits(host, request, request.repository);
   if (request.copy_to) check_job_limits(host, request, *request.copy_to);
   const bool removes =
       request.kind == BackupJobKind::prune || request.kind == BackupJobKind::delete_point;
   if (removes && request.repository.declaration.append_only) {
     fail("D8", name_of(host.id) + " " + what + " in an append-only repository");
   }
-  if (request.kind != BackupJobKind::backup) return;
-  if (!env_.world.backups.point_ids.insert(request.point).second) {
+  if (request.kind == BackupJobKind::backup &&
+      !env_.world.backups.point_ids.insert(request.point).second) {
     fail("D5", name_of(host.id) + " uses the point id " + request.point + " again");
   }
   const DaemonView view = view_of_(host.id);
-  if (request.quiesce == Quiesce::never || !view.known) return;
+  const bool captures = request.kind == BackupJobKind::backup || is_snapshot_job(request.kind);
+  if (!captures || request.quiesce == Quiesce::never || !view.known) return;
   if (!view.state->backups.freezes.contains(request.vm.id)) {
     fail("D3", name_of(host.id) + " may freeze " + request.vm.name + " without a logged intent");
   }
@@ -70,6 +72,7 @@ void Checkers::check_job_limits(const SimHost& host, const RunBackupJob& request
     const bool known = steady >= env_.queue.now() - job.began;
     if (!known || job.cancelled || job.orphaned || job.request.kind == BackupJobKind::scan)
       continue;
+    if (job.request.snapshot) continue;
     const bool shares = uses(job.request, repository.name);
     if (shares && (is_exclusive(request.kind) || is_exclusive(job.request.kind))) {
       fail("J1", subject + " beside job " + job.request.job.str() + ", but one is exclusive");
@@ -166,10 +169,12 @@ void Checkers::on_capture_orphaned(const SimHost& host, VmId vm) {
 
 void Checkers::check_capture_cancelled(const SimHost& host, VmId vm, const char* action) {
   for (const auto& [serial, job] : env_.world.backups.jobs) {
-    const bool captures = job.request.kind == BackupJobKind::backup && job.request.vm.id == vm;
+    const bool uses_guest = job.request.kind == BackupJobKind::backup ||
+                            (is_snapshot_job(job.request.kind) && job.request.active);
+    const bool captures = uses_guest && job.request.vm.id == vm;
     if (!captures || job.host != host.id || job.cancelled || job.orphaned || job.sealing) continue;
     fail("D7",
-         fmt::format("{} {} {} without ending its backup", name_of(host.id), action, name_of(vm)));
+         fmt::format("{} {} {} without ending its job", name_of(host.id), action, name_of(vm)));
   }
 }
 
@@ -188,18 +193,17 @@ void Checkers::on_restore_begins(const SimHost& host, const SimJob& job) {
 
 void Checkers::on_restore_write(const SimHost& host, const SimJob& job) {
   const VmId vm = job.request.vm.id;
-  check_alone(host, vm, "is being restored", "D6");
+  check_alone(host, vm, "is written by a job", "D6");
   const std::string subject = name_of(host.id) + " writes the disk of " + name_of(vm);
   const auto guest = host.domains.find(vm);
   if (guest != host.domains.end() && !guest->second.on_overlay) {
     fail("D6", subject + " while its guest uses it");
   }
   for (const auto& [serial, other] : env_.world.backups.jobs) {
-    const bool writes = other.request.restore && !other.result.untouched;
     const auto is_shared = [&, mover = &other](const SimJobDisk& disk) {
       return mover->uses(disk.source);
     };
-    if (&other == &job || !writes || std::ranges::none_of(job.disks, is_shared)) continue;
+    if (&other == &job || !other.writes() || std::ranges::none_of(job.disks, is_shared)) continue;
     fail("D6", subject + " while a mover on " + name_of(other.host) + " may write it");
   }
 }

@@ -7,6 +7,36 @@
 
 namespace clusterd::sim {
 
+bool SimBackups::may_write_disks(const SimJob& job) {
+  const RestoreOrder& order = job.request.restore->order;
+  const VmId vm = job.request.vm.id;
+  const SimDiskSources own = disks_of(devices_of(job.request.vm.xml, job.request.vm.changes));
+  const bool may_write = std::ranges::all_of(order.disks, [&](const auto& disk) {
+    const auto& [target, destination] = disk;
+    return own.contains(target) && own.at(target) == destination.source &&
+           (destination.overwrite || !world_.disks.contains(destination.source));
+  });
+  // The operator removes the record of a departure once the outside copy has stopped.
+  const auto outside = env_.world.outside.find(vm);
+  const bool runs_outside = outside != env_.world.outside.end() && outside->second.running;
+  const bool departs =
+      host_.migrating_out.contains(vm) || (host_.departed.contains(vm) && runs_outside);
+  return libvirt_.available() && !departs && may_write;
+}
+
+void SimBackups::take_disks(SimJob& job) {
+  const VmId vm = job.request.vm.id;
+  job.result.untouched = false;
+  libvirt_.manual_destroy(vm);
+  observer_.on_restore_begins(host_, job);
+  if (env_.site != nullptr) {
+    env_.site->restore(host_.id, vm, job.disks.front().source);
+    env_.site->disk(vm).outdated_overlay = false;
+  }
+  world_.expected.erase(vm);
+  env_.world.firmware_promises.erase(vm);
+}
+
 void SimBackups::begin_restore(Serial serial, SimJob& job) {
   if (!reaches_repository(serial, job, &SimBackups::begin_restore)) return;
   if (!reaches_disks(serial, job, &SimBackups::begin_restore)) return;
@@ -19,28 +49,10 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
   if (point == nullptr || !std::ranges::all_of(job.disks, is_stored)) {
     return end(serial, BackupError::point_not_found);
   }
-  const SimDiskSources own = disks_of(devices_of(job.request.vm.xml, job.request.vm.changes));
-  const bool may_write = std::ranges::all_of(order.disks, [&](const auto& disk) {
-    const auto& [target, destination] = disk;
-    return own.contains(target) && own.at(target) == destination.source &&
-           (destination.overwrite || !world_.disks.contains(destination.source));
-  });
-  // The operator removes the record of a departure once the outside copy has stopped.
-  const auto outside = env_.world.outside.find(vm);
-  const bool runs_outside = outside != env_.world.outside.end() && outside->second.running;
-  const bool departs =
-      host_.migrating_out.contains(vm) || (host_.departed.contains(vm) && runs_outside);
-  if (!libvirt_.available() || departs || !may_write) return end(serial, BackupError::disk_failed);
+  if (!may_write_disks(job)) return end(serial, BackupError::disk_failed);
   job.point = *point;
   job.result.point = point->id;
-  job.result.untouched = false;
-  libvirt_.manual_destroy(vm);
-  observer_.on_restore_begins(host_, job);
-  if (env_.site != nullptr) {
-    env_.site->restore(host_.id, vm, job.disks.front().source);
-    env_.site->disk(vm).outdated_overlay = false;
-  }
-  world_.expected.erase(vm);
+  take_disks(job);
   for (const SimJobDisk& destination : job.disks) {
     const SimDiskData& stored = job.point.stored.at(destination.target);
     SimDisk& disk = world_.image(destination.source);
@@ -50,7 +62,6 @@ void SimBackups::begin_restore(Serial serial, SimJob& job) {
     disk.overlay = stored.content;
     disk.overlay_host = host_.id;
   }
-  env_.world.firmware_promises.erase(vm);
   host_.firmware[vm] = {job.point.firmware, env_.queue.now()};
   if (!order.instant) return next(serial, job.block_time, &SimBackups::write_block);
   expect_restored_disks(job);

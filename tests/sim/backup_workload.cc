@@ -18,6 +18,7 @@
 #include "tests/sim/devices.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site.h"
+#include "tests/sim/snapshot_workload.h"
 
 namespace clusterd::sim {
 namespace {
@@ -268,7 +269,12 @@ void BackupWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"lose_points", &BackupWorkload::lose_points}};
   for (const auto& kind : kKinds) {
     Prng prng(prng_.next());
-    if (!declared_ || prng.chance(300)) continue;
+    const bool needs_repository = kind.second != &BackupWorkload::job_faults &&
+                                  kind.second != &BackupWorkload::interrupt_job &&
+                                  kind.second != &BackupWorkload::command_vm_with_job;
+    const bool applies =
+        declared_ || (!needs_repository && draws_snapshots(cluster_.options().seed));
+    if (!applies || prng.chance(300)) continue;
     const SimTime mean = seconds(8 << prng.below(5));
     for (SimTime at = begin; (at += between(prng, SimTime(0), 2 * mean)) < end;) {
       schedule.add(at, kind.first, prng.next(), [this, act = kind.second](Prng& own) {
@@ -417,7 +423,8 @@ void BackupWorkload::repair(const SimNode& via, VmId vm) {
     // SiteWorkload repairs the disks that a reprotect has left behind.
     if (cluster_.env().site != nullptr && cluster_.env().site->disk(vm).replica) return;
     for (const std::string& source : partial) {
-      world_.image(source) = {.data = world_.image(source).data};
+      SimDisk& disk = world_.image(source);
+      disk = {.data = disk.data, .snapshots = disk.snapshots};
     }
     world_.expected.erase(vm);
     request = RestoreRequest{known.name};

@@ -38,7 +38,8 @@ class BackupWorkload final : public Actor {
  public:
   explicit BackupWorkload(SimCluster& cluster);
 
-  // Schedules faults and commands between `begin` and `end`, if a repository is declared.
+  // Schedules faults and commands between `begin` and `end`, if a repository is declared. Those
+  // that concern any job are also scheduled in a run with snapshots.
   void plan(Schedule& schedule, SimTime begin, SimTime end) override;
   // Ends all faults, and disables the remaining scheduled ones.
   void quiet() override;

@@ -48,6 +48,12 @@ struct SimDiskData {
 };
 using SimGuestDisks = std::map<std::string, SimDiskData>;  // by target
 
+// The part of a snapshot that is inside one image.
+struct SimDiskSnapshot {
+  SimDiskData data;
+  bool partial = false;  // as the image was then
+};
+
 // An image or a device.
 struct SimDisk {
   SimDiskData data;
@@ -59,6 +65,7 @@ struct SimDisk {
   std::optional<SimContent> restored;  // the content after the last complete restore
 
   std::map<std::string, SimBitmap> closed{};  // the bitmaps of a raw disk when QEMU last exited
+  std::map<std::string, SimDiskSnapshot> snapshots{};  // by tag
 
   [[nodiscard]] std::vector<DirtyBitmap> list_bitmaps() const;
 };
@@ -83,9 +90,17 @@ struct SimPoint {
 };
 
 // The kinds of recovery after which V10 compares the disks.
-enum class SimRecovery : std::uint8_t { restore, failover, lagging_failover, switchover, failback };
+enum class SimRecovery : std::uint8_t {
+  restore,
+  failover,
+  lagging_failover,
+  switchover,
+  failback,
+  revert
+};
 inline constexpr std::array kSimRecoveryNames{
-    "a restore", "a failover", "a failover with a lagging transfer", "a switchover", "a failback"};
+    "a restore",    "a failover", "a failover with a lagging transfer",
+    "a switchover", "a failback", "a revert"};
 using SimRecoveryCounts = std::map<SimRecovery, std::size_t>;
 
 // The disks with which a VM must next start, because it has been recovered (V10).
@@ -143,7 +158,12 @@ struct SimJob {
   SimPoint point;             // being stored or restored
   std::size_t next_block = 0;
   SimTime progressed{0};
+  RunningDevices devices{};  // of the VM whose snapshots it changes
 
+  // Returns whether it has begun to write the disks without the guest's QEMU.
+  [[nodiscard]] bool writes() const {
+    return (request.restore || (request.snapshot && !request.active)) && !result.untouched;
+  }
   [[nodiscard]] bool uses(const std::string& source) const;
 };
 
@@ -184,6 +204,8 @@ struct SimBackupWorld {
   std::map<VmId, std::vector<std::pair<RestoreOrder, SimExpectedDisks>>> restores_planned;
   std::map<VmId, SimExpectedDisks> expected;  // until the VM next becomes active
   SimRecoveryCounts compared_starts;          // with such a promise
+  // What the guest would have read when each snapshot began, by tag. No adapter reads this.
+  std::map<std::string, SimGuestDisks> instants;
   std::uint64_t last_write = 0;
   // The writes that no bitmap has recorded, each with the time of the first point taken after it.
   std::map<std::uint64_t, std::optional<ClusterTime>> bypassed;

@@ -108,6 +108,11 @@ void SimBackups::run(const RunBackupJob& request) {
     }
     job.result.untouched = true;
     first = request.restore->resume ? &SimBackups::resume_restore : &SimBackups::begin_restore;
+    if (request.snapshot) first = &SimBackups::begin_revert;
+  } else if (is_snapshot_job(request.kind)) {
+    job.owes_thaw = request.quiesce != Quiesce::never;
+    job.result.untouched = true;
+    first = &SimBackups::begin_snapshot_job;
   }
   next(serial, moment(), first);
 }
@@ -123,7 +128,7 @@ void SimBackups::cancel(const CancelBackupJob& request) {
 // A write that the mover of a restore has already submitted lands when the mover ends.
 void SimBackups::kill_mover(Serial serial, SimJob& job) {
   const bool lingers = world_.prng.chance(world_.faults.mover_lingers);
-  const bool writes = job.request.restore && !job.result.untouched;
+  const bool writes = job.writes();
   env_.on_host(host_, lingers ? seconds(30) : moment(), [this, serial, writes] {
     const SimJob& killed = world_.jobs.at(serial);
     if (writes) observer_.on_restore_write(host_, killed);
@@ -138,7 +143,7 @@ void SimBackups::kill_mover(Serial serial, SimJob& job) {
 void SimBackups::end(Serial serial, std::optional<BackupError> error) {
   SimJob job = std::move(world_.jobs.extract(serial).mapped());
   const VmId vm = job.request.vm.id;
-  if (job.process != 0) {
+  if (job.process != 0 && !job.request.snapshot) {
     const SimDomain* domain = guest(vm);
     if (domain != nullptr && domain->process == job.process) {
       end_capture(vm, {host_.id, job.disks, job.request.point}, !error);

@@ -1,6 +1,6 @@
-// Simulates the Backups port of one host: captures, freezes, movers and restores. The ground truth
-// is in SimBackupWorld. The rules for bitmaps and for the disks of a point are those of the real
-// adapter (model/data/capture_plan.h, model/data/point_disks.h).
+// Simulates the Backups port of one host: captures, freezes, movers, restores and snapshots. The
+// ground truth is in SimBackupWorld. The rules for bitmaps and for the disks of a point are those
+// of the real adapter (model/data/capture_plan.h, model/data/point_disks.h).
 #pragma once
 
 #include <cstdint>
@@ -72,10 +72,20 @@ class SimBackups final : public Backups {
 
   // ---- restores (backup_restore.cc) ----
   void begin_restore(Serial serial, SimJob& job);
+  [[nodiscard]] bool may_write_disks(const SimJob& job);
+  // Destroys the guest, and gives up the content of the disks.
+  void take_disks(SimJob& job);
   void resume_restore(Serial serial, SimJob& job);
   void write_block(Serial serial, SimJob& job);
   void finish_restore(SimJob& job);
   void expect_restored_disks(const SimJob& job);
+
+  // ---- snapshots (disk_snapshots.cc) ----
+  void begin_snapshot_job(Serial serial, SimJob& job);
+  void change_snapshots(Serial serial, SimJob& job);
+  void begin_revert(Serial serial, SimJob& job);
+  void revert_disks(Serial serial, SimJob& job);
+  void expect_reverted_disks(const SimJob& job);
 
   SimEnv& env_;
   SimBackupWorld& world_;

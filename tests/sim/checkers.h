@@ -135,6 +135,9 @@ class Checkers final : public WorldObserver, public DispatchObserver {
                         const std::string& point) override;
   void on_restore_begins(const SimHost& host, const SimJob& job) override;
   void on_restore_write(const SimHost& host, const SimJob& job) override;
+  // V14: each snapshot that the node calls ready is on all of its disks, with the data of one
+  // instant. Precondition: the node's state is current. Defined in disk_snapshots.cc.
+  void check_ready_snapshots(NodeId node);
   // R38: a host asks to be fenced only if it could not write, and another host has written since.
   // Defined in storage_workload.cc.
   void on_exit_for_storage(const SimHost& host);

@@ -169,7 +169,8 @@ std::optional<Violation> ChoiceChecker::check_job(const ClusterState& state,
   const BackupTask& task = job.task;
   const NodeId chosen = job.on.node;
   last_job_[chosen] = env_.queue.now();
-  if (task.kind != backup && task.kind != restore && task.kind != test) return {};
+  const bool captures = task.kind == backup || is_snapshot_job(task.kind);
+  if (!captures && task.kind != restore && task.kind != test) return {};
   const VmState& vm = state.vms.at(*task.vm);
   const VmRestore* order = task.kind == restore ? &*vm.disks.restore : nullptr;
   // A guest or an overlay keeps these jobs on its node, and only the primary reads a mirror.
@@ -177,7 +178,7 @@ std::optional<Violation> ChoiceChecker::check_job(const ClusterState& state,
     return {};
   }
   const auto is_its_mirror = [&](const auto& one) { return one.second.vm == task.vm; };
-  if (task.kind == backup && std::ranges::any_of(state.mirrors, is_its_mirror)) return {};
+  if (captures && std::ranges::any_of(state.mirrors, is_its_mirror)) return {};
   const bool boots = order != nullptr && order->order.instant;
   if (policy_on(state, chosen, boots ? vm_declaration(state, vm) : nullptr) <
       ConditionPolicy::avoid) {

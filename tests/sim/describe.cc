@@ -537,6 +537,9 @@ class Describer {
   std::string operator()(const RemoveBitmaps& e) const { return "removes the bitmaps " + e.prefix; }
   std::string operator()(const CheckRepository& e) const { return "checks " + e.name; }
   std::string operator()(const CleanUpBackups&) const { return "ends earlier backup jobs"; }
+  std::string operator()(const SnapshotCommandEntry& b) const {
+    return "command: " + request(b.request);
+  }
 
   // ---- volumes ---------------------------------------------------------------------------------
   std::string operator()(const VolumeCommandEntry& b) const { return "command: " + order(b.order); }
@@ -621,6 +624,9 @@ class Describer {
     return fmt::format("{} of {}", yaml_value(r.kind), r.vm.empty() ? r.repository : r.vm);
   }
   std::string request(const VolumeCommand& r) const { return order(r.order); }
+  std::string request(const SnapshotCommand& r) const {
+    return fmt::format("snapshot {} {} {}", yaml_value(r.action), r.vm, r.name);
+  }
   std::string request(const CancelBackup&) const { return "cancel backup jobs"; }
   std::string request(const CancelTask& r) const { return "cancel task " + r.id.str(); }
   template <class ReadRequest>

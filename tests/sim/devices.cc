@@ -39,7 +39,7 @@ void change_images(SimBackupWorld& images, SimLatestDevices& latest, const std::
   const bool is_new = !images.disks.contains(after);
   SimDisk& disk = images.image(after);
   if (!before.empty()) {
-    disk = {.data = disk.data};
+    disk = {.data = disk.data, .snapshots = disk.snapshots};
     disk.data.copy_from(images.image(before).data);
     for (auto& [left, successor] : latest.successors) {
       if (successor == before) successor = after;

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "clusterd/engine/admin/commands/authorize.h"
+#include "tests/sim/snapshot_workload.h"
 
 namespace clusterd::sim {
 namespace {
@@ -64,6 +65,13 @@ void OperatorWorkload::give_any_command(SimCluster& cluster) {
       SiteTestRequest{.plan = plan, .end = prng_.chance(500), .wait = false},
       SiteCommand{.plan = plan, .kind = any_up_to(SiteOpKind::cancel), .wait = false}};
   send_as_operator(cluster, prng_, requests[prng_.below(requests.size())]);
+  if (draws_snapshots(cluster.options().seed) && prng_.chance(200)) {
+    const VmId id = vm_id(static_cast<std::uint32_t>(prng_.below(cluster.options().vms) + 1));
+    SnapshotCommand command =
+        snapshot_command(cluster, any_up_to(SnapshotAction::remove), id, "s0");
+    command.wait = false;
+    send_as_operator(cluster, prng_, command);
+  }
   for (const auto& [id, task] : state.tasks.open) {
     if (prng_.chance(100)) return send_as_operator(cluster, prng_, CancelTask{id, false});
   }

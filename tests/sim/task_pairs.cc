@@ -1,13 +1,14 @@
 // The generated test of all pairs of tasks. Two sites of three nodes each protect vm1 and vm2 with
 // backups and the plan "shop". Every operation concerns vm1, its repository, its plan or its node.
 // If one concerns a mirror, the disk of vm1 is mirrored on n1 and n2. If one concerns a
-// volume, both sites have a storage with an unused one.
+// volume, both sites have a storage with an unused one. If one needs a snapshot, vm1 has two.
 #include <fmt/core.h>
 
 #include <algorithm>
 #include <functional>
 #include <map>
 #include <optional>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -21,6 +22,7 @@
 #include "tests/sim/mirror_workload.h"
 #include "tests/sim/mirrors.h"
 #include "tests/sim/site_pair.h"
+#include "tests/sim/snapshot_workload.h"
 #include "tests/sim/tasks.h"
 #include "tests/sim/volume_workload.h"
 
@@ -43,6 +45,7 @@ struct Setup {
   bool loses_plan = false;
   bool mirrored = false;
   bool has_volumes = false;
+  bool has_snapshots = false;
 };
 
 SimOptions site_options(bool is_home, std::size_t trace_lines, Setup setup = {}) {
@@ -141,8 +144,10 @@ bool is_on_plan(const Operation& operation) {
 
 Setup setup_for(const Operation& first, const Operation& second) {
   const auto has = [&](TaskKind kind) { return first.kind == kind || second.kind == kind; };
-  return {second.confirms_falsely, has(TaskKind::resync) || has(TaskKind::verify),
-          has(TaskKind::create_volume) || has(TaskKind::delete_volume)};
+  const bool mirrored = has(TaskKind::resync) || has(TaskKind::verify);
+  return {second.confirms_falsely, mirrored,
+          has(TaskKind::create_volume) || has(TaskKind::delete_volume),
+          !mirrored && (has(TaskKind::delete_snapshot) || has(TaskKind::revert))};
 }
 
 Start on_mirror(MirrorCommandKind kind) {
@@ -172,6 +177,26 @@ void prepare_volumes(Bench& bench) {
     const ControlReply reply = cluster.request(NodeId(1), volume_creation(kUnusedVolume));
     bench.require(reply.code == ReplyCode::done, "volume: " + describe_reply(reply));
     cluster.env().volumes->job_time = seconds(30);
+  }
+}
+
+// The table of conflicts is about one VM, so the two commands of a pair take different snapshots.
+Start on_snapshot(SnapshotAction action) {
+  return [action](SimSite& site, const SimNode& via) {
+    const std::vector<std::string> ready = ready_snapshots(via.state(), vm_id(1));
+    std::string name = "s" + std::to_string(via.state().position.index.value);
+    if (action != SnapshotAction::create && !ready.empty()) {
+      name = action == SnapshotAction::revert ? ready.front() : ready.back();
+    }
+    return site.cluster().send(via.id(), snapshot_command(site.cluster(), action, vm_id(1), name));
+  };
+}
+
+void prepare_snapshots(Bench& bench) {
+  for (const char* name : {"first", "second"}) {
+    const auto command = snapshot_command(bench.home, SnapshotAction::create, vm_id(1), name);
+    const ControlReply reply = bench.home.request(NodeId(1), command, minutes(1));
+    bench.require(reply.code == ReplyCode::done, "snapshot: " + describe_reply(reply));
   }
 }
 
@@ -375,6 +400,9 @@ std::vector<Operation> all_operations() {
       {"verify", verify, on_mirror(MirrorCommandKind::verify)},
       {"create_volume", create_volume, on_volume(VolumeAction::create)},
       {"delete_volume", delete_volume, on_volume(VolumeAction::remove)},
+      {"snapshot", snapshot, on_snapshot(SnapshotAction::create)},
+      {"delete_snapshot", delete_snapshot, on_snapshot(SnapshotAction::remove)},
+      {"revert", revert, on_snapshot(SnapshotAction::revert)},
       {"vm_deletion", {}, delete_vm},
       {"external_snapshot", {}, with_virsh(take_external_snapshot)},
       {"snapshot_revert", {}, with_virsh(revert_to_snapshot)},
@@ -454,6 +482,7 @@ class Run {
     }
     bench_.home.env().mirrors->env.resync_time = seconds(30);
     if (setup.has_volumes && !bench_.home.violated()) prepare_volumes(bench_);
+    if (setup.has_snapshots && !bench_.home.violated()) prepare_snapshots(bench_);
     if (setup.loses_plan) prepare_plan_loss(site_);
     if (first.prepare && !bench_.home.violated()) first.prepare(bench_);
   }
@@ -549,6 +578,7 @@ class Run {
       SimCluster& cluster = site->cluster();
       if (bench_.home.violated()) return;
       check_tasks(cluster);
+      cluster.checkers().check_ready_snapshots(cluster.authority()->id());
       const ClusterState& state = cluster.authority()->state();
       const SimBackupWorld& world = cluster.env().world.backups;
       bench_.require(world.jobs.empty() && world.captures.empty(), "a job or a capture remains");
@@ -605,11 +635,14 @@ class PairTest {
     for (const Operation& first : operations) {
       if (!first.kind) continue;
       // The setup changes the timing, and with it which of the short phases can be observed.
-      std::map<std::pair<bool, bool>, std::vector<std::pair<Phase, SimTime>>> phases_by_setup;
+      std::map<std::tuple<bool, bool, bool>, std::vector<std::pair<Phase, SimTime>>>
+          phases_by_setup;
       for (const Operation& second : operations) {
         Setup setup = setup_for(first, second);
         setup.loses_plan = false;
-        auto& phases = phases_by_setup[{setup.mirrored, setup.has_volumes}];
+        // A mirror cannot have snapshots, so such a first task would be rejected.
+        if (setup.mirrored && *first.kind >= TaskKind::snapshot) continue;
+        auto& phases = phases_by_setup[{setup.mirrored, setup.has_volumes, setup.has_snapshots}];
         if (phases.empty()) {
           Run alone(first, trace_lines(), setup);
           phases = alone.list_phases();
@@ -642,7 +675,8 @@ class PairTest {
   // Returns whether the table decides what happens to `second` in a working phase of `first`. It
   // does not if `second` is impossible anyway, or only joins the task that is already open.
   bool is_comparable(const Operation& first, const Operation& second) {
-    const bool joins = *first.kind >= TaskKind::plan_test && *first.kind != TaskKind::migration;
+    const bool joins = *first.kind >= TaskKind::plan_test && *first.kind != TaskKind::migration &&
+                       *first.kind < TaskKind::snapshot;
     if (!first.start || (joins && first.kind == second.kind)) return false;
     return Run(first, 0, setup_for(first, second)).observe_conflict(second) == TaskConflict::beside;
   }

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/vm/volumes/volumes.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/devices.h"
 
@@ -16,6 +18,12 @@ constexpr std::uint64_t kVolumeImageSize = 1ULL << 30;
 constexpr std::uint64_t kVolumeStorageSize = 1ULL << 40;
 constexpr const char* kVolumeStorageLost = "the directory is not mounted";
 
+// Returns the data that a clone reads now, or nullptr if its snapshot does not exist.
+const SimDiskData* cloned_data(SimBackupWorld& images, const CloneSource& source) {
+  const auto& stored = images.image(volume_path(source.volume.name)).snapshots;
+  return stored.contains(source.tag) ? &stored.at(source.tag).data : nullptr;
+}
+
 }  // namespace
 
 // ---- Checkers ----------------------------------------------------------------------------------
@@ -25,6 +33,23 @@ SimVolumeWorld::SimVolumeWorld(SimCluster& cluster)
 
 void SimVolumeWorld::on_applied(const ClusterState& state) {
   has_forgotten_ = has_forgotten_ || state.untrusted_since != ClusterTime{};
+  for (const auto& [name, volume] : all) {
+    const Task* task = volume.spoiled_by ? find_task(state, {*volume.spoiled_by}) : nullptr;
+    if (task == nullptr || !task->result || has_forgotten_) continue;
+    if (task->result->outcome != TaskOutcome::succeeded) continue;
+    cluster_.checkers().fail("V14", "the clone " + name + " lacks the data of its snapshot");
+  }
+}
+
+// A copy does not notice that its snapshot has been overwritten since it began.
+void SimVolumeWorld::examine_clone(NodeId host, const RunVolumeJob& request) {
+  SimBackupWorld& images = cluster_.env().world.backups;
+  const ClonedDisk& wanted = *request.order.content.clone;
+  const SimGuestDisks& instant = images.instants.at(DiskSnapshot{wanted.id}.tag());
+  const SimDiskData* copied = cloned_data(images, *request.source);
+  if (copied != nullptr && copied->content == instant.at(wanted.target).content) return;
+  const VolumeName& volume = request.order.volume;
+  all.at(volume.name).spoiled_by = job_on(cluster_.node(host).state(), volume);
 }
 
 void SimVolumeWorld::check_attempt(NodeId host, const RunVolumeJob& request) {
@@ -167,6 +192,10 @@ SimVolumes::Ended SimVolumes::examine(const RunVolumeJob& request, SimVolume& vo
   if (!request.order.content.image.empty() && env_.volumes->without_image.contains(host_.id)) {
     return VolumeJobEnded{request.op, unable, 0, "the image does not exist"};
   }
+  if (request.order.content.clone &&
+      cloned_data(env_.world.backups, request.source.value()) == nullptr) {
+    return VolumeJobEnded{request.op, failed, 0, "the snapshot does not exist"};
+  }
   volume.partial = true;
   volume.abandoned = false;
   return std::nullopt;
@@ -187,6 +216,7 @@ SimVolumes::Ended SimVolumes::fill(SimVolumeAttempt& attempt, SimVolume& volume)
     return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "qemu-img has failed"};
   }
   volume.content = ++volume.creations;
+  if (request.source) env_.volumes->examine_clone(host_.id, request);
   volume.size = request.order.size != 0 ? request.order.size : kVolumeImageSize;
   return VolumeJobEnded{request.op, VolumeOutcome::created, volume.size};
 }
@@ -204,6 +234,8 @@ SimVolumes::Ended SimVolumes::remove(const SimVolumeAttempt& attempt, SimVolume&
     return VolumeJobEnded{request.op, VolumeOutcome::failed, 0, "the file is locked"};
   }
   volume.content.reset();
+  const auto image = env_.world.backups.disks.find(path);
+  if (image != env_.world.backups.disks.end()) image->second.snapshots.clear();
   return VolumeJobEnded{request.op, VolumeOutcome::deleted};
 }
 

@@ -29,6 +29,8 @@ struct SimVolume {
   std::uint64_t size = 0;
   bool partial = false;    // its temporary file exists
   bool abandoned = false;  // a host has since failed to remove that file
+  // The job that has completed it as a clone, but with other data than that of its snapshot.
+  std::optional<OpId> spoiled_by{};
 };
 
 // The work of one daemon on one volume.
@@ -55,11 +57,13 @@ class SimVolumeWorld {
   std::map<std::uint64_t, SimVolumeAttempt> attempts;
   std::uint64_t last_attempt = 0;
 
-  // Called after each delivery to a daemon.
+  // Called after each delivery to a daemon. V14: the task of a spoiled clone does not succeed.
   void on_applied(const ClusterState& state);
   // V13: the volume has no other attempt, is not created if it is recorded, and is not deleted if a
   // VM has it. Precondition: the daemon of the host runs.
   void check_attempt(NodeId host, const RunVolumeJob& request);
+  // Notes whether the clone that the host has just completed has the data of its snapshot.
+  void examine_clone(NodeId host, const RunVolumeJob& request);
   // V13: no temporary file remains that a host could have removed. Precondition: no job is open.
   void check_stale_files();
   // Describes an open job or an attempt. Returns an empty string if there is none.

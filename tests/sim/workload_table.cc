@@ -15,6 +15,7 @@
 #include "tests/sim/readiness.h"
 #include "tests/sim/rule_workload.h"
 #include "tests/sim/site_workload.h"
+#include "tests/sim/snapshot_workload.h"
 #include "tests/sim/storage_workload.h"
 #include "tests/sim/volume_workload.h"
 #include "tests/sim/workload.h"
@@ -489,6 +490,8 @@ const WorkloadKind kWorkloadKinds[] = {
      [](SiteRun& site) { return site.cluster.env().had_storage_hang; }},
     {"volumes", [](SiteDraft& site) { draw_volumes(site.sim); }, start_actor<VolumeWorkload>,
      [](SiteRun& site) { return site.cluster.env().volumes->last_attempt > 0; }},
+    {"snapshots", nullptr, start_actor<SnapshotWorkload>,
+     [](SiteRun& site) { return !site.cluster.env().world.backups.instants.empty(); }},
 };
 
 }  // namespace

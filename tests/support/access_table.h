@@ -139,6 +139,7 @@ inline void add_job_cases(std::vector<AccessCase>& cases) {
     const std::map<K, Who> permitted{{K::backup, owner},    {K::restore_test, owner},
                                      {K::migration, owner}, {K::start, owner},
                                      {K::stop, owner},      {K::restart, owner},
+                                     {K::snapshot, owner},  {K::delete_snapshot, owner},
                                      {K::drain, operator_}, {K::plan_test, operator_}};
     const std::string whose = own ? "" : " of another team";
     add_kinds(cases, "cancel a task" + whose, permitted,
@@ -146,6 +147,19 @@ inline void add_job_cases(std::vector<AccessCase>& cases) {
     add_kinds(cases, "cancel a job" + whose, permitted,
               [&](K kind) { return CancelBackup{access_task(kind, own).entry}; });
   }
+}
+
+inline void add_snapshot_cases(std::vector<AccessCase>& cases) {
+  const auto add = [&](const std::string& name, const std::string& vm, Who least) {
+    using K = SnapshotAction;
+    add_kinds<K>(cases, name, {{K::create, least}, {K::revert, least}, {K::remove, least}},
+                 [&](K action) {
+                   return SnapshotCommand{action, vm, "base"};
+                 });
+  };
+  add("a snapshot of a VM with the label", "own", Who::limited);
+  add("a snapshot of another VM", "other", Who::operator_);
+  add("a snapshot of an unmanaged VM", "unmanaged", Who::administrator);
 }
 
 // The requests refer to access_state().
@@ -161,6 +175,7 @@ inline std::vector<AccessCase> access_cases() {
       {"site check", CheckPlan{"shop"}, reader},
       {"task list", GetTasks{}, reader},
       {"storage list", GetStorage{}, reader},
+      {"vm snapshot list", GetSnapshots{}, reader},
       {"site test", SiteTestRequest{"shop"}, operator_},
       {"site test --end", SiteTestRequest{.plan = "shop", .end = true}, operator_},
       {"site test --keep", SiteTestRequest{.plan = "shop", .keep = true}, administrator},
@@ -189,6 +204,7 @@ inline std::vector<AccessCase> access_cases() {
   };
   add_vm_cases(cases);
   add_job_cases(cases);
+  add_snapshot_cases(cases);
   using Node = NodeCommandKind;
   add_kinds<Node>(cases, "a node", {{Node::drain, operator_}, {Node::undrain, operator_}},
                   [](Node kind) {

@@ -1,5 +1,6 @@
 // The log entries of backup jobs: those of the planner, and arbitrary ones.
 #include "clusterd/engine/data/backup/plan_backups.h"
+#include "clusterd/engine/data/backup/policy.h"
 #include "tests/support/random_cluster.h"
 #include "tests/support/random_cluster_util.h"
 #include "tests/support/random_value.h"
@@ -34,6 +35,10 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     const RestoreOrder order{"vault", *vm, "point", {{"vda", {"/san/" + name, true}}}};
     return submit(sender, RestoreCommandEntry{{name, order}});
   }
+  if (const auto vm = prng_.chance(60) ? any_vm() : std::nullopt) {
+    const auto action = RandomValue(prng_, 0).make<SnapshotAction>();
+    return submit(sender, SnapshotCommandEntry{{action, state_.vms.at(*vm).name, "base"}, 1});
+  }
   if (prng_.chance(30)) {
     RepositoryCheck check;
     if (prng_.chance(500)) check.error = BackupError::repository_missing;
@@ -54,6 +59,9 @@ RandomCluster::Submission RandomCluster::backup_entry() {
     if (prng_.chance(400)) return submit(from, ReportBackupJob{job->first, {}, true});
     EndBackupJob end{job->first};
     if (prng_.chance(300)) end.result.error = RandomValue(prng_, 0).make<BackupError>();
+    if (is_snapshot_job(job->second.task.kind)) {
+      end.result.snapshot_disks["vda"].source = "/san/" + subject_of(state_, job->second.task);
+    }
     for (const auto& [vm, record] : backups.vms) {
       if (job->second.task.kind != BackupJobKind::scan || !record.backup.success) continue;
       end.result.scan.vms[vm].missing = prng_.chance(300) ? record.backup.success->task.point : "";
@@ -66,6 +74,11 @@ RandomCluster::Submission RandomCluster::backup_entry() {
   const std::vector<StartBackupJob> planned = plan_backups(state_, state_.time).intents;
   StartBackupJob intent{std::nullopt, task, any_host()};
   if (!planned.empty() && prng_.chance(800)) intent = planned[prng_.below(planned.size())];
+  // Like a restore, the snapshot job of a stopped VM is an operation that no host executes.
+  if (intent.queued && is_snapshot_job(intent.task.kind) &&
+      state_.vms.at(*intent.task.vm).holders.empty()) {
+    return submit(sender, BackupCommandEntry{{}, intent.queued});
+  }
   if (prng_.chance(200)) intent.on = any_host();
   return submit(sender, intent);
 }

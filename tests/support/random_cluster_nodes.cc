@@ -98,6 +98,7 @@ void RandomCluster::act(Machine& machine, OpId op, VmTask& task) {
     case VmOpKind::restore:
     case VmOpKind::restore_finish:
     case VmOpKind::restore_cleanup:
+    case VmOpKind::snapshot:
       return;
   }
 }

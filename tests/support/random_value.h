@@ -153,6 +153,7 @@ class RandomValue {
       if constexpr (requires { value.volumes.records; }) {
         if (!prng_.chance(odd_)) declare_storage(value.volumes, value.config.storage);
       }
+      if constexpr (requires { value.backups.snapshots; }) assign_snapshots(value);
     }
   }
 
@@ -200,6 +201,16 @@ class RandomValue {
     for (const auto& [id, job] : volumes.jobs) pools.try_emplace(job.order.volume.storage);
     for (const auto& [node, results] : volumes.access) {
       for (const auto& [pool, result] : results) pools.try_emplace(pool);
+    }
+  }
+
+  // Only a VM of the state has a list of snapshots, and no list is empty.
+  template <class State>
+  static void assign_snapshots(State& state) {
+    const auto drawn = std::exchange(state.backups.snapshots, {});
+    for (const auto& [vm, list] : drawn) {
+      if (list.empty() || state.vms.empty()) continue;
+      state.backups.snapshots.insert_or_assign(std::as_const(state.vms).begin()->first, list);
     }
   }
 

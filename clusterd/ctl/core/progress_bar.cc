@@ -8,6 +8,7 @@
 #include <iostream>
 
 #include "clusterd/base/text.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::ctl {
 
@@ -53,6 +54,18 @@ void ProgressBar::step(std::string_view label, std::uint64_t done, std::uint64_t
 void ProgressBar::clear() {
   if (visible_) std::cerr << "\r\033[K";
   visible_ = false;
+}
+
+ControlReply run_long_task(const Options& options, const ControlRequest& request) {
+  ProgressBar bar(options);
+  Options patient = options;
+  // Over SSH, progress does not renew the timeout.
+  if (!options.host.empty()) patient.timeout = std::chrono::hours(24);
+  const ControlReply reply = send_request(patient, request, [&](const ControlReply& progress) {
+    for (const Notice& step : progress.notices) bar.show(render(step), 0, 0);
+  });
+  bar.clear();
+  return reply;
 }
 
 }  // namespace clusterd::ctl

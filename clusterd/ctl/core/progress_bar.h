@@ -42,4 +42,8 @@ class ProgressBar {
   std::chrono::steady_clock::time_point logged_at_ = std::chrono::steady_clock::now();
 };
 
+// Sends a request that opens a task, shows its progress, and returns its result however long that
+// takes.
+[[nodiscard]] ControlReply run_long_task(const Options& options, const ControlRequest& request);
+
 }  // namespace clusterd::ctl

@@ -50,11 +50,11 @@ bool is_path_given(const Command& command, const std::string& name) {
 // form of a plugin. None of these commands may inspect the host on which it runs.
 bool runs_on_this_host(const Command& command, const std::string& path) {
   static const std::set<std::string> kLocal{
-      "config export", "discover",    "edit",
-      "health",        "help",        "import pacemaker",
-      "site join",     "site pair",   "site replace-certificates",
-      "token create",  "user create", "vm create",
-      "vm diagnostics"};
+      "config export", "discover",      "edit",
+      "health",        "help",          "import pacemaker",
+      "site join",     "site pair",     "site replace-certificates",
+      "token create",  "user create",   "vm create",
+      "vm clone",      "vm diagnostics"};
   const auto graphical = std::ranges::find(command.arguments, "--graphical", &Argument::name);
   if (graphical != command.arguments.end()) return *std::get<bool*>(graphical->target);
   // An update reboots options.host too, and reaches all nodes by itself.

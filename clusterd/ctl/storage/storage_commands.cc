@@ -7,6 +7,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/codec/json_report.h"
+#include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/storage/volume_plan.h"
 #include "clusterd/notices/ctl.h"
@@ -100,7 +101,8 @@ int delete_volumes(const Options& options) {
   ControlReply all;
   for (auto volume = volumes.begin(); volume != volumes.end() && all.code == ReplyCode::done;
        ++volume) {
-    const ControlReply reply = run_volume_task(options, {VolumeAction::remove, *volume});
+    const ControlReply reply =
+        run_long_task(options, VolumeCommand{{VolumeAction::remove, *volume}});
     all.notices.insert(all.notices.end(), reply.notices.begin(), reply.notices.end());
     all.code = reply.code;
   }

@@ -6,9 +6,11 @@
 #include "clusterd/config/generate_domains.h"
 #include "clusterd/config/volume_orders.h"
 #include "clusterd/ctl/core/progress_bar.h"
+#include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/model/config/storage_queries.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/storage_config.h"
 #include "clusterd/notices/volumes.h"
 
@@ -19,19 +21,6 @@ std::variant<StorageReport, ControlReply> fetch_storage(const Options& options) 
   if (reply.code != ReplyCode::done) return reply;
   if (auto report = from_bytes<StorageReport>(reply.payload)) return std::move(*report);
   return ControlReply{ReplyCode::rejected, {notice::ctl_reply_unreadable()}};
-}
-
-ControlReply run_volume_task(const Options& options, const VolumeOrder& order) {
-  ProgressBar bar(options);
-  Options patient = options;
-  // Over SSH, progress does not renew the timeout.
-  if (!options.host.empty()) patient.timeout = std::chrono::hours(24);
-  const ControlReply reply =
-      send_request(patient, VolumeCommand{order}, [&](const ControlReply& progress) {
-        for (const Notice& step : progress.notices) bar.show(render(step), 0, 0);
-      });
-  bar.clear();
-  return reply;
 }
 
 std::variant<VolumePlan, ControlReply> VolumePlan::make(const Options& options,
@@ -46,6 +35,15 @@ std::variant<VolumePlan, ControlReply> VolumePlan::make(const Options& options,
     auto fetched = fetch_storage(options);
     if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
     storage = std::get<StorageReport>(std::move(fetched));
+  }
+  const auto has_clone = [](const auto& vm) {
+    return std::ranges::any_of(vm.second.hardware.disks,
+                               [](const auto& disk) { return !disk.second.from.empty(); });
+  };
+  if (std::ranges::any_of(request.upsert.vms, has_clone)) {
+    auto fetched = fetch_snapshots(options, "");
+    if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
+    plan.snapshots_ = std::get<SnapshotListReport>(std::move(fetched)).snapshots;
   }
   plan.findings_ = config::generate_domains(request.upsert, plan.stored_.value_or(Configuration{}),
                                             storage.hosts, request.deletions);
@@ -64,16 +62,25 @@ void VolumePlan::add_volumes(const std::string& name, const VmDeclaration& vm,
     const std::string volume = order.volume.str();
     const auto known =
         std::ranges::lower_bound(storage.volumes, order.volume, {}, &VolumeReport::name);
+    const std::string path = "vms." + name + "." + declared[i].path;
+    const auto unusable = resolve_snapshot(order.content);
     if (known == storage.volumes.end() || known->name != order.volume) {
+      if (unusable && !reuses_) {
+        findings_.push_back({path + ".from", *unusable});
+        continue;
+      }
+      // A rebuilt cluster has the volume, but no record of the snapshot.
+      if (unusable) order = {.volume = order.volume, .vm = name, .source = order.source};
       const auto size = order.size == 0 ? std::nullopt : std::optional(Bytes{order.size});
+      const auto& clone = order.content.clone;
+      const std::string content = clone ? clone->vm + "@" + clone->snapshot : order.content.image;
       steps_.push_back(size || !order.content.is_empty()
-                           ? notice::volume_will_be_created(volume, size, order.content.image)
+                           ? notice::volume_will_be_created(volume, size, content)
                            : notice::volume_will_be_reused(volume));
       order.may_exist = reuses_;
       orders_.push_back(std::move(order));
       continue;
     }
-    const std::string path = "vms." + name + "." + declared[i].path;
     if (const std::optional<Digest>& pristine = known->record.pristine) {
       const bool is_new = order.size != 0 || !order.content.is_empty();
       if (is_new && pristine != digest_of(to_bytes(order.content))) {
@@ -87,6 +94,19 @@ void VolumePlan::add_volumes(const std::string& name, const VmDeclaration& vm,
       findings_.push_back({path, notice::config_volume_used_before(volume, known->record.vm)});
     }
   }
+}
+
+std::optional<Notice> VolumePlan::resolve_snapshot(VolumeContent& content) const {
+  if (!content.clone) return std::nullopt;
+  ClonedDisk& clone = *content.clone;
+  for (const SnapshotReport& one : snapshots_) {
+    if (one.vm != clone.vm || one.snapshot.name != clone.snapshot) continue;
+    clone.id = one.snapshot.id;
+    if (one.reason) return notice::snapshot_not_ready(clone.vm, clone.snapshot, one.reason);
+    if (one.snapshot.disks.contains(clone.target)) return std::nullopt;
+    return notice::snapshot_lacks_volume(clone.vm, clone.snapshot, clone.target);
+  }
+  return notice::snapshot_unknown(clone.vm, clone.snapshot);
 }
 
 // The nodes of mirrors need their volume groups, and a node needs its fence devices.
@@ -128,7 +148,7 @@ std::variant<ConfigVersion, ControlReply> VolumePlan::create(
   }
   std::vector<std::string> created;
   for (const VolumeOrder& order : orders_) {
-    ControlReply reply = run_volume_task(options, order);
+    ControlReply reply = run_long_task(options, VolumeCommand{order});
     if (reply.code == ReplyCode::done) {
       for (const Notice& result : reply.notices) {
         if (!options.json) print_text(render(result) + "\n");

@@ -15,9 +15,6 @@ namespace clusterd::ctl {
 // Returns the report, or the failed reply.
 [[nodiscard]] std::variant<StorageReport, ControlReply> fetch_storage(const Options& options);
 
-// Opens the task, shows its progress, and returns its result however long that takes.
-[[nodiscard]] ControlReply run_volume_task(const Options& options, const VolumeOrder& order);
-
 class VolumePlan {
  public:
   // Completes the VMs of `request` with generate_domains(). With `reuses`, a disk that is to be
@@ -42,10 +39,13 @@ class VolumePlan {
 
  private:
   void add_volumes(const std::string& name, const VmDeclaration& vm, const StorageReport& storage);
+  // Adds the id of the snapshot that `content` names, if any. Returns why it cannot be copied.
+  [[nodiscard]] std::optional<Notice> resolve_snapshot(VolumeContent& content) const;
   [[nodiscard]] Declarations prerequisites(const Declarations& files) const;
 
   bool reuses_ = false;
   std::optional<Configuration> stored_;
+  std::vector<SnapshotReport> snapshots_;
   std::vector<Finding> findings_;
   std::vector<VolumeOrder> orders_;
   std::vector<Notice> steps_;

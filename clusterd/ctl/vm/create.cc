@@ -189,7 +189,30 @@ void wait_for_first_start(const Options& options, const std::string& name, Contr
   }
 }
 
-std::optional<ControlReply> check_name_free(const Options& options, const std::string& name) {
+int create_vm(const Options& options, const CreateArguments& given) {
+  if (!is_name(given.name)) {
+    return finish(options, {ReplyCode::usage, {notice::create_invalid_name(given.name)}});
+  }
+  if (given.images.empty() && given.disks.empty() && given.volumes.empty() && given.isos.empty()) {
+    return finish(options, {ReplyCode::usage, {notice::create_needs_disk()}});
+  }
+  const auto file = VmFile(given).text();
+  if (const auto* problem = std::get_if<Notice>(&file)) {
+    return finish(options, {ReplyCode::usage, {*problem}});
+  }
+  const auto& yaml = std::get<std::string>(file);
+  if (given.dry_run) {
+    options.json ? print_json({{"yaml", yaml}}) : print_text(yaml);
+    return 0;
+  }
+  if (const auto failed = check_vm_name_free(options, given.name)) return finish(options, *failed);
+  const NewVm vm{given.name, given.to, given.no_wait, given.reuse_volumes};
+  return finish_apply(options, write_and_apply_vm(options, vm, yaml));
+}
+
+}  // namespace
+
+std::optional<ControlReply> check_vm_name_free(const Options& options, const std::string& name) {
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return *failed;
   const auto& status = std::get<StatusReport>(fetched);
@@ -201,11 +224,11 @@ std::optional<ControlReply> check_name_free(const Options& options, const std::s
   return ControlReply{ReplyCode::rejected, {notice::create_name_in_use(name)}};
 }
 
-// The file stays unless it has had no effect, so that `apply` can continue with it.
-ApplyResult write_and_apply(const Options& options, const CreateArguments& given,
-                            const std::string& yaml) {
-  const std::string path = absolute_path(std::filesystem::path(given.to) / (given.name + ".yaml"));
-  Status written = create_private_directory(given.to);
+ApplyResult write_and_apply_vm(const Options& options, const NewVm& given,
+                               const std::string& yaml) {
+  const std::string path =
+      absolute_path(std::filesystem::path(given.directory) / (given.name + ".yaml"));
+  Status written = create_private_directory(given.directory);
   if (written) written = write_new_file(path, yaml);
   if (!written) return {{ReplyCode::rejected, {notice::ctl_write_failed(written.error().message)}}};
   ApplyResult result =
@@ -226,28 +249,6 @@ ApplyResult write_and_apply(const Options& options, const CreateArguments& given
   result.details["file"] = path;
   return result;
 }
-
-int create_vm(const Options& options, const CreateArguments& given) {
-  if (!is_name(given.name)) {
-    return finish(options, {ReplyCode::usage, {notice::create_invalid_name(given.name)}});
-  }
-  if (given.images.empty() && given.disks.empty() && given.volumes.empty() && given.isos.empty()) {
-    return finish(options, {ReplyCode::usage, {notice::create_needs_disk()}});
-  }
-  const auto file = VmFile(given).text();
-  if (const auto* problem = std::get_if<Notice>(&file)) {
-    return finish(options, {ReplyCode::usage, {*problem}});
-  }
-  const auto& yaml = std::get<std::string>(file);
-  if (given.dry_run) {
-    options.json ? print_json({{"yaml", yaml}}) : print_text(yaml);
-    return 0;
-  }
-  if (const auto failed = check_name_free(options, given.name)) return finish(options, *failed);
-  return finish_apply(options, write_and_apply(options, given, yaml));
-}
-
-}  // namespace
 
 Command vm_create_command() {
   static CreateArguments given;

@@ -12,6 +12,7 @@
 #include "clusterd/ctl/status/status.h"
 #include "clusterd/ctl/vm/create.h"
 #include "clusterd/ctl/vm/definition.h"
+#include "clusterd/ctl/vm/snapshot.h"
 #include "clusterd/ctl/vm/vm_list.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -172,6 +173,9 @@ Commands vm_commands() {
       list_command(Selectable::vms),
       vm_show_command(),
       vm_create_command(),
+      vm_clone_command(),
+      vm_resize_command(),
+      vm_snapshot_command(),
       vm_action(Scope::vm, "start", Kind::start, "Start a VM and keep it running", "--not-on",
                 "Confirm that you have verified that the VM is not running on this node"),
       vm_action(Scope::vm, "stop", Kind::stop, "Shut down a VM and keep it stopped"),

@@ -17,6 +17,7 @@
 #include "clusterd/engine/cluster/heartbeats/apply_storage.h"
 #include "clusterd/engine/cluster/membership/apply_view.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/data/offers/after_start.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"

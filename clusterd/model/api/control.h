@@ -21,6 +21,7 @@
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
 #include "clusterd/model/task.h"
+#include "clusterd/model/vm/disk_snapshot.h"
 #include "clusterd/model/vm/mirror.h"
 #include "clusterd/model/vm/volume.h"
 
@@ -251,7 +252,7 @@ struct ControlRequestTypes {
                    ExportDomain, RestoreRequest, BackupCommand, CancelBackup, SiteCommand,
                    CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
                    GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
-                   MirrorCommand, VolumeCommand, GetStorage>;
+                   MirrorCommand, VolumeCommand, GetStorage, SnapshotCommand, GetSnapshots>;
 };
 using ControlRequest = LargeVariant<ControlRequestTypes>;
 extern template class LargeVariant<ControlRequestTypes>;

@@ -59,6 +59,11 @@ bool is_for_operators(const CancelBackup& request) {
   return vm.empty();
 }
 
+bool is_for_operators(const SnapshotCommand& request) {
+  [[maybe_unused]] const auto& [action, vm, name, description, keep_firmware, wait] = request;
+  return true;
+}
+
 bool is_for_operators(const CancelTask& request) {
   [[maybe_unused]] const auto& [id, wait] = request;
   return true;
@@ -81,6 +86,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const GetFailovers&) { return kPublic; },
           [](const GetTasks&) { return kPublic; },
           [](const GetStorage&) { return kPublic; },
+          [](const GetSnapshots&) { return kPublic; },
           [](const WhatIf&) { return kPublic; },
           [](const CheckPlan&) { return kPublic; },
           [](const ExportConfiguration&) { return kSecret; },
@@ -109,6 +115,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const RestoreRequest&) { return kChange; },
           [](const MirrorCommand&) { return kChange; },
           [](const VolumeCommand&) { return kChange; },
+          [](const SnapshotCommand& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const CredentialCommand&) { return kChange; },
           [](const GetCredentials&) { return kSecret; },
           [](const OpenConsole& r) {

@@ -27,10 +27,12 @@ struct DeclaredDisk {
   std::optional<std::uint64_t> size{};  // the minimum bytes
   std::string storage{};
   std::string volume{};
+  std::string from{};  // VM@SNAPSHOT, whose disk with the same target is copied once
 
   CLUSTERD_KEYS(Key("image", s.image, as::text(limits::kDetail)),
                 Key("size", s.size, as::size(1ULL << 20, 1ULL << 50)),
-                Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName));
+                Key("storage", s.storage, as::kName), Key("volume", s.volume, as::kName),
+                Key("from", s.from, as::text(2 * limits::kName + 1)));
   friend bool operator==(const DeclaredDisk&, const DeclaredDisk&) = default;
 };
 

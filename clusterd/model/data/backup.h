@@ -23,12 +23,14 @@
 #include "clusterd/model/vm/change_record.h"
 #include "clusterd/model/vm/definition.h"
 #include "clusterd/model/vm/disk_ids.h"
+#include "clusterd/model/vm/disk_snapshot.h"
 #include "clusterd/model/vm/firmware.h"
 
 namespace clusterd {
 
 // `copy` copies the points of one VM to a second repository. `prune` applies the retention rules
-// and frees space. `scan` lists the points that a repository really has.
+// and frees space. `scan` lists the points that a repository really has. The last two have no
+// repository, and neither has the restore that reverts a VM to a snapshot.
 enum class BackupJobKind : std::uint8_t {
   backup,
   restore,
@@ -37,11 +39,14 @@ enum class BackupJobKind : std::uint8_t {
   prune,
   check,
   copy,
-  scan
+  scan,
+  snapshot,
+  delete_snapshot
 };
 constexpr auto yaml_values(BackupJobKind) {
-  return schema::values_up_to<BackupJobKind::scan>("backup", "restore", "test", "delete", "prune",
-                                                   "check", "copy", "scan");
+  return schema::values_up_to<BackupJobKind::delete_snapshot>("backup", "restore", "test", "delete",
+                                                              "prune", "check", "copy", "scan",
+                                                              "snapshot", "delete_snapshot");
 }
 // Returns whether a job needs restic's exclusive lock, and so runs alone in its repository.
 [[nodiscard]] constexpr bool is_exclusive(BackupJobKind kind) {
@@ -53,6 +58,11 @@ constexpr auto yaml_values(BackupJobKind) {
 [[nodiscard]] constexpr bool is_repository_job(BackupJobKind kind) {
   return kind == BackupJobKind::prune || kind == BackupJobKind::check ||
          kind == BackupJobKind::scan;
+}
+
+// Returns true for the jobs that create or delete a snapshot.
+[[nodiscard]] constexpr bool is_snapshot_job(BackupJobKind kind) {
+  return kind == BackupJobKind::snapshot || kind == BackupJobKind::delete_snapshot;
 }
 
 // Why a job has failed. The names are stable.
@@ -186,7 +196,7 @@ struct BackupResult {
   std::uint32_t points_removed = 0;       // by a prune
   std::optional<Duration> healthy_after;  // test: from the start of the copy until it passed
   std::vector<TestedCheck> checks;        // test
-  bool untouched = false;                 // a failed restore or prune has certainly changed nothing
+  bool untouched = false;                 // a failed job has certainly changed nothing
   // restore: the disks that have lost their backing chains, and the drives whose media are missing.
   // They become recorded changes of the VM (R31), and are not kept in the job's outcome.
   DeviceChanges devices;
@@ -198,11 +208,12 @@ struct BackupResult {
   RepositoryScan scan{};                       // scan; it is not kept in the job's outcome
   PointDisks disks{};                          // backup: those of its point
   LargerDisks larger_disks{};                  // restore; it is not kept in the job's outcome
+  SnapshotDisks snapshot_disks{};              // those that have got, or have lost, the snapshot
 
   CLUSTERD_FIELDS(s.error, s.detail, s.point, s.bytes_read, s.bytes_written, s.quiesced,
                   s.frozen_for, s.full_read, s.points_removed, s.healthy_after, s.checks,
                   s.untouched, s.devices, s.remaining, s.copied, s.parent, s.bytes_compared,
-                  s.difference, s.scan, s.disks, s.larger_disks);
+                  s.difference, s.scan, s.disks, s.larger_disks, s.snapshot_disks);
   friend bool operator==(const BackupResult&, const BackupResult&) = default;
 };
 
@@ -278,11 +289,14 @@ struct RunBackupJob {
   std::map<VmId, ExpectedPoints> expected{};  // scan
   bool count_blobs = false;                   // scan
   bool extra = false;  // backup: the point can displace only other extra points (D8)
+  // Set if the job creates, deletes or reverts to a snapshot; `repository` is then empty. The first
+  // two also use `active`, and a creation uses `quiesce`.
+  std::optional<DiskSnapshot> snapshot{};
 
   CLUSTERD_FIELDS(s.job, s.kind, s.repository, s.copy_to, s.vm, s.point, s.point_name, s.time,
                   s.active, s.quiesce, s.exclude_disks, s.restore, s.health, s.test_timeout,
                   s.retention, s.check_number, s.date, s.utc_offsets, s.kept_points, s.copied,
-                  s.cluster, s.comparison, s.expected, s.count_blobs, s.extra);
+                  s.cluster, s.comparison, s.expected, s.count_blobs, s.extra, s.snapshot);
 };
 
 // Ends a job at once. A job that is unknown or has ended is ignored.

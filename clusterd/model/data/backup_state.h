@@ -21,7 +21,12 @@ struct BackupTask {
   std::string repository;
   std::string copy_to;     // for a copy
   std::string point;       // see RunBackupJob; the state machine chooses that of a backup
-  std::string point_name;  // for a backup
+  std::string point_name;  // for a backup, and for is_snapshot_job(kind) the name of the snapshot
+
+  // Returns whether the job creates, deletes or reverts to a snapshot. It then has no repository.
+  [[nodiscard]] bool concerns_snapshot() const {
+    return is_snapshot_job(kind) || (kind == BackupJobKind::restore && repository.empty());
+  }
 
   CLUSTERD_FIELDS(s.kind, s.vm, s.repository, s.copy_to, s.point, s.point_name);
   friend bool operator==(const BackupTask&, const BackupTask&) = default;
@@ -35,7 +40,7 @@ struct BackupRun {
   ClusterTime since;
   // Of the VM. A backup is void once that has changed (D7), except by a start that was refused.
   Generation generation;
-  bool active = false;    // backup: the VM was active on the executor
+  bool active = false;    // backup, snapshot: the VM was active on the executor
   bool may_seal = false;  // backup of a stopped VM: its disks were read while it stayed stopped
   std::optional<BackupError> cancelled;  // the executor must end the job, for this reason
   BackupProgress progress;
@@ -55,6 +60,13 @@ struct BackupJob {
   std::optional<BackupRun> run;  // nullopt: a requested job that waits for its turn
   std::uint64_t command = 0;     // of the BackupCommandEntry
   bool extra = false;            // requested by a user who is no administrator; see RunBackupJob
+
+  // Returns whether the job runs, and writes the disks without the guest's QEMU. It is then the
+  // VM's open operation, and its executor is a holder (D6).
+  [[nodiscard]] bool writes_disks() const {
+    return run &&
+           (task.kind == BackupJobKind::restore || (is_snapshot_job(task.kind) && !run->active));
+  }
 
   CLUSTERD_FIELDS(s.task, s.requested, s.created, s.run, s.command, s.extra);
   friend bool operator==(const BackupJob&, const BackupJob&) = default;
@@ -188,6 +200,7 @@ struct BackupState {
   std::map<VmId, VmBackups> vms;  // one for each declared VM that has a policy
   std::map<std::string, RepositoryState> repositories;  // one for each declared repository
   std::map<VmId, FreezeIntent> freezes;
+  DiskSnapshots snapshots;  // only of declared VMs
 
   // Returns whether the node has reported that it cannot use the repository.
   [[nodiscard]] bool is_unusable(const std::string& repository, NodeId node) const {
@@ -197,7 +210,7 @@ struct BackupState {
     return check != record->second.nodes.end() && check->second.error.has_value();
   }
 
-  CLUSTERD_FIELDS(s.jobs, s.vms, s.repositories, s.freezes);
+  CLUSTERD_FIELDS(s.jobs, s.vms, s.repositories, s.freezes, s.snapshots);
   friend bool operator==(const BackupState&, const BackupState&) = default;
 };
 

@@ -44,13 +44,16 @@ struct RestoreDestination {
 
 // What an operator has asked to restore, and has agreed to lose.
 struct RestoreOrder {
-  std::string repository;  // the name of a declared repository
+  std::string repository;  // the name of a declared repository; see is_revert()
   VmId origin;             // the VM of which the point was taken; another one for a copy
   std::string point;       // its exact id
   std::map<std::string, RestoreDestination> disks;  // by target in the VM's next start
   bool overwrite_firmware = false;                  // existing UEFI and TPM files may be replaced
   bool instant = false;        // the guest boots from the repository during the copy
   bool keep_firmware = false;  // the VM keeps its UEFI and TPM state, and the point's is not used
+
+  // Returns whether the VM returns to a snapshot. `point` is then the name of that.
+  [[nodiscard]] bool is_revert() const { return repository.empty(); }
 
   CLUSTERD_FIELDS(s.repository, s.origin, s.point, s.disks, s.overwrite_firmware, s.instant,
                   s.keep_firmware);

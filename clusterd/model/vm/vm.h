@@ -28,6 +28,7 @@ namespace clusterd {
 //
 // In `restore`, a job writes the disks (model/data/restore.h). Afterwards, the executor reports the
 // state of the domain (`restore_cleanup`), and also new firmware files (`restore_finish`).
+// In `snapshot`, a job changes the snapshots of a stopped VM. `restore_cleanup` also follows it.
 enum class VmOpKind : std::uint8_t {
   start,
   stop,
@@ -37,13 +38,15 @@ enum class VmOpKind : std::uint8_t {
   restore,
   restore_finish,
   restore_cleanup,
+  snapshot,
 };
 constexpr VmOpKind enum_last(VmOpKind) {
-  return VmOpKind::restore_cleanup;
+  return VmOpKind::snapshot;
 }
-[[nodiscard]] constexpr bool is_restore(VmOpKind kind) {
+// Returns whether a job writes the disks in this operation, or has just done so.
+[[nodiscard]] constexpr bool is_disk_job(VmOpKind kind) {
   return kind == VmOpKind::restore || kind == VmOpKind::restore_finish ||
-         kind == VmOpKind::restore_cleanup;
+         kind == VmOpKind::restore_cleanup || kind == VmOpKind::snapshot;
 }
 
 // The part of an operation that only a migration has.

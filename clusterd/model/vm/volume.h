@@ -33,14 +33,26 @@ struct VolumeName {
   friend auto operator<=>(const VolumeName&, const VolumeName&) = default;
 };
 
+// One disk of a snapshot (disk_snapshot.h).
+struct ClonedDisk {
+  std::string vm;
+  std::string snapshot;  // its name
+  std::string target;
+  std::string id{};  // a later snapshot of the same name has another one
+
+  CLUSTERD_FIELDS(s.vm, s.snapshot, s.target, s.id);
+  friend bool operator==(const ClonedDisk&, const ClonedDisk&) = default;
+};
+
 // What a new volume is filled with. At most one member is set.
 struct VolumeContent {
   std::string image{};                        // an absolute path on the executing node
   std::map<std::string, std::string> seed{};  // cloud-init's files, by name; may contain secrets
+  std::optional<ClonedDisk> clone{};
 
-  [[nodiscard]] bool is_empty() const { return image.empty() && seed.empty(); }
+  [[nodiscard]] bool is_empty() const { return image.empty() && seed.empty() && !clone; }
 
-  CLUSTERD_FIELDS(s.image, s.seed);
+  CLUSTERD_FIELDS(s.image, s.seed, s.clone);
   friend bool operator==(const VolumeContent&, const VolumeContent&) = default;
 };
 
@@ -98,9 +110,10 @@ struct VolumeJob {
   bool has_existed = false;  // the cluster knows this disk, so it must not be created
   bool resumed = false;      // an earlier attempt has ended without a result
   bool cancelled = false;
+  bool source_lost = false;  // the snapshot that it copies may have been overwritten
 
   CLUSTERD_FIELDS(s.order, s.since, s.origin, s.run, s.unable, s.detail, s.has_existed, s.resumed,
-                  s.cancelled);
+                  s.cancelled, s.source_lost);
   friend bool operator==(const VolumeJob&, const VolumeJob&) = default;
 };
 
@@ -193,14 +206,24 @@ struct PoolChecked {
 
 // ---- Requests to the port ----
 
+// Where the data of a ClonedDisk is. A guest on any node may be writing to that volume.
+struct CloneSource {
+  VolumeName volume;
+  StoragePool pool;
+  std::string tag;         // DiskSnapshot::tag()
+  std::uint64_t size = 0;  // SnapshotDisk::size
+  CLUSTERD_FIELDS(s.volume, s.pool, s.tag, s.size);
+};
+
 struct RunVolumeJob {
   OpId op;
   VolumeOrder order;
   StoragePool pool{};
   bool may_create = true;
   bool may_exist = false;
-  bool only_clean_up = false;  // removes what an earlier attempt has left, and then fails
-  CLUSTERD_FIELDS(s.op, s.order, s.pool, s.may_create, s.may_exist, s.only_clean_up);
+  bool only_clean_up = false;           // removes what an earlier attempt has left, and then fails
+  std::optional<CloneSource> source{};  // for `order.content.clone`, unless `only_clean_up` is set
+  CLUSTERD_FIELDS(s.op, s.order, s.pool, s.may_create, s.may_exist, s.only_clean_up, s.source);
 };
 
 struct CancelVolumeJob {

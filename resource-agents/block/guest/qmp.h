@@ -26,6 +26,9 @@ struct BlockNode {
   std::vector<std::string> backing_files{};
   std::string backing_digest{};
   bool is_corrupt = false;  // QEMU opens it only for reading; set by inspect_image()
+  // inspect_image() also sets these two.
+  std::string backing_name{};         // as the header has it
+  std::set<std::string> snapshots{};  // the names of the internal ones
 };
 using BlockNodes = std::map<std::string, BlockNode>;  // by name
 

@@ -213,6 +213,10 @@ Result<BlockNode> inspect_image(const JobContext& context, const DiskImage& imag
     node.size = info.at("virtual-size").get<std::uint64_t>();
     node.is_corrupt =
         info.value(nlohmann::json::json_pointer("/format-specific/data/corrupt"), false);
+    node.backing_name = info.value("backing-filename", "");
+    for (const nlohmann::json& snapshot : info.value("snapshots", nlohmann::json::array())) {
+      node.snapshots.insert(snapshot.at("name").get<std::string>());
+    }
     const nlohmann::json::json_pointer bitmaps("/format-specific/data/bitmaps");
     for (const nlohmann::json& bitmap : info.value(bitmaps, nlohmann::json::array())) {
       node.bitmaps.push_back({bitmap.at("name").get<std::string>(),

@@ -50,7 +50,7 @@ struct JobContext {
   std::function<void(const std::string&)> log;
   // Waits until no other job of the consumer with this prefix of bitmaps captures the VM, and no
   // administrator has paused its captures. From then on, both wait for this job. Fails after the
-  // timeout, or if the job is cancelled. Call it at most once.
+  // timeout, or if the job is cancelled. Call it at most once for each prefix.
   std::function<Status(VmId, const std::string& prefix, std::optional<Duration> timeout)>
       await_capture;
 };

@@ -20,6 +20,7 @@ namespace {
 constexpr const char* kLockName = "rbd_lock";
 constexpr std::uint64_t kResponseTimeoutMs = 1000;  // an OSD counts whole seconds
 constexpr std::size_t kMaxWatchers = 256;
+constexpr std::size_t kMaxSnapshots = 4096;
 using Buffer = std::array<char, 4096>;
 
 Error failure(const std::string& doing, std::int64_t result) {
@@ -172,6 +173,32 @@ class Image {
   std::string header_;  // the object that has the lock; empty if the image does not use it
 };
 
+using WritableImage = std::unique_ptr<void, int (*)(rbd_image_t)>;
+
+Result<WritableImage> open_writable(const Pool& pool, const std::string& name) {
+  rbd_image_t image = nullptr;
+  const int result = rbd_open(pool.get(), name.c_str(), &image, nullptr);
+  if (result < 0) return failure("open " + name, result);
+  return WritableImage(image, rbd_close);
+}
+
+// The prefix is that of DiskSnapshot::tag().
+Status remove_vm_snapshots(const Pool& pool, const std::string& name) {
+  const auto image = open_writable(pool, name);
+  if (!image) return image.error();
+  std::vector<rbd_snap_info_t> list(kMaxSnapshots);
+  int count = static_cast<int>(list.size());
+  count = rbd_snap_list(image.value().get(), list.data(), &count);
+  if (count < 0) return failure("list the snapshots of " + name, count);
+  int result = 0;
+  for (int i = 0; i < count && result == 0; ++i) {
+    if (!std::string_view(list[i].name).starts_with("clusterd.vm.")) continue;
+    result = rbd_snap_remove(image.value().get(), list[i].name);
+  }
+  rbd_snap_list_end(list.data());
+  return result < 0 ? failure("remove a snapshot of " + name, result) : ok_status();
+}
+
 }  // namespace
 
 CephClient::~CephClient() {
@@ -230,11 +257,47 @@ Status CephClient::rename(const std::string& name, const std::string& from, cons
   return result < 0 ? failure("rename " + from + " to " + to, result) : ok_status();
 }
 
+// Format 2 needs no protected snapshot, and is understood since Ceph 13.
+Status CephClient::clone(const std::string& pool, const std::string& image,
+                         const std::string& snapshot, const std::string& new_pool,
+                         const std::string& new_image, std::uint64_t size) {
+  const auto from = open_pool(cluster_, pool);
+  const auto to = from ? open_pool(cluster_, new_pool) : from.error();
+  if (!to) return to.error();
+  rbd_image_options_t options = nullptr;
+  rbd_image_options_create(&options);
+  int result = rbd_image_options_set_uint64(options, RBD_IMAGE_OPTION_CLONE_FORMAT, 2);
+  if (result == 0) {
+    result = rbd_clone3(from.value().get(), image.c_str(), snapshot.c_str(), to.value().get(),
+                        new_image.c_str(), options);
+  }
+  rbd_image_options_destroy(options);
+  if (result < 0) return failure("clone " + image, result);
+  const auto created = open_writable(to.value(), new_image);
+  if (!created) return created.error();
+  result = rbd_resize2(
+      created.value().get(), size, false, [](auto, auto, void*) { return 0; }, nullptr);
+  return result < 0 ? failure("enlarge " + new_image, result) : ok_status();
+}
+
 Result<bool> CephClient::remove(const std::string& name, const std::string& image) {
   const auto pool = open_pool(cluster_, name);
   if (!pool) return pool.error();
-  const int result = rbd_remove(pool.value().get(), image.c_str());
-  if (result == -ENOTEMPTY) return Error{"the image " + image + " has snapshots"};
+  int result = rbd_remove(pool.value().get(), image.c_str());
+  if (result == -ENOTEMPTY) {
+    Image opened;
+    if (const Status status = opened.open(cluster_, name + "/" + image); !status)
+      return status.error();
+    const auto watchers = opened.watchers();
+    if (!watchers) return watchers.error();
+    if (!watchers.value().empty()) return false;
+    if (const Status gone = remove_vm_snapshots(pool.value(), image); !gone) return gone.error();
+    result = rbd_remove(pool.value().get(), image.c_str());
+  }
+  if (result == -ENOTEMPTY) {
+    return Error{"the image " + image + " has other snapshots, or clones that share its blocks. " +
+                 "`rbd children --all` lists those, and `rbd flatten` detaches one"};
+  }
   if (result < 0 && result != -ENOENT && result != -EBUSY)
     return failure("remove " + image, result);
   return result != -EBUSY;

@@ -1,6 +1,6 @@
 // CephClient: the calls of clusterd-rbd to librados and librbd. Every call may block. Except for
-// their removal, images are opened read-only, so this client never takes a lock and never appears
-// among their watchers.
+// their cloning and their removal, images are opened read-only, so this client never takes a lock
+// and never appears among their watchers.
 #pragma once
 
 #include <rados/librados.h>
@@ -68,8 +68,13 @@ class CephClient {
   // Fails if an image with the new name exists.
   [[nodiscard]] Status rename(const std::string& pool, const std::string& from,
                               const std::string& to);
-  // Returns true if the image is gone, and false if a client has it open. Fails if it has
-  // snapshots.
+  // Creates an image of `size` bytes that shares the blocks of a snapshot. Deleting the snapshot
+  // then only hides it. Fails if the new image exists.
+  [[nodiscard]] Status clone(const std::string& pool, const std::string& image,
+                             const std::string& snapshot, const std::string& new_pool,
+                             const std::string& new_image, std::uint64_t size);
+  // Removes the image with the snapshots of `vm snapshot`. Returns true if it is gone, and false if
+  // a client has it open. Fails if it has other snapshots, or clones.
   [[nodiscard]] Result<bool> remove(const std::string& pool, const std::string& image);
 
  private:

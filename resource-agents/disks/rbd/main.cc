@@ -4,6 +4,7 @@
 // libraries, and so that a call to a Ceph cluster that does not respond can be killed.
 #include <iostream>
 #include <iterator>
+#include <sstream>
 #include <string>
 #include <vector>
 
@@ -19,6 +20,7 @@ constexpr const char* kUsage = R"(Usage: clusterd-rbd inspect USER MONITORS CONF
        clusterd-rbd release USER MONITORS CONFIG IMAGE CLIENT
        clusterd-rbd space USER MONITORS CONFIG POOL
        clusterd-rbd rename USER MONITORS CONFIG POOL NAME NEW-NAME
+       clusterd-rbd clone USER MONITORS CONFIG POOL NAME SNAPSHOT NEW-POOL NEW-NAME BYTES
        clusterd-rbd remove USER MONITORS CONFIG POOL NAME
 
 Reads the key of the Ceph user from the standard input. An empty key, USER, MONITORS or CONFIG
@@ -36,8 +38,9 @@ release  If CLIENT has the lock of the image and does not respond, blocklists CL
          lock and prints "released". Prints "absent" if CLIENT does not have the lock.
 space    Prints the size and the free bytes of the pool, or zeros if Ceph does not report them.
 rename   Renames an image, and prints "renamed". Fails if the new name is taken.
-remove   Deletes an image, and prints "removed" even if it was missing. Prints "busy" instead if a
-         client has it open.
+clone    Creates an image that shares the blocks of the snapshot, and prints "cloned".
+remove   Deletes an image with the snapshots of its VM, and prints "removed" even if it was missing.
+         Prints "busy" instead if a client has it open.
 )";
 
 Status inspect(rbd::CephClient& ceph, const std::vector<std::string>& images) {
@@ -105,9 +108,18 @@ Status remove_image(rbd::CephClient& ceph, const std::string& pool, const std::s
   return ok_status();
 }
 
+Status clone_image(rbd::CephClient& ceph, const std::vector<std::string>& given) {
+  std::uint64_t size = 0;
+  if (!(std::istringstream(given[5]) >> size)) return Error{given[5] + " is not a number"};
+  const Status cloned = ceph.clone(given[0], given[1], given[2], given[3], given[4], size);
+  if (cloned) std::cout << "cloned" << std::endl;
+  return cloned;
+}
+
 bool is_valid_call(const std::string& action, std::size_t arguments) {
   if (action == "inspect" || action == "open") return arguments >= 1;
   if (action == "release" || action == "remove") return arguments == 2;
+  if (action == "clone") return arguments == 6;
   return (action == "space" && arguments == 1) || (action == "rename" && arguments == 3);
 }
 
@@ -118,6 +130,7 @@ Status run(rbd::CephClient& ceph, const std::string& action,
   if (action == "release") return release(ceph, given[0], given[1]);
   if (action == "space") return print_space(ceph, given[0]);
   if (action == "remove") return remove_image(ceph, given[0], given[1]);
+  if (action == "clone") return clone_image(ceph, given);
   const Status renamed = ceph.rename(given[0], given[1], given[2]);
   if (renamed) std::cout << "renamed" << std::endl;
   return renamed;

@@ -196,6 +196,7 @@ inline std::vector<Message> sample_messages() {
       sample_of(ReportBackupJob{op, {1ULL << 29, 1ULL << 30}, true}),
       sample_of(EndBackupJob{op, {BackupError::repository_full, "no space left on device"}}),
       sample_of(ReportThawed{vm, op}),
+      sample_of(SnapshotCommandEntry{{SnapshotAction::revert, "web", "base", "", true}, 9, "root"}),
       sample_of(CommitView{}),
       sample_of(ClusterCommandEntry{ClusterCommandKind::disarm, "the switch is replaced", 7}),
       sample_of(FoundOff{host, {"bmc-n2", "pdu-a"}}),

@@ -48,8 +48,8 @@ TEST_CASE("formats: the records of a journal grow only at their end") {
 // These protocols ignore known_at, so a new configuration key changes those that carry it.
 TEST_CASE("formats: a protocol changes only together with its version") {
   check_kept("layout-control.txt",
-             layout_of<ControlRequest, ControlReply, StatusReport, TaskListReport, StorageReport>(
-                 Growth::never),
+             layout_of<ControlRequest, ControlReply, StatusReport, TaskListReport, StorageReport,
+                       SnapshotListReport>(Growth::never),
              "version " + std::to_string(control::kVersion));
   const std::string message = encode(SiteMessage{});  // its magic is followed by a zero byte
   check_kept("layout-site.txt", layout_of<SiteMessage>(Growth::never),

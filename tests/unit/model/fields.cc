@@ -155,6 +155,7 @@ TEST_CASE("fields: every struct that is sent, stored or recorded lists all its m
   walk.visit<StatusReport>();
   walk.visit<TaskListReport>();
   walk.visit<StorageReport>();
+  walk.visit<SnapshotListReport>();
   CHECK(walk.count() > 100);
 }
 

@@ -252,4 +252,46 @@ TEST_CASE("backup checkers: V11 catches an incomplete point that counts as a com
   CHECK(bench.rule() == "V11");
 }
 
+TEST_CASE("backup checkers: D6 catches a snapshot job that writes while the guest runs") {
+  Bench bench;
+  SimJob& job = bench.run(1, BackupJobKind::snapshot);
+  job.request.snapshot.emplace();
+  bench.checkers.on_restore_write(bench.host(1), job);
+  CHECK(bench.rule().empty());
+  bench.boot(GENERATE(1U, 2U));
+  bench.checkers.on_restore_write(bench.host(1), job);
+  CHECK(bench.rule() == "D6");
+}
+
+TEST_CASE("backup checkers: V14 catches a ready snapshot that its image does not have") {
+  Bench bench;
+  bench.state.vms[vm_id(1)].name = "vm1";
+  DomainFacts& domain = bench.state.config.vms["vm1"].domain;
+  domain.uuid = vm_id(1);
+  domain.devices["disk/vda"] = {kDisk};
+  const DiskSnapshot snapshot{
+      .id = "1", .name = "s", .complete = true, .disks = {{"vda", {kDisk}}}};
+  bench.state.backups.snapshots.insert_or_assign(vm_id(1), std::vector{snapshot});
+  bench.backups.fill(kDisk);
+  SimDisk& disk = bench.backups.image(kDisk);
+  SimGuestDisks& instant = bench.backups.instants[snapshot.tag()];
+  instant["vda"] = disk.snapshots[snapshot.tag()].data = disk.data;
+  bench.checkers.check_ready_snapshots(NodeId(1));
+  CHECK(bench.rule().empty());
+  SECTION("it is missing") {
+    disk.snapshots.clear();
+  }
+  SECTION("another instant") {
+    ++instant["vda"].content.front();
+  }
+  SECTION("an omitted disk") {
+    instant["vdb"] = {};
+  }
+  SECTION("a partly written disk") {
+    disk.snapshots.at(snapshot.tag()).partial = true;
+  }
+  bench.checkers.check_ready_snapshots(NodeId(1));
+  CHECK(bench.rule() == "V14");
+}
+
 }  // namespace backup_rules_test

@@ -60,6 +60,11 @@ class OperatorCheck {
     return (*this)(VmCommand{.name = request.vm, .kind = VmCommandKind::restart});
   }
 
+  // A revert restarts the guest.
+  std::optional<Notice> operator()(const SnapshotCommand& request) const {
+    return (*this)(VmCommand{.name = request.vm, .kind = VmCommandKind::restart});
+  }
+
   std::optional<Notice> operator()(const CancelTask& request) const {
     return check_cancel(request.id);
   }
@@ -119,6 +124,8 @@ class OperatorCheck {
     switch (task->kind) {
       case backup:
       case restore_test:
+      case snapshot:
+      case delete_snapshot:
       case start:
       case stop:
       case restart:
@@ -130,6 +137,7 @@ class OperatorCheck {
         return check_unlimited();
       case restore:
       case merge:
+      case revert:
       case delete_point:
       case copy:
       case prune:

@@ -6,6 +6,7 @@
 #include "clusterd/engine/admin/commands/node_observer.h"
 #include "clusterd/engine/admin/tasks/task_table.h"
 #include "clusterd/engine/data/backup/apply_backups.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/data/plan_tests/apply_site_tests.h"
 #include "clusterd/engine/data/restore/apply_restore.h"
 #include "clusterd/engine/data/sites/site_commands.h"

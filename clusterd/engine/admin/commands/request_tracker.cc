@@ -198,6 +198,9 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
           [&](const VolumeCommand& request) {
             enqueue(context, event, VolumeCommandEntry{request.order}, follow_task(request.wait));
           },
+          [&](const SnapshotCommand& request) {
+            enqueue(context, event, SnapshotCommandEntry{request}, follow_task(request.wait));
+          },
           [&](const CancelBackup& request) {
             request_job(context, event, entry_for(state, request), {});
           },

@@ -4,6 +4,7 @@
 
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/kernel/failover_records.h"
 #include "clusterd/engine/vm/firmware/records.h"
 #include "clusterd/model/config/merge.h"
@@ -227,6 +228,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
   size += volume_allowance(config, nodes);
+  size += kDiskSnapshotsLimit + kSnapshotJobLimit * (kOutcomeAllowance + kTaskAllowance);
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *
           kOfferNoticesSize;

@@ -370,7 +370,9 @@ BackupReport report_backups(const ClusterState& state, bool synced, ClusterTime 
   for (const auto& [name, repository] : state.config.repositories) {
     report.repositories.push_back(reporter.repository(name, repository));
   }
-  for (const auto& [id, job] : state.backups.jobs) report.jobs.push_back(reporter.job(id, job));
+  for (const auto& [id, job] : state.backups.jobs) {
+    if (!job.task.concerns_snapshot()) report.jobs.push_back(reporter.job(id, job));
+  }
   for (const Task& task : state.tasks.ended) {
     if (task.job) report.finished.push_back(reporter.job(*task.job));
   }

@@ -96,7 +96,7 @@ static_assert(operation_kind(enum_last(PowerOpKind{})) == enum_last(OperationKin
 void report_operations(const ClusterState& state, StatusReport& report) {
   for (const auto& [id, vm] : state.vms) {
     for (const auto* open : {&vm.operation, &vm.stale_target}) {
-      if (!*open || is_restore((*open)->kind)) continue;
+      if (!*open || is_disk_job((*open)->kind)) continue;
       const VmOperation& operation = **open;
       const std::string executor = node_name(state, operation.executor.node);
       report.operations.push_back({operation.id.str(), operation_kind(operation.kind), vm.name,

@@ -33,6 +33,7 @@
 #include "clusterd/notices/reconfigure.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/resources.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/status.h"
 #include "clusterd/notices/storage.h"
 
@@ -190,7 +191,7 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
     return {VmStatus::stuck, join_reasons(notice::vm_operation_stuck(op, executor, detail),
                                           describe_stuck_start_fence(state, node, now))};
   }
-  if (operation.unknown || (now > operation.deadline && !is_restore(operation.kind))) {
+  if (operation.unknown || (now > operation.deadline && !is_disk_job(operation.kind))) {
     return {VmStatus::stuck, notice::vm_operation_stuck(op, executor, operation.detail)};
   }
   const Notice cause = operation_cause(state, vm, operation);
@@ -208,6 +209,9 @@ VmCondition operation_condition(const ClusterState& state, const VmState& vm, Cl
     case VmOpKind::restore:
     case VmOpKind::restore_finish:
       return {should_run(vm) ? VmStatus::pending : VmStatus::stopped, std::nullopt};
+    case VmOpKind::snapshot:
+      return {should_run(vm) ? VmStatus::pending : VmStatus::stopped,
+              notice::snapshot_holds_disks()};
     case VmOpKind::restore_cleanup:
       return {should_run(vm) ? VmStatus::pending : VmStatus::stopped,
               notice::vm_not_reported_yet()};
@@ -285,7 +289,7 @@ VmCondition vm_condition(const ClusterState& state, const VmId& id, const VmStat
   }
   // A guest that boots from the repository runs while its disks are restored.
   const bool merging = host && overlay_blocker(state, id) && vm.operation &&
-                       is_restore(vm.operation->kind) && synced_member(state, host->node);
+                       is_disk_job(vm.operation->kind) && synced_member(state, host->node);
   if (vm.operation && !merging) return operation_condition(state, vm, now);
   if (host) return active_condition(state, id, *host, outlook);
   if (!vm.holders.empty()) return {VmStatus::unknown, notice::vm_not_reported_yet()};

@@ -64,7 +64,11 @@ const TaskType& type_of(TaskKind kind) {
       return kJobTask;
     case restore:
     case merge:
+    case revert:
       return kRestoreTask;
+    case snapshot:
+    case delete_snapshot:
+      return kSnapshotTask;
     case plan_test:
       return kPlanTestTask;
     case switchover:
@@ -99,6 +103,7 @@ void settle_tasks(ClusterState& state, bool renew_deadlines) {
   withdraw_impossible_restores(state);
   settle_reconfigurations(state);
   settle_backups(state);
+  settle_clones(state);
   settle_site_tests(state);
   auto& open = state.tasks.open;
   for (auto next = open.begin(); next != open.end();) {

@@ -4,7 +4,6 @@
 #include <string>
 #include <utility>
 
-#include "clusterd/base/serialize.h"
 #include "clusterd/base/text.h"
 #include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/job_tasks.h"
@@ -12,6 +11,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/backup/schedule.h"
 #include "clusterd/engine/data/backup/slots.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/data/restore/restore_job.h"
 #include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
@@ -23,20 +23,6 @@
 namespace clusterd {
 namespace {
 
-// The position alone could repeat after a cold start from an outdated state. The chain covers every
-// entry so far, with the random incarnation of its sender (D5).
-std::string new_point_id(const ClusterState& state) {
-  Hasher hasher;
-  write(hasher, state.cluster);
-  write(hasher, state.position);
-  write(hasher, state.time);
-  std::string id;
-  for (std::uint64_t rest = hasher.digest().value; id.size() < 16; rest >>= 4) {
-    id += "0123456789abcdef"[rest & 15];
-  }
-  return id;
-}
-
 bool is_point_name(const std::string& name) {
   return name.size() <= kPointNameLimit && !name.starts_with('-') && is_plain_text(name);
 }
@@ -44,7 +30,9 @@ bool is_point_name(const std::string& name) {
 std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& body) {
   ClusterState& state = entry.state;
   const BackupTask& task = body.task;
-  if (task.kind == BackupJobKind::restore) return notice::backup_task_invalid("restore");
+  if (task.kind == BackupJobKind::restore || is_snapshot_job(task.kind)) {
+    return notice::backup_task_invalid(yaml_value(task.kind));
+  }
   if (auto problem = task_problem(state, task)) return problem;
   for (const std::string* name : {&task.point, &task.point_name}) {
     if (!is_point_name(*name)) return notice::backup_point_name_invalid(*name);
@@ -62,7 +50,7 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
   if (queued >= kQueuedJobLimit) return notice::backup_queue_full(kQueuedJobLimit);
   jobs[entry.id] = BackupJob{task, true, state.time, std::nullopt, body.command};
   jobs[entry.id].extra = body.authorized_for.has_value();
-  entry.task = open_task(state, task_kind(task.kind), subject_of(state, task), task.vm);
+  entry.task = open_task(state, task_kind(task), subject_of(state, task), task.vm);
   record(state, EventKind::backup, std::nullopt, task.vm,
          notice::backup_job_queued(entry.id.str(), yaml_value(task.kind), subject_of(state, task)));
   demand_durable(state);
@@ -72,7 +60,8 @@ std::optional<Notice> queue_job(ApplyContext& entry, const BackupCommandEntry& b
 std::optional<Notice> cancel_jobs(ClusterState& state, const BackupCommandEntry& body) {
   const std::optional<VmId>& vm = body.task.vm;
   if (const Task* task = vm ? nullptr : find_open_task(state, {*body.cancel});
-      task != nullptr && (task->kind == TaskKind::restore || task->kind == TaskKind::merge)) {
+      task != nullptr && (task->kind == TaskKind::restore || task->kind == TaskKind::merge ||
+                          task->kind == TaskKind::revert)) {
     if (auto rejection = kRestoreTask.cancel(state, *task, CancelCause::command)) return rejection;
     record(state, EventKind::command, task->status->node, task->vm,
            task_notice(notice::task_cancelling, *task));
@@ -141,7 +130,7 @@ std::optional<Notice> check_job_intent(const ApplyContext& entry, const StartBac
     return notice::backup_node_busy(node_name(state, body.on.node));
   }
   if (task.kind == BackupJobKind::restore) return check_restore_intent(state, *task.vm, body.on);
-  if (task.kind != BackupJobKind::backup) return std::nullopt;
+  if (task.kind != BackupJobKind::backup && !is_snapshot_job(task.kind)) return std::nullopt;
   const VmState& vm = state.vms.at(*task.vm);
   if (vm.generation != body.generation) return notice::stale_generation(vm.name);
   if (vm.holders.contains(body.on)) return std::nullopt;
@@ -152,9 +141,9 @@ std::optional<Notice> check_job_intent(const ApplyContext& entry, const StartBac
 
 // Without an agent, nothing could ever prove that the guest is thawed. An older intent stays,
 // because the evidence about this job would prove nothing about the older one.
-void record_freeze_intent(ClusterState& state, const VmId& vm, const OpId& job) {
-  const BackupPolicy* policy = backup_policy(state, vm);
-  const Quiesce quiesce = policy != nullptr ? policy->quiesce : BackupPolicy{}.quiesce;
+void record_freeze_intent(ClusterState& state, const BackupTask& task, const OpId& job) {
+  const VmId& vm = *task.vm;
+  const Quiesce quiesce = quiesce_for(state, task);
   const bool has_agent = state.vms.at(vm).holders.begin()->second.agent;
   if (quiesce == Quiesce::require || (quiesce == Quiesce::attempt && has_agent)) {
     state.backups.freezes.try_emplace(vm, FreezeIntent{job, state.time});
@@ -182,7 +171,7 @@ BackupJob* job_of_sender(ApplyContext& entry, const OpId& id) {
 bool has_lost_executor(const ClusterState& state, const BackupJob& job) {
   const BackupRun& run = *job.run;
   if (is_dead(state, run.executor)) return true;
-  if (job.task.kind == BackupJobKind::restore) {
+  if (job.writes_disks()) {
     const auto vm = state.vms.find(*job.task.vm);
     return vm == state.vms.end() || !vm->second.operation || vm->second.operation->id != run.intent;
   }
@@ -209,13 +198,13 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body) {
                       state.time, body.generation};
   BackupTask& task = job.task;
   if (!body.queued && task.kind != BackupJobKind::restore) {
-    open_task(state, task_kind(task.kind), subject_of(state, task), task.vm);
+    open_task(state, task_kind(task), subject_of(state, task), task.vm);
   }
   if (task.kind == BackupJobKind::backup) {
     task.point = new_point_id(state);
     if (needs_regular_point(state, *task.vm)) job.extra = false;
     job.run->active = !state.vms.at(*task.vm).holders.empty();
-    if (job.run->active) record_freeze_intent(state, *task.vm, id);
+    if (job.run->active) record_freeze_intent(state, task, id);
   } else if (task.kind == BackupJobKind::copy) {
     // A point that is sealed from now on needs another copy.
     const BackupSeries* stored =
@@ -223,6 +212,9 @@ std::optional<Notice> on(ApplyContext& entry, const StartBackupJob& body) {
     task.point = stored && stored->success ? stored->success->task.point : std::string();
   } else if (task.kind == BackupJobKind::restore) {
     begin_restore(entry, *task.vm, body.on);
+  } else if (is_snapshot_job(task.kind)) {
+    job.run->active = !state.vms.at(*task.vm).holders.empty();
+    job.run->active ? record_freeze_intent(state, task, id) : begin_snapshot_operation(entry, job);
   }
   return std::nullopt;
 }
@@ -253,6 +245,11 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
   }
   result.devices.clear();
   result.larger_disks.clear();
+  if (!is_snapshot_job(task.kind)) {
+    result.snapshot_disks.clear();
+  } else if (job->writes_disks()) {
+    state.vms.at(*task.vm).operation->kind = VmOpKind::restore_cleanup;
+  }
   const BackupOutcome outcome = close_job(state, body.job, result);
   if (task.kind == BackupJobKind::restore) {
     if (body.result.error == BackupError::repository_damaged) {
@@ -262,6 +259,7 @@ std::optional<Notice> on(ApplyContext& entry, const EndBackupJob& body) {
     record_restored_devices(state, *task.vm, node, body.result.devices);
     record_larger_disks(state, *task.vm, node, body.result.larger_disks);
     std::optional<Notice> failure = body.reason;
+    if (result.error && !failure && task.concerns_snapshot()) failure = snapshot_failure(result);
     if (result.error && !failure) failure = describe_outcome(state, outcome).front();
     Task* restore = find_open_task(state, {find_restore(state, *task.vm)->task});
     end_restore(state, *task.vm, std::move(failure), result.untouched);
@@ -306,6 +304,7 @@ void settle_backups(ClusterState& state) {
       job.run->cancelled = BackupError::preempted;
     }
   }
+  forget_deleted_snapshots(state);
   // A freeze ends with its QEMU. A held VM may still be running outside the cluster.
   std::erase_if(state.backups.freezes, [&](const auto& intent) {
     const auto vm = state.vms.find(intent.first);

@@ -28,7 +28,7 @@ const BackupJob* own_job(const StepContext& context, const OpId& id) {
 std::optional<BackupError> reason_to_end(const StepContext& context, const BackupJob& job) {
   if (job.run->cancelled) return job.run->cancelled;
   // The executor of a restore is a holder of the VM, so no other node writes its disks (D6).
-  if (job.task.kind == BackupJobKind::restore) return std::nullopt;
+  if (job.writes_disks()) return std::nullopt;
   // The other nodes give the slots of a lost node to other jobs.
   if (!context.quorate() || context.lease_expired()) return BackupError::interrupted;
   if (context.stopping()) return BackupError::preempted;
@@ -78,14 +78,14 @@ void BackupExecutor::on(StepContext& context, const BackupJobEnded& event) {
 
 void BackupExecutor::reconcile(StepContext& context, bool fenced) {
   const ClusterState& state = context.state();
-  if (!cleanup_since_ && !state.config.repositories.empty()) {
+  if (!cleanup_since_ && (!state.config.repositories.empty() || !state.backups.jobs.empty())) {
     cleanup_since_ = context.now();
     context.emit(CleanUpBackups{});
   }
   for (const auto& [id, job] : state.backups.jobs) {
     if (fenced || !context.synced() || jobs_.contains(id) || !own_job(context, id)) continue;
-    if (job.task.kind == BackupJobKind::restore) {
-      try_begin_restore(context, id, job);
+    if (job.writes_disks()) {
+      try_begin_writer(context, id, job);
     } else {
       try_begin(context, id, job);
     }
@@ -144,7 +144,7 @@ void BackupExecutor::try_begin(StepContext& context, const OpId& id, const Backu
 }
 
 // Only the cleanup proves that the mover of an earlier daemon no longer writes the disks (D6).
-void BackupExecutor::try_begin_restore(StepContext& context, const OpId& id, const BackupJob& job) {
+void BackupExecutor::try_begin_writer(StepContext& context, const OpId& id, const BackupJob& job) {
   if (!cleaned_up_ || has_predecessor(job.task)) return;
   if (job.run->incarnation != context.self().incarnation || context.stopping() ||
       context.must_decline_operations()) {
@@ -152,13 +152,20 @@ void BackupExecutor::try_begin_restore(StepContext& context, const OpId& id, con
   }
   if (job.run->cancelled) return decline(context, id, job, *job.run->cancelled);
   if (!is_durable(context, job.run->intent)) return;
+  const VmState& vm = context.state().vms.at(*job.task.vm);
+  if (is_snapshot_job(job.task.kind)) {
+    // Another holder is a guest that was started by hand.
+    if (vm.holders.size() != 1 || vm.hold || !context.begin_once(job.run->intent)) {
+      return decline(context, id, job, BackupError::preempted);
+    }
+    return run(context, job, job_request(context.state(), id));
+  }
   RestoreDispatch dispatch = restore_dispatch(context.state(), *job.task.vm);
   if (std::holds_alternative<std::monostate>(dispatch)) return;
   if (auto* reason = std::get_if<Notice>(&dispatch)) {
     return decline(context, id, job, BackupError::other, std::move(*reason));
   }
   // The storage follows the holder, which this node has become with the restore (M5, R35).
-  const VmState& vm = context.state().vms.at(*job.task.vm);
   auto [pending, limit, failure] = vm_storage().progress(context.state(), vm, context.self().node);
   if (failure) {
     return decline(context, id, job, BackupError::other,
@@ -180,6 +187,7 @@ void BackupExecutor::try_begin_restore(StepContext& context, const OpId& id, con
 
 void BackupExecutor::run(StepContext& context, const BackupJob& job, RunBackupJob request) {
   LocalJob& local = jobs_[request.job] = LocalJob{job.task, context.now(), true};
+  local.writes = job.writes_disks();
   local.freezes = request.quiesce != Quiesce::never;
   if (local.freezes) thawer_.on_job_begun(*job.task.vm, request.job);
   context.emit(std::move(request));
@@ -201,13 +209,11 @@ void BackupExecutor::decline(StepContext& context, const OpId& id, const BackupJ
 
 void BackupExecutor::supervise(StepContext& context, const OpId& id, LocalJob& local, bool fenced) {
   const BackupJob* job = own_job(context, id);
-  const bool restores = local.task.kind == BackupJobKind::restore;
   if (!local.cancelled) {
     local.cancelled =
         job == nullptr || fenced ? BackupError::interrupted : reason_to_end(context, *job);
-    if (!local.cancelled && !restores) {
-      const auto& repository = context.state().config.repositories.at(local.task.repository);
-      const Instant limit = local.since + repository.job_timeout;
+    if (!local.cancelled && !local.writes) {
+      const Instant limit = local.since + job_timeout(context.state(), local.task);
       if (context.now() >= limit) local.cancelled = BackupError::timed_out;
       context.wake_at(limit);
     }
@@ -216,7 +222,7 @@ void BackupExecutor::supervise(StepContext& context, const OpId& id, LocalJob& l
   }
   if (local.cancelled) {
     // A mover that is blocked on a dead mount cannot be killed.
-    if (restores || local.end) return;
+    if (local.writes || local.end) return;
     const Instant limit = local.cancelled_at + kStuckJobTimeout;
     if (context.now() < limit) return context.wake_at(limit);
     local.end = EndBackupJob{id, {BackupError::timed_out}};
@@ -243,7 +249,8 @@ void BackupExecutor::supervise(StepContext& context, const OpId& id, LocalJob& l
 
 bool BackupExecutor::has_predecessor(const BackupTask& task) const {
   const auto uses_disks = [](const BackupTask& one) {
-    return one.kind == BackupJobKind::backup || one.kind == BackupJobKind::restore;
+    return one.kind == BackupJobKind::backup || one.kind == BackupJobKind::restore ||
+           is_snapshot_job(one.kind);
   };
   return std::any_of(jobs_.begin(), jobs_.end(), [&](const auto& entry) {
     const BackupTask& other = entry.second.task;
@@ -284,8 +291,10 @@ bool BackupExecutor::delays(StepContext& context, const VmId& vm, VmOpKind kind)
   }
   return std::any_of(jobs_.begin(), jobs_.end(), [&](const auto& entry) {
     const LocalJob& local = entry.second;
-    return local.running && local.cancelled && local.task.kind == BackupJobKind::backup &&
-           local.task.vm == vm && waits(local.cancelled_at);
+    const bool captures =
+        local.task.kind == BackupJobKind::backup || is_snapshot_job(local.task.kind);
+    return local.running && local.cancelled && captures && local.task.vm == vm &&
+           waits(local.cancelled_at);
   });
 }
 

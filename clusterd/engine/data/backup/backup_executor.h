@@ -53,13 +53,14 @@ class BackupExecutor {
     BackupProgress progress = {};
     Instant next_report = {};
     std::optional<EndBackupJob> end = {};  // is proposed until the log has closed the job
+    bool writes = false;                   // BackupJob::writes_disks()
 
     CLUSTERD_FIELDS(s.task, s.since, s.running, s.freezes, s.disks_read, s.sealing, s.cancelled,
-                    s.cancelled_at, s.progress, s.next_report, s.end);
+                    s.cancelled_at, s.progress, s.next_report, s.end, s.writes);
   };
 
   void try_begin(StepContext& context, const OpId& id, const BackupJob& job);
-  void try_begin_restore(StepContext& context, const OpId& id, const BackupJob& job);
+  void try_begin_writer(StepContext& context, const OpId& id, const BackupJob& job);
   void run(StepContext& context, const BackupJob& job, RunBackupJob request);
   void decline(StepContext& context, const OpId& id, const BackupJob& job, BackupError error,
                std::optional<Notice> reason = std::nullopt);

@@ -8,6 +8,7 @@
 #include "clusterd/engine/data/backup/scans.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/model/config/resources.h"
 #include "clusterd/model/config/standby_policy.h"
 
@@ -104,11 +105,32 @@ void prepare_copy(const ClusterState& state, const BackupTask& task, RunBackupJo
   if (series->success->task.point == task.point) request.point.clear();
 }
 
+bool has_freeze_intent(const ClusterState& state, const VmId& vm, const OpId& job) {
+  const auto intent = state.backups.freezes.find(vm);
+  return intent != state.backups.freezes.end() && intent->second.job == job;
+}
+
+RunBackupJob snapshot_request(const ClusterState& state, const OpId& id) {
+  const BackupJob& job = state.backups.jobs.at(id);
+  const BackupTask& task = job.task;
+  RunBackupJob request{id, task.kind};
+  request.vm = backup_subject(state, *task.vm);
+  request.active = job.run->active;
+  if (has_freeze_intent(state, *task.vm, id)) request.quiesce = Quiesce::attempt;
+  if (is_snapshot_job(task.kind)) {
+    request.snapshot = DiskSnapshot{task.point, task.point_name};
+  } else {
+    request.snapshot = *find_snapshot(state, *task.vm, task.point);
+  }
+  return request;
+}
+
 }  // namespace
 
 RunBackupJob job_request(const ClusterState& state, const OpId& id) {
   const BackupJob& job = state.backups.jobs.at(id);
   const BackupTask& task = job.task;
+  if (task.concerns_snapshot()) return snapshot_request(state, id);
   RunBackupJob request{id, task.kind, access_to(state, task.repository, task.kind)};
   request.cluster = state.cluster;
   request.point = task.point;
@@ -146,8 +168,7 @@ RunBackupJob job_request(const ClusterState& state, const OpId& id) {
     request.active = job.run->active;
     request.exclude_disks = policy.exclude_disks;
     request.comparison = comparison_schedule(policy, series_of(state, task));
-    const auto intent = state.backups.freezes.find(*task.vm);
-    if (intent != state.backups.freezes.end() && intent->second.job == id) {
+    if (has_freeze_intent(state, *task.vm, id)) {
       request.quiesce = policy.quiesce == Quiesce::require ? Quiesce::require : Quiesce::attempt;
     }
   }

@@ -1,10 +1,13 @@
 #include "clusterd/engine/data/backup/job_rules.h"
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/backup/policy.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/data/restore/restore_checks.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/kernel/tasks.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
@@ -50,6 +53,20 @@ bool must_stop_reading(const ClusterState& state, const VmId& id, const BackupRu
 
 }  // namespace
 
+// The position alone could repeat after a cold start from an outdated state. The chain covers every
+// entry so far, with the random incarnation of its sender (D5).
+std::string new_point_id(const ClusterState& state) {
+  Hasher hasher;
+  write(hasher, state.cluster);
+  write(hasher, state.position);
+  write(hasher, state.time);
+  std::string id;
+  for (std::uint64_t rest = hasher.digest().value; id.size() < 16; rest >>= 4) {
+    id += "0123456789abcdef"[rest & 15];
+  }
+  return id;
+}
+
 std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
   if (vm.restraints.plan == PlanGate::evicted) return plan_blocker(state, id);
@@ -69,6 +86,21 @@ std::optional<Notice> read_blocker(const ClusterState& state, const VmId& id) {
 }
 
 namespace {
+
+std::optional<Notice> snapshot_blocker(const ClusterState& state, const BackupTask& task) {
+  const VmId& id = *task.vm;
+  const VmState& vm = state.vms.at(id);
+  if (auto problem = snapshot_problem(state, id)) return problem;
+  // The other site may own the plan by now, and these disks are then kept as they are (P3).
+  if (auto blocker = plan_blocker(state, id)) return blocker;
+  if (!vm.holders.empty() || vm.operation) return read_blocker(state, id);
+  if (auto blocker = start_blocker(state)) return blocker;
+  // A revert may have failed for lack of the space that this deletion frees.
+  const auto& restore = vm.disks.restore;
+  const bool frees_space = task.kind == BackupJobKind::delete_snapshot && restore &&
+                           restore->order.is_revert() && !restore->waiting;
+  return frees_space ? missing_report(state, id, vm) : read_blocker(state, id);
+}
 
 std::optional<Notice> capture_blocker(const ClusterState& state, const VmId& id) {
   if (auto blocker = read_blocker(state, id)) return blocker;
@@ -104,7 +136,7 @@ const VmState* restore_waiting_for(const ClusterState& state, const std::string&
 
 bool needs_its_point(const ClusterState& state, const VmId& id) {
   const VmState& vm = state.vms.at(id);
-  return (vm.operation && is_restore(vm.operation->kind)) || restore_blocker(state, id, vm) ||
+  return (vm.operation && is_disk_job(vm.operation->kind)) || restore_blocker(state, id, vm) ||
          vm.disks.restore->waiting;
 }
 
@@ -119,11 +151,14 @@ std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& 
   using enum BackupJobKind;
   const bool needs_vm = !is_repository_job(task.kind);
   if (task.vm.has_value() != needs_vm || (task.kind == copy) == task.copy_to.empty() ||
-      task.copy_to == task.repository || (task.kind == delete_point && task.point.empty())) {
+      (task.kind == copy && task.copy_to == task.repository) ||
+      (task.kind == delete_point && task.point.empty())) {
     return notice::backup_task_invalid(yaml_value(task.kind));
   }
   const auto& repositories = state.config.repositories;
-  if (!repositories.contains(task.repository)) return notice::repository_unknown(task.repository);
+  if (!task.concerns_snapshot() && !repositories.contains(task.repository)) {
+    return notice::repository_unknown(task.repository);
+  }
   if (task.kind == copy && !repositories.contains(task.copy_to)) {
     return notice::repository_unknown(task.copy_to);
   }
@@ -145,16 +180,17 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   if (auto blocker = view_blocker(state)) return blocker;
   for (const auto& [id, job] : state.backups.jobs) {
     if (!job.run || !task.vm || job.task.vm != task.vm) continue;
-    if (task_conflict(task_kind(job.task.kind), task_kind(task.kind)) != TaskConflict::beside) {
+    if (task_conflict(task_kind(job.task), task_kind(task)) != TaskConflict::beside) {
       return notice::backup_vm_has_job(subject_of(state, task), id.str());
     }
   }
-  if (task_conflict(TaskKind::reconfigure, task_kind(task.kind)) != TaskConflict::beside) {
+  if (task_conflict(TaskKind::reconfigure, task_kind(task)) != TaskConflict::beside) {
     if (const auto& open = state.vms.at(*task.vm).live.task) {
       return notice::live_waits_for_task(open->id.str(), yaml_value(TaskKind::reconfigure));
     }
   }
   if (task.kind == backup) return capture_blocker(state, *task.vm);
+  if (is_snapshot_job(task.kind)) return snapshot_blocker(state, task);
   if (!is_exclusive(task.kind)) return std::nullopt;
   if (const VmState* waiting = restore_waiting_for(state, task.repository)) {
     return notice::backup_vm_restoring(waiting->name);
@@ -171,6 +207,13 @@ std::optional<Notice> task_blocker(const ClusterState& state, const BackupTask& 
   return std::nullopt;
 }
 
+Duration job_timeout(const ClusterState& state, const BackupTask& task) {
+  if (is_snapshot_job(task.kind)) return kBlockedTaskLimit;
+  // Ceph reports no progress while it reverts an image, for which it visits every object.
+  if (task.concerns_snapshot()) return kLongTaskLimit;
+  return state.config.repositories.at(task.repository).job_timeout;
+}
+
 bool can_take_jobs(const ClusterState& state, const NodeBoot& host) {
   const Member* member = synced_member(state, host.node);
   return member != nullptr && member->boot == host.boot && member->inventory_done &&
@@ -184,10 +227,13 @@ bool must_yield(const ClusterState& state, const BackupJob& job) {
   if (task.kind == BackupJobKind::delete_point) return false;
   if (is_exclusive(task.kind)) return restore_waiting_for(state, task.repository) != nullptr;
   if (task_problem(state, task)) return true;
-  if (task.kind != BackupJobKind::backup || job.run->may_seal) return false;
+  const bool backs_up = task.kind == BackupJobKind::backup;
+  if ((!backs_up && !is_snapshot_job(task.kind)) || job.run->may_seal) return false;
   const VmState& vm = state.vms.at(*task.vm);
+  if (job.writes_disks()) return must_end_restore(vm);
   if (!job.run->active) return must_stop_reading(state, *task.vm, *job.run);
-  if (vm.generation != job.run->generation || restore_blocker(state, *task.vm, vm)) return true;
+  if (vm.generation != job.run->generation) return true;
+  if (backs_up && restore_blocker(state, *task.vm, vm)) return true;
   // A guest that shuts down, or has lost its storage, must not be kept waiting by its capture.
   return !runs_steadily(vm) || !vm.holders.contains(job.run->executor);
 }

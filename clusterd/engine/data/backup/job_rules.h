@@ -9,6 +9,9 @@
 
 namespace clusterd {
 
+// Returns the id for a restore point or a snapshot that the current log entry begins.
+[[nodiscard]] std::string new_point_id(const ClusterState& state);
+
 // Returns why the task can never run with the current configuration, or nullopt.
 [[nodiscard]] std::optional<Notice> task_problem(const ClusterState& state, const BackupTask& task);
 
@@ -35,6 +38,9 @@ namespace clusterd {
 // Returns whether a running backup of a stopped VM has proof that the guest has not run since the
 // job began (D2). There is none while another attempt to start the VM is open.
 [[nodiscard]] bool has_stayed_stopped(const ClusterState& state, const BackupJob& job);
+
+// Returns how long the job may run, or for a restore, how long it may make no progress.
+[[nodiscard]] Duration job_timeout(const ClusterState& state, const BackupTask& task);
 
 // Returns whether a daemon on this boot can take a job.
 [[nodiscard]] bool can_take_jobs(const ClusterState& state, const NodeBoot& host);

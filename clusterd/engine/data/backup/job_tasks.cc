@@ -1,5 +1,6 @@
 #include "clusterd/engine/data/backup/job_tasks.h"
 
+#include "clusterd/engine/data/backup/job_rules.h"
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/data/backup/plan_backups.h"
 #include "clusterd/engine/data/restore/restore_job.h"
@@ -7,6 +8,7 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/tasks.h"
 
 namespace clusterd {
@@ -21,7 +23,7 @@ TaskObservation job_observation(const ClusterState& state, const BackupJob& job)
   const BackupRun& run = *job.run;
   const TaskActivity activity = run.cancelled ? TaskActivity::cancelling : TaskActivity::running;
   // The executor ends any job but a restore at this limit, and the result takes a moment.
-  const Duration limit = state.config.repositories.at(job.task.repository).job_timeout;
+  const Duration limit = job_timeout(state, job.task);
   return {{activity, {}, run.executor.node, run.progress.done, run.progress.total},
           limit + kTaskCancelLimit};
 }
@@ -49,6 +51,32 @@ Notice describe_job(const ClusterState& state, const Task& task, ClusterTime) {
   return notice::backup_job_waiting(task.id.str(), why_waiting(state, task.id.entry));
 }
 
+std::optional<TaskObservation> observe_snapshot(const ClusterState& state, const Task& task) {
+  if (auto seen = observe_job(state, task)) return seen;
+  // The client's next command could be rejected while the operation is being closed.
+  const auto vm = state.vms.find(*task.vm);
+  if (vm == state.vms.end() || !task.status || !task.status->node) return std::nullopt;
+  const auto& operation = vm->second.operation;
+  if (!operation || operation->kind != VmOpKind::restore_cleanup || operation->unknown) {
+    return std::nullopt;
+  }
+  return TaskObservation{{TaskActivity::running, "finishing", operation->executor.node},
+                         kBlockedTaskLimit};
+}
+
+std::optional<Notice> cancel_snapshot(ClusterState& state, const Task& task, CancelCause cause) {
+  if (!state.backups.jobs.contains(task.id.entry)) return notice::task_is_finishing(task.id.str());
+  return cancel_job_task(state, task, cause);
+}
+
+Notice describe_snapshot(const ClusterState& state, const Task& task, ClusterTime now) {
+  const auto job = state.backups.jobs.find(task.id.entry);
+  if (job == state.backups.jobs.end()) return task.result->notices.front();
+  if (!job->second.run) return describe_job(state, task, now);
+  return (task.kind == TaskKind::snapshot ? notice::snapshot_creating : notice::snapshot_deleting)(
+      task.subject, job->second.task.point_name);
+}
+
 // Returns the operation in which a restore writes the disks of the VM or cleans up, or nullptr.
 const VmOperation* restore_operation(const ClusterState& state, const Task& task) {
   const auto vm = state.vms.find(*task.vm);
@@ -56,7 +84,8 @@ const VmOperation* restore_operation(const ClusterState& state, const Task& task
   const VmOperation& operation = *vm->second.operation;
   // A cleanup follows a result. Without one, it belongs to an earlier restore.
   if (operation.kind == VmOpKind::restore_cleanup && !task.result) return nullptr;
-  return is_restore(operation.kind) ? &operation : nullptr;
+  const bool restores = is_disk_job(operation.kind) && operation.kind != VmOpKind::snapshot;
+  return restores ? &operation : nullptr;
 }
 
 const BackupJob* restore_job(const ClusterState& state, const Task& task) {
@@ -108,6 +137,7 @@ Notice describe_restore(const ClusterState& state, const Task& task, ClusterTime
 }  // namespace
 
 const TaskType kJobTask{observe_job, cancel_job_task, describe_job};
+const TaskType kSnapshotTask{observe_snapshot, cancel_snapshot, describe_snapshot};
 const TaskType kRestoreTask{observe_restore, cancel_restore, describe_restore};
 
 void cancel_job(ClusterState& state, const OpId& id, BackupError reason) {

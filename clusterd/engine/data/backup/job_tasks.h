@@ -9,6 +9,7 @@ namespace clusterd {
 extern const TaskType kJobTask;
 // A restore or a merge. An instant restore has two jobs, and any restore waits without one.
 extern const TaskType kRestoreTask;
+extern const TaskType kSnapshotTask;  // the creation and the deletion
 
 // Ends an open job that waits, and makes the executor end one that runs.
 void cancel_job(ClusterState& state, const OpId& id, BackupError reason);

@@ -9,6 +9,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/data/backup/scans.h"
 #include "clusterd/engine/data/backup/schedule.h"
+#include "clusterd/engine/data/backup/snapshot_jobs.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/tasks.h"
@@ -169,6 +170,8 @@ BackupOutcome close_job(ClusterState& state, OpId id, BackupResult result) {
   const BackupJob job = std::move(backups.jobs.extract(id).mapped());
   const RepositoryScan scan = std::exchange(result.scan, {});
   BackupOutcome outcome{id, job.task, std::nullopt, job.created, state.time, std::move(result)};
+  if (is_snapshot_job(job.task.kind)) close_snapshot_job(state, id, job, outcome.result);
+  if (job.task.concerns_snapshot()) return outcome;
   if (job.run) {
     outcome.node = job.run->executor.node;
     outcome.started = job.run->since;

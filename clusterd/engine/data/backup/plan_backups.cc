@@ -17,6 +17,7 @@
 #include "clusterd/engine/vm/conditions/conditions.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/snapshots.h"
 
 namespace clusterd {
 namespace {
@@ -44,7 +45,7 @@ class BackupPlanner {
   BackupPlan run() && {
     plan_restores();
     for (const auto& [id, job] : state_.backups.jobs) {
-      if (job.run) continue;
+      if (job.run || awaits_start(id, job.task)) continue;
       if (auto reason = try_begin(id, job.task, true)) plan_.waiting.emplace(id, *reason);
     }
     // The nodes of a cluster that is shut down are about to be powered off.
@@ -84,6 +85,17 @@ class BackupPlanner {
       auto reason = try_begin(std::nullopt, job.task, turn_of(job) <= now_);
       if (reason) plan_.delayed.emplace_back(std::move(job.task), std::move(*reason));
     }
+  }
+
+  // A snapshot of a VM that is about to start would delay that start, which may be a failover.
+  bool awaits_start(const OpId& id, const BackupTask& task) {
+    if (!is_snapshot_job(task.kind)) return false;
+    const VmState& vm = state_.vms.at(*task.vm);
+    const ClusterTime limit = vm.eligible_since + kGuestSettleTime;
+    if (!vm.holders.empty() || !should_run(vm) || vm.guest_off || now_ >= limit) return false;
+    keep_earliest(plan_.next, limit);
+    plan_.waiting.emplace(id, notice::snapshot_vm_starting(vm.name));
+    return true;
   }
 
   bool has_open_job(const BackupTask& task) const {
@@ -150,7 +162,7 @@ class BackupPlanner {
 
   // Returns the nodes that can run the job, the best one first.
   std::vector<NodeBoot> hosts_for(const BackupTask& task) {
-    const bool captures = task.kind == BackupJobKind::backup;
+    const bool captures = task.kind == BackupJobKind::backup || is_snapshot_job(task.kind);
     std::vector<NodeBoot> hosts = hosts_;
     std::optional<NodeId> preferred;
     std::map<NodeId, Fitness> results;
@@ -202,7 +214,8 @@ class BackupPlanner {
   }
 
   Notice why_no_host(const BackupTask& task) const {
-    if (task.kind == BackupJobKind::backup && state_.vms.at(*task.vm).holders.empty()) {
+    const bool captures = task.kind == BackupJobKind::backup || is_snapshot_job(task.kind);
+    if (captures && state_.vms.at(*task.vm).holders.empty()) {
       if (auto blocker = disk_copy_blocker(state_, state_.vms.at(*task.vm))) return *blocker;
     }
     return notice::backup_no_node();
@@ -226,7 +239,7 @@ class BackupPlanner {
 }  // namespace
 
 BackupPlan plan_backups(const ClusterState& state, ClusterTime now) {
-  if (state.config.repositories.empty()) return {};
+  if (state.config.repositories.empty() && state.backups.snapshots.empty()) return {};
   return BackupPlanner(state, now).run();
 }
 

@@ -16,6 +16,14 @@ const BackupPolicy* backup_policy(const ClusterState& state, const VmId& vm) {
   return declaration == nullptr ? nullptr : backup_policy(state.config, *declaration);
 }
 
+Quiesce quiesce_for(const ClusterState& state, const BackupTask& task) {
+  const BackupPolicy* policy = backup_policy(state, *task.vm);
+  const Quiesce declared = policy != nullptr ? policy->quiesce : BackupPolicy{}.quiesce;
+  if (task.kind == BackupJobKind::backup) return declared;
+  const bool freezes = task.kind == BackupJobKind::snapshot && declared != Quiesce::never;
+  return freezes ? Quiesce::attempt : Quiesce::never;
+}
+
 std::string copy_target(const Configuration& config, const BackupPolicy& policy) {
   if (!policy.copy_to.empty()) return policy.copy_to;
   const auto repository = config.repositories.find(policy.repository);

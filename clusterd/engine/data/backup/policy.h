@@ -29,4 +29,7 @@ namespace clusterd {
 [[nodiscard]] std::vector<std::string> shortened_keys(const Retention& before,
                                                       const Retention& after);
 
+// Returns whether a job of a running VM freezes its guest. A snapshot never requires that.
+[[nodiscard]] Quiesce quiesce_for(const ClusterState& state, const BackupTask& task);
+
 }  // namespace clusterd

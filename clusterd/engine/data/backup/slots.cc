@@ -7,6 +7,9 @@
 namespace clusterd {
 namespace {
 
+// These jobs start no mover, so they need no slot and no memory of the other jobs.
+constexpr std::uint32_t kSnapshotJobsPerNode = 8;
+
 bool is_instant_restore(const ClusterState& state, const BackupTask& task) {
   if (task.kind != BackupJobKind::restore) return false;
   const VmRestore* restore = find_restore(state, *task.vm);
@@ -50,14 +53,15 @@ std::optional<Notice> Slots::repository_blocker(const BackupTask& task) const {
 
 bool Slots::has_room(const BackupTask& task, NodeId node) const {
   const auto use = nodes_.find(node);
-  return use == nodes_.end() ||
-         (has_room(use->second, task, state_.config.cluster.parallel_backups_per_node) &&
-          has_memory(task, node));
+  if (use == nodes_.end()) return true;
+  if (task.concerns_snapshot()) return use->second.snapshots < kSnapshotJobsPerNode;
+  return has_room(use->second, task, state_.config.cluster.parallel_backups_per_node) &&
+         has_memory(task, node);
 }
 
 bool Slots::has_memory(const BackupTask& task, NodeId node) const {
   const auto found = nodes_.find(node);
-  if (found == nodes_.end() || task.kind == BackupJobKind::scan ||
+  if (found == nodes_.end() || task.kind == BackupJobKind::scan || task.concerns_snapshot() ||
       is_instant_restore(state_, task)) {
     return true;
   }
@@ -70,6 +74,10 @@ bool Slots::has_memory(const BackupTask& task, NodeId node) const {
 }
 
 void Slots::take(const BackupTask& task, NodeId node) {
+  if (task.concerns_snapshot()) {
+    ++nodes_[node].snapshots;
+    return;
+  }
   if (task.kind == BackupJobKind::scan) {
     ++nodes_[node].scans;
     ++repositories_[task.repository].scans;
@@ -103,6 +111,7 @@ void Slots::drain(const std::string& repository) {
 
 void Slots::keep_for(NodeId node, const BackupTask& task) {
   if (task.kind == BackupJobKind::copy || task.kind == BackupJobKind::scan) return;
+  if (task.concerns_snapshot()) return;
   if (pairs_.emplace(node, task.repository).second) ++repositories_[task.repository].jobs;
 }
 

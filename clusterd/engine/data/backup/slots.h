@@ -47,9 +47,10 @@ class Slots {
   struct Use {
     std::uint32_t jobs = 0;
     std::uint32_t restores = 0;
-    std::uint32_t copies = 0;  // on a node or from a repository; they are not among `jobs`
-    std::uint32_t scans = 0;   // nor are these
-    std::uint64_t memory = 0;  // bytes, on a node
+    std::uint32_t copies = 0;     // on a node or from a repository; they are not among `jobs`
+    std::uint32_t scans = 0;      // nor are these
+    std::uint32_t snapshots = 0;  // nor these, which include reverts
+    std::uint64_t memory = 0;     // bytes, on a node
     std::uint64_t restore_memory = 0;
     bool memory_kept = false;
     bool exclusive = false;

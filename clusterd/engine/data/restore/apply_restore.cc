@@ -15,8 +15,10 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
 #include "clusterd/engine/vm/lifecycle/observation.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -68,6 +70,7 @@ std::optional<Notice> accept_partial_disks(ClusterState& state, const VmId& id) 
       if (disks.contains(disk)) return notice::restore_disk_of_other_vm(disk, other.name);
     }
   }
+  if (vm.disks.restore && vm.disks.restore->order.is_revert()) keep_snapshots_usable(state, id);
   if (vm.disks.restore) vm.disks.restore->waiting = false;
   forget_partial_disks(state, disks);
   ++vm.disks.lineage;
@@ -151,14 +154,16 @@ std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
     entry.note = body.decision->warning;
   }
 
-  entry.task = open_task(state, TaskKind::restore, vm.name, *id);
+  entry.task =
+      open_task(state, order.is_revert() ? TaskKind::revert : TaskKind::restore, vm.name, *id);
   vm.disks.restore = VmRestore{.order = order,
                                .since = state.time,
                                .waiting = true,
                                .starts_vm = starts_vm,
                                .task = entry.task->entry};
   record(state, EventKind::command, std::nullopt, *id,
-         notice::restore_requested(vm.name, order.point, order.repository));
+         order.is_revert() ? notice::revert_requested(vm.name, order.point)
+                           : notice::restore_requested(vm.name, order.point, order.repository));
   if (entry.note) record(state, EventKind::alarm, std::nullopt, *id, *entry.note);
   if (request.hold && !vm.hold) place_hold(state, *id, vm, entry.sender, HoldCause::restored);
   demand_durable(state);
@@ -167,7 +172,7 @@ std::optional<Notice> on(ApplyContext& entry, const RestoreCommandEntry& body) {
 
 bool is_restore_result(const ClusterState& state, const VmOperationResult& result) {
   const VmOperation* operation = operation_of(state, result);
-  return operation != nullptr && is_restore(operation->kind);
+  return operation != nullptr && is_disk_job(operation->kind);
 }
 
 std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationResult& body) {
@@ -175,7 +180,9 @@ std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationRe
   ClusterState& state = entry.state;
   VmState& vm = state.vms.at(body.vm);
   // Only the result of the job proves that nothing writes to the disks anymore.
-  if (vm.operation->kind == VmOpKind::restore) return notice::restore_in_progress(vm.name);
+  if (vm.operation->kind == VmOpKind::restore || vm.operation->kind == VmOpKind::snapshot) {
+    return notice::restore_in_progress(vm.name);
+  }
   if (body.outcome == Outcome::unknown) {
     mark_unknown(*vm.operation, body);
     return std::nullopt;
@@ -214,12 +221,11 @@ std::optional<Notice> on_restore_result(ApplyContext& entry, const VmOperationRe
 
 bool abort_restore(ClusterState& state, const VmId& id, const NodeBoot& dead) {
   VmState& vm = state.vms.at(id);
-  if (!vm.operation || !is_restore(vm.operation->kind) || vm.operation->executor != dead) {
+  if (!vm.operation || !is_disk_job(vm.operation->kind) || vm.operation->executor != dead) {
     return false;
   }
-  const bool ended = vm.operation->kind == VmOpKind::restore_cleanup;
-  vm.operation.reset();
-  if (!ended) {
+  const VmOpKind kind = std::exchange(vm.operation, std::nullopt)->kind;
+  if (kind == VmOpKind::restore || kind == VmOpKind::restore_finish) {
     fail_restore(state, id, notice::restore_node_died(node_name(state, dead.node)), false);
   }
   if (is_active(vm.holders.at(dead).state)) return false;

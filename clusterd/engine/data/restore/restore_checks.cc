@@ -12,10 +12,12 @@
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/readiness/disk_aliases.h"
 #include "clusterd/engine/vm/readiness/needs.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/vm.h"
 
 namespace clusterd {
@@ -87,6 +89,11 @@ std::optional<Notice> check_restore_node(const ClusterState& state, const VmId& 
   if (!vm.holders.empty()) return std::nullopt;
   // Only its check reveals that a newly declared disk belongs to another VM.
   if (is_check_pending(vm, executor.node)) return notice::need_not_checked();
+  // A revert replaces no disk, so its node must have the current ones (R33).
+  if (vm.disks.restore->order.is_revert()) {
+    const auto excluded = hard_exclusion(state, vm, executor.node, NodePurpose::read);
+    if (excluded) return describe(*excluded);
+  }
   const auto violated = check_constraints(state, id, executor.node, now, NodePurpose::restore);
   if (!violated || lacks_only_room(*violated)) return std::nullopt;
   // No other node may have the overlays, and their merge starts no guest.
@@ -101,13 +108,20 @@ std::optional<Notice> check_order_fits_vm(const ClusterState& state, const VmId&
                                           const RestoreOrder& order) {
   const VmState& vm = state.vms.at(id);
   if (vm.tombstone) return notice::unknown_vm(vm.name);
-  if (!state.config.repositories.contains(order.repository)) {
+  if (order.is_revert()) {
+    if (auto problem = check_snapshot_ready(state, id, order.point)) return problem;
+    if (order.instant || order.origin != id ||
+        order.disks != reverted_disks(state, id, *find_snapshot(state, id, order.point))) {
+      return notice::revert_disks_changed(vm.name);
+    }
+  } else if (!state.config.repositories.contains(order.repository)) {
     return notice::restore_repository_unknown(order.repository);
   }
   if (desired(vm) == DesiredState::unmanaged) return notice::restore_vm_unmanaged(vm.name);
   if (vm.restraints.plan >= PlanGate::closed) return plan_blocker(state, id);
   // The guest may be writing to these disks from a host outside the cluster.
-  if (vm.hold && follows_migration(vm.hold->cause)) {
+  // After any hold, only an administrator may decide about the disks, and operators can revert.
+  if (vm.hold && (follows_migration(vm.hold->cause) || order.is_revert())) {
     return notice::vm_held(vm.name, hold_reason(state, vm));
   }
   const bool overwrites =

@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/lifecycle/apply_vm.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/restore.h"
 #include "clusterd/notices/vm.h"
@@ -96,6 +97,7 @@ void end_restore(ClusterState& state, const VmId& id, std::optional<Notice> fail
   } else {
     // The disks stay partial until the firmware files that belong to them are in the log (R32).
     operation.kind = VmOpKind::restore_finish;
+    if (state.vms.at(id).disks.restore->order.is_revert()) keep_snapshots_usable(state, id);
     ++state.vms.at(id).disks.lineage;
   }
 }

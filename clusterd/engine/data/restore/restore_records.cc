@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/readiness/apply_readiness.h"
 #include "clusterd/model/config/disk_identity.h"
 #include "clusterd/notices/restore.h"
+#include "clusterd/notices/snapshots.h"
 
 namespace clusterd {
 namespace {
@@ -19,8 +20,8 @@ constexpr Duration kLastMergeRetry{300000};
 
 void erase_obsolete_restores(ClusterState& state) {
   for (const auto& [id, vm] : state.vms.in(VmSet::restoring)) {
-    const bool writing = vm.operation && is_restore(vm.operation->kind) &&
-                         vm.operation->kind != VmOpKind::restore_cleanup;
+    const bool writing = vm.operation && (vm.operation->kind == VmOpKind::restore ||
+                                          vm.operation->kind == VmOpKind::restore_finish);
     const bool waiting = vm.disks.restore->waiting && !vm.disks.restore->overlay_node;
     if (waiting || writing || !partial_disks_of(state, vm).empty()) continue;
     state.vms.at(id).disks.restore.reset();
@@ -85,19 +86,21 @@ void forget_partial_disks(ClusterState& state, const std::set<std::string>& disk
 void complete_restore(ClusterState& state, const VmId& id, NodeId node) {
   VmState& vm = state.vms.at(id);
   VmRestore& restore = *vm.disks.restore;
+  const bool reverts = restore.order.is_revert();
+  const auto& completed = reverts ? notice::revert_completed : notice::restore_completed;
   record_restore_result(state, id, EventKind::restore_completed, node,
-                        notice::restore_completed(vm.name, restore.order.point));
+                        completed(vm.name, restore.order.point));
   restore.overlay_node.reset();
   restore.failure.reset();
   DiskIdsBySource ids;
   for (const auto& [target, disk] : restore.order.disks) ids[disk.source] = disk.id;
-  adopt_disk_ids(vm, ids);
+  if (!reverts) adopt_disk_ids(vm, ids);
   forget_repaired_damage(state, restore.order);
   // The earlier failures, such as a missing disk, must not delay the next start.
   vm.failures = FailureRecord{};
   vm.guest_off = false;
   // Another node may have an outdated disk of the same name on other storage (R33).
-  if (!active_on(vm)) adopt_storage(state, id, node);
+  if (!active_on(vm) && !reverts) adopt_storage(state, id, node);
   forget_partial_disks(state, destinations_of(restore.order));
   demand_durable(state);
 }
@@ -116,8 +119,10 @@ void fail_restore(ClusterState& state, const VmId& id, const Notice& reason, boo
     return;
   }
   if (untouched) unmark_disks(state, restore);
-  const auto& failed =
-      partial_disks_of(state, vm).empty() ? notice::restore_failed : notice::restore_failed_partly;
+  const bool is_whole = partial_disks_of(state, vm).empty();
+  const auto& failed = restore.order.is_revert()
+                           ? (is_whole ? notice::revert_failed : notice::revert_failed_partly)
+                           : (is_whole ? notice::restore_failed : notice::restore_failed_partly);
   record_restore_result(state, id, EventKind::restore_failed, std::nullopt,
                         failed(vm.name, reason));
   erase_obsolete_restores(state);

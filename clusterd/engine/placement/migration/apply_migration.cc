@@ -295,6 +295,7 @@ bool abort_migration(ClusterState& state, VmId id, VmState& vm, const NodeBoot& 
     case VmOpKind::restore:
     case VmOpKind::restore_finish:
     case VmOpKind::restore_cleanup:
+    case VmOpKind::snapshot:
     case VmOpKind::migrate_finish:  // the guest may already have been running on the dead target
       return false;
     case VmOpKind::migrate:

@@ -108,7 +108,7 @@ bool log_final_devices(StepContext& context, const VmId& id,
   // If a start failed before the hook ran, the devices are those of an earlier run.
   if (vm.operation->kind == VmOpKind::start && saved->started_by != vm.operation->id) return true;
   // So are those that a restore finds, unless the guest was running when the restore began.
-  if (is_restore(vm.operation->kind) && !active_on(vm)) return true;
+  if (is_disk_job(vm.operation->kind) && !active_on(vm)) return true;
   ReportDevices report{id, vm.generation, changes_between(vm.definition.running, saved->devices)};
   if (are_devices_logged(context, report)) return true;
   mark_unexplained_disks(report, *saved);

@@ -75,7 +75,7 @@ std::optional<Notice> restore_blocker(const ClusterState& state, const VmId& id,
       return overlay_blocker(state, id);
     } else if (own->waiting) {
       return notice::restore_waiting(own->order.point);
-    } else if (vm.operation && is_restore(vm.operation->kind) && !own->failure) {
+    } else if (vm.operation && is_disk_job(vm.operation->kind) && !own->failure) {
       return notice::restore_writing(own->order.point);
     }
   }

@@ -71,7 +71,8 @@ std::optional<Notice> qemu_hang_blocker(const ClusterState& state, const VmId& i
   }
   const bool captured = std::ranges::any_of(state.backups.jobs, [&](const auto& entry) {
     const BackupJob& job = entry.second;
-    return job.run && job.task.kind == BackupJobKind::backup && job.task.vm == id;
+    const bool uses_qemu = job.task.kind == BackupJobKind::backup || is_snapshot_job(job.task.kind);
+    return job.run && uses_qemu && job.task.vm == id;
   });
   if (captured || state.vms.at(id).holders.at(host).migrating_out) {
     return notice::qemu_hang_during_job();

@@ -96,7 +96,7 @@ void observe_vm(ClusterState& state, VmId id, VmState& vm, const NodeBoot& host,
     const bool stopping = vm.operation && vm.operation->kind == VmOpKind::stop;
     // A restore pauses the guest to read its bitmaps, or to switch its disks.
     const bool restoring =
-        vm.operation && is_restore(vm.operation->kind) && current.state == DomainState::paused;
+        vm.operation && is_disk_job(vm.operation->kind) && current.state == DomainState::paused;
     const auto paused = pause_reason(current.state);
     if (paused && !stopping && !restoring && recorded) {
       record(state, EventKind::alarm, host.node, id, notice::vm_paused(vm.name, node, *paused));

@@ -190,10 +190,10 @@ void VmExecutor::dispatch(StepContext& context, const ReplicaIndex::Vm& vm,
                           const VmOperation& operation) {
   if (operation.kind == VmOpKind::start || operation.kind == VmOpKind::stop) {
     start_or_stop(context, vm.id, *vm.state);
-  } else if (is_restore(operation.kind)) {
+  } else if (is_disk_job(operation.kind)) {
     // When the job has ended, the state of the domain closes the operation.
-    if (operation.kind == VmOpKind::restore || operation.executor != context.self_boot()) return;
-    if (has_begun(operation.id)) return;
+    if (operation.kind == VmOpKind::restore || operation.kind == VmOpKind::snapshot) return;
+    if (operation.executor != context.self_boot() || has_begun(operation.id)) return;
     revoke_and_query(context, operation.id, begin(context, vm.id, operation));
   } else {
     handlers_.at(operation.kind)->dispatch(context, vm.id, *vm.state, operation);

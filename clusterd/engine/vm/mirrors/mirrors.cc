@@ -318,7 +318,7 @@ std::vector<std::string> mirrors_of(const ClusterState& state, const VmState& vm
     names.merge(probed_mirrors(state, domain->devices));
   }
   // The restore of a stopped VM holds it too, but does not open the disks of its last run.
-  const bool only_restores = vm.operation && is_restore(vm.operation->kind) && !active_on(vm) &&
+  const bool only_restores = vm.operation && is_disk_job(vm.operation->kind) && !active_on(vm) &&
                              vm.disks.restore && !vm.disks.restore->found_guest;
   if (!vm.holders.empty() && !only_restores) names.merge(opened_mirrors(state, vm));
   return {names.begin(), names.end()};

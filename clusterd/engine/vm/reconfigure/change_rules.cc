@@ -91,7 +91,7 @@ class ChangeRules {
     if (concerns_written_disk(change)) {
       for (const auto& [job_id, job] : state_.backups.jobs) {
         if (!job.run || job.task.vm != id_) continue;
-        const TaskKind kind = task_kind(job.task.kind);
+        const TaskKind kind = task_kind(job.task);
         if (task_conflict(kind, TaskKind::reconfigure) == TaskConflict::beside) continue;
         return notice::live_waits_for_task(job_id.str(), yaml_value(kind));
       }

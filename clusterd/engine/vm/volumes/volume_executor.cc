@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 
 namespace clusterd {
@@ -73,12 +74,17 @@ void VolumeExecutor::begin(StepContext& context, const VolumeJob& job) {
   }
   const bool resumed = job.resumed || job.run->incarnation != context.self().incarnation;
   const bool is_new = order.size != 0 || !order.content.is_empty();
+  std::optional<CloneSource> source;
+  if (order.content.clone && !job.cancelled) {
+    source = std::get<CloneSource>(locate_clone(state, *order.content.clone));
+  }
   context.emit(RunVolumeJob{.op = op,
                             .order = order,
                             .pool = state.config.storage.at(order.volume.storage),
                             .may_create = is_new && !job.has_existed,
                             .may_exist = order.may_exist || !is_new || job.has_existed || resumed,
-                            .only_clean_up = job.cancelled});
+                            .only_clean_up = job.cancelled,
+                            .source = std::move(source)});
 }
 
 }  // namespace clusterd

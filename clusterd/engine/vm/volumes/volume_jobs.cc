@@ -8,9 +8,11 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/mirrors/mirror_tasks.h"
+#include "clusterd/engine/vm/snapshots/snapshots.h"
 #include "clusterd/engine/vm/volumes/volumes.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/snapshots.h"
 #include "clusterd/notices/tasks.h"
 #include "clusterd/notices/volumes.h"
 
@@ -38,6 +40,13 @@ bool has_existed(const ClusterState& state, const std::string& source) {
          });
 }
 
+std::optional<Notice> clone_problem(const ClusterState& state, const VolumeOrder& order) {
+  if (!order.content.clone) return std::nullopt;
+  const auto source = locate_clone(state, *order.content.clone);
+  const auto* problem = std::get_if<Notice>(&source);
+  return problem == nullptr ? std::nullopt : std::optional(*problem);
+}
+
 std::optional<Notice> check_creation(const ClusterState& state, const VolumeOrder& order,
                                      const StoragePool& pool) {
   const std::string& name = order.volume.name;
@@ -57,7 +66,7 @@ std::optional<Notice> check_creation(const ClusterState& state, const VolumeOrde
       return notice::volume_image_in_use(order.content.image, vm.name);
     }
   }
-  return std::nullopt;
+  return clone_problem(state, order);
 }
 
 std::optional<Notice> check_deletion(const ClusterState& state, const VolumeName& volume,
@@ -259,8 +268,12 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
   const bool is_new = body.outcome == VolumeOutcome::created;
   if (creates && (is_new || body.outcome == VolumeOutcome::found)) {
     Volume exists{order.source, order.vm, body.size, state.time};
-    if (is_new) exists.pristine = digest_of(to_bytes(order.content));
+    if (is_new && !job->source_lost) exists.pristine = digest_of(to_bytes(order.content));
     state.volumes.records.insert_or_assign(order.volume, std::move(exists));
+    if (job->source_lost && (is_new || !order.may_exist)) {
+      end_volume_job(state, id, TaskOutcome::failed, notice::clone_source_gone(volume));
+      return std::nullopt;
+    }
     const auto& result = is_new ? notice::volume_created : notice::volume_found;
     end_volume_job(state, id, TaskOutcome::succeeded, result(volume, Bytes{body.size}, order.vm));
     return std::nullopt;
@@ -268,6 +281,7 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
   if (!creates && body.outcome == VolumeOutcome::deleted) {
     erase_if(state.volumes.records,
              [&](const auto& one) { return is_same_disk(one.second.source, order.source); });
+    spoil_snapshots_of(state, order.source);
     end_volume_job(state, id, TaskOutcome::succeeded, notice::volume_deleted(volume));
     return std::nullopt;
   }
@@ -281,7 +295,9 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
       return std::nullopt;
     }
   }
-  if (job->cancelled) {
+  if (job->source_lost) {
+    end_volume_job(state, id, TaskOutcome::failed, notice::clone_abandoned(volume));
+  } else if (job->cancelled) {
     end_volume_job(state, id, TaskOutcome::cancelled, notice::volume_job_cancelled(volume));
   } else {
     end_volume_job(state, id, TaskOutcome::failed, failure_of(state, *job, body));
@@ -297,6 +313,12 @@ std::optional<Notice> on(ApplyContext& entry, const PoolChecked& body) {
   }
   state.volumes.access[entry.sender][body.storage] = body.access;
   return std::nullopt;
+}
+
+void settle_clones(ClusterState& state) {
+  for (auto& [id, job] : state.volumes.jobs) {
+    if (!job.source_lost && clone_problem(state, job.order)) job.source_lost = job.cancelled = true;
+  }
 }
 
 void release_volume_jobs(ClusterState& state, const NodeBoot& host) {

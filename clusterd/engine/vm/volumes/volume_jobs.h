@@ -16,6 +16,9 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobProgressed& body);
 std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body);
 std::optional<Notice> on(ApplyContext& entry, const PoolChecked& body);
 
+// Cancels the jobs whose snapshot has become unusable. Call this after each log entry.
+void settle_clones(ClusterState& state);
+
 // Ends the attempts of a boot that is confirmed dead, so that other nodes can resume their jobs.
 void release_volume_jobs(ClusterState& state, const NodeBoot& host);
 

@@ -1,0 +1,188 @@
+#include "clusterd/engine/vm/snapshots/snapshots.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "clusterd/engine/kernel/effective_domain.h"
+#include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/vm/devices/partial_disks.h"
+#include "clusterd/model/config/disk_identity.h"
+#include "clusterd/notices/core.h"
+#include "clusterd/notices/restore.h"
+#include "clusterd/notices/snapshots.h"
+
+namespace clusterd {
+namespace {
+
+std::vector<DiskSnapshot> snapshots_of(const ClusterState& state, const VmId& vm) {
+  const DiskSnapshots& all = state.backups.snapshots;
+  return all.contains(vm) ? all.at(vm) : std::vector<DiskSnapshot>();
+}
+
+// Returns the disks that the VM would write at its next start, by target.
+std::map<std::string, const DeviceFacts*> written_devices(const ClusterState& state,
+                                                          const VmState& vm) {
+  std::map<std::string, const DeviceFacts*> disks;
+  for (const auto& [key, device] : effective_domain(state, vm)->devices) {
+    if (!key.starts_with(kDiskKey) || device.writes.empty()) continue;
+    disks[key.substr(kDiskKey.size())] = &device;
+  }
+  return disks;
+}
+
+bool covers_disk(const DiskSnapshot& snapshot, const DeviceFacts& device) {
+  return std::ranges::any_of(snapshot.disks, [&](const auto& disk) {
+    return is_same_disk(disk.second.source, device.writes);
+  });
+}
+
+// Takes a VM with partial disks. Unlike a revert, a restore may write another image into a file.
+// One that has failed without marking a disk must not keep an earlier revert from being repeated.
+bool may_be_overwritten(const VmState& vm) {
+  const auto& restore = vm.disks.restore;
+  if (!restore) return true;
+  if (restore->order.is_revert()) return false;
+  return !restore->failure || restore->overlay_node || !restore->marked.empty();
+}
+
+std::pair<SnapshotStatus, std::optional<Notice>> status_of(const ClusterState& state,
+                                                           const VmId& id,
+                                                           const DiskSnapshot& snapshot) {
+  using enum SnapshotStatus;
+  for (const auto& [task, job] : state.backups.jobs) {
+    if (!is_snapshot_job(job.task.kind) || job.task.point != snapshot.id) continue;
+    if (job.task.kind == BackupJobKind::snapshot) {
+      return {creating, notice::snapshot_being_created(task.str())};
+    }
+    return {deleting, notice::snapshot_being_deleted(task.str())};
+  }
+  const VmState& vm = state.vms.at(id);
+  if (!snapshot.complete) return {unusable, notice::snapshot_incomplete()};
+  if (snapshot.lineage != vm.disks.lineage) return {unusable, notice::snapshot_disks_replaced()};
+  const auto devices = written_devices(state, vm);
+  for (const auto& disk : snapshot.disks) {
+    const std::string& source = disk.second.source;
+    const auto is_it = [&](const auto& one) { return is_same_disk(one.second->writes, source); };
+    if (std::ranges::none_of(devices, is_it)) {
+      return {unusable, notice::snapshot_disk_detached(source)};
+    }
+    if (is_partial(state, source) && may_be_overwritten(vm)) {
+      return {unusable, notice::disk_partly_restored(source, vm.name)};
+    }
+  }
+  return {ready, std::nullopt};
+}
+
+}  // namespace
+
+const DiskSnapshot* find_snapshot(const ClusterState& state, const VmId& vm,
+                                  const std::string& name) {
+  if (!state.backups.snapshots.contains(vm)) return nullptr;
+  const std::vector<DiskSnapshot>& all = state.backups.snapshots.at(vm);
+  const auto found = std::ranges::find(all, name, &DiskSnapshot::name);
+  return found == all.end() ? nullptr : &*found;
+}
+
+std::optional<Notice> check_snapshot_disks(const ClusterState& state, const VmState& vm) {
+  const auto disks = written_devices(state, vm);
+  if (disks.empty()) return notice::snapshot_no_disks(vm.name);
+  for (const auto& [target, device] : disks) {
+    if (device->shareable) return notice::snapshot_of_shared_disk(vm.name, target);
+    // Even a qcow2 image cannot grow there, so its snapshots would take the guest's space.
+    if (std::ranges::count(device->needs, NeedKind::writable_device, &Need::kind) != 0) {
+      return notice::snapshot_of_device(vm.name, target);
+    }
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> check_snapshot_ready(const ClusterState& state, const VmId& vm,
+                                           const std::string& name) {
+  const std::string& vm_name = state.vms.at(vm).name;
+  const DiskSnapshot* snapshot = find_snapshot(state, vm, name);
+  if (snapshot == nullptr) return notice::snapshot_unknown(vm_name, name);
+  const auto reason = status_of(state, vm, *snapshot).second;
+  return reason ? std::optional(notice::snapshot_not_ready(vm_name, name, *reason)) : std::nullopt;
+}
+
+std::map<std::string, RestoreDestination> reverted_disks(const ClusterState& state, const VmId& vm,
+                                                         const DiskSnapshot& snapshot) {
+  std::map<std::string, RestoreDestination> disks;
+  for (const auto& [target, device] : written_devices(state, state.vms.at(vm))) {
+    if (covers_disk(snapshot, *device)) disks[target] = {device->writes, true};
+  }
+  return disks;
+}
+
+std::variant<CloneSource, Notice> locate_clone(const ClusterState& state, const ClonedDisk& disk) {
+  const auto id = vm_by_name(state, disk.vm);
+  if (!id || state.vms.at(*id).tombstone) return notice::unknown_vm(disk.vm);
+  if (auto problem = check_snapshot_ready(state, *id, disk.snapshot)) return *problem;
+  const DiskSnapshot& snapshot = *find_snapshot(state, *id, disk.snapshot);
+  if (snapshot.id != disk.id) return notice::snapshot_unknown(disk.vm, disk.snapshot);
+  const Notice lacks = notice::snapshot_lacks_volume(disk.vm, disk.snapshot, disk.target);
+  if (!snapshot.disks.contains(disk.target)) return lacks;
+  const SnapshotDisk& saved = snapshot.disks.at(disk.target);
+  for (const auto& [name, volume] : state.volumes.records) {
+    if (saved.backing != Digest{} || !is_same_disk(volume.source, saved.source)) continue;
+    return CloneSource{name, state.config.storage.at(name.storage), snapshot.tag(), saved.size};
+  }
+  return lacks;
+}
+
+void store_snapshot(ClusterState& state, const VmId& vm, DiskSnapshot snapshot) {
+  std::vector<DiskSnapshot> all = snapshots_of(state, vm);
+  const auto found = std::ranges::find(all, snapshot.name, &DiskSnapshot::name);
+  (found == all.end() ? all.emplace_back() : *found) = std::move(snapshot);
+  state.backups.snapshots.insert_or_assign(vm, std::move(all));
+}
+
+void forget_snapshot(ClusterState& state, const VmId& vm, const std::string& name) {
+  std::vector<DiskSnapshot> all = snapshots_of(state, vm);
+  std::erase_if(all, [&](const DiskSnapshot& one) { return one.name == name; });
+  if (all.empty()) {
+    state.backups.snapshots.erase(vm);
+  } else {
+    state.backups.snapshots.insert_or_assign(vm, std::move(all));
+  }
+}
+
+void keep_snapshots_usable(ClusterState& state, const VmId& vm) {
+  const std::uint64_t lineage = std::as_const(state).vms.at(vm).disks.lineage;
+  for (DiskSnapshot& snapshot : snapshots_of(state, vm)) {
+    if (snapshot.lineage++ == lineage) store_snapshot(state, vm, std::move(snapshot));
+  }
+}
+
+void spoil_snapshots_of(ClusterState& state, const std::string& source) {
+  const DiskSnapshots all = state.backups.snapshots;
+  const auto is_it = [&](const auto& disk) { return is_same_disk(disk.second.source, source); };
+  for (const auto& [vm, snapshots] : all) {
+    for (DiskSnapshot snapshot : snapshots) {
+      if (std::erase_if(snapshot.disks, is_it) == 0) continue;
+      snapshot.complete = false;
+      store_snapshot(state, vm, std::move(snapshot));
+    }
+  }
+}
+
+SnapshotListReport report_snapshots(const ClusterState& state, const std::optional<VmId>& vm) {
+  SnapshotListReport report;
+  for (const auto& [id, snapshots] : state.backups.snapshots) {
+    if (vm && id != *vm) continue;
+    const VmState& owner = state.vms.at(id);
+    for (const DiskSnapshot& snapshot : snapshots) {
+      const auto [status, reason] = status_of(state, id, snapshot);
+      SnapshotReport one{owner.name, snapshot, status, reason};
+      one.snapshot.firmware.clear();
+      for (const auto& [target, device] : written_devices(state, owner)) {
+        if (snapshot.complete && !covers_disk(snapshot, *device)) one.later.push_back(target);
+      }
+      report.snapshots.push_back(std::move(one));
+    }
+  }
+  std::ranges::stable_sort(report.snapshots, {}, &SnapshotReport::vm);
+  return report;
+}
+
+}  // namespace clusterd
