@@ -147,6 +147,11 @@ class Ceph:
     def images(self):
         return self._run("rbd", "ls").split()
 
+    def parent_of(self, name):
+        """Returns the image of which this one is a clone, or None."""
+        info = json.loads(self._run("rbd", "info", "--format=json", name))
+        return info.get("parent", {}).get("image")
+
     def remove_image(self, name):
         self._run("rbd", "rm", name)
 

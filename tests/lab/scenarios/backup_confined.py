@@ -198,6 +198,11 @@ vms:
     wait_booted(cluster, "vm2", 6)
     files = node.shell("stat -c '%U %a' /export/disks/vm2-*").splitlines()
     expect(files == ["libvirt-qemu 600"] * 2, f"both volumes belong to QEMU's user: {files}")
+    for words in ("snapshot create vm2 s1", "snapshot revert vm2 s1 --yes",
+                  "clone vm2 vm2-copy --start --to /root", "snapshot delete vm2 s1"):
+        cluster.ctl("n1", "vm", *words.split(), "--timeout=300", timeout=2 * DEADLINE)
+    wait_booted(cluster, "vm2-copy", 6)
+    generated_vms.delete_vm(cluster, "vm2-copy")
     generated_vms.delete_vm(cluster, "vm2")
     files = node.shell("ls -A /export/disks")
     expect("vm2" not in files, f"the volumes are deleted: {files}")
@@ -254,7 +259,7 @@ STEPS = [("the host exports and mounts NFS, and starts vm1", set_up),
          ("an instant restore", restore_instantly),
          ("a restore test, whose point no other QEMU can open", test_point),
          ("the stopped VM is backed up, loses its disks, and is restored", replace_lost_disks),
-         ("a VM without XML is created from an image, and deleted", create_from_image)]
+         ("a VM without XML is created, reverted, cloned and deleted", create_from_image)]
 SITE_STEPS = [("the running VM is replicated to the second host", replicate),
               ("a test of the plan boots the newest point", test_plan),
               ("a switchover and a failback", move_there_and_back)]

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """One YAML file without XML becomes a VM, which grows while it runs, migrates and fails over.
+It then returns to a snapshot, from which a clone is made.
 
 The BusyBox guest reads the cloud-init disk, but has no cloud-init; see cloud_init.py for that.
 """
@@ -11,7 +12,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import declarations, generated_vms, network, view  # noqa: E402
+from clusterlab import declarations, generated_vms, network, snapshots, view  # noqa: E402
 from clusterlab.definition import Definition  # noqa: E402
 from clusterlab.generated_vms import DEADLINE, volumes  # noqa: E402
 from clusterlab.guest_exec import in_guest  # noqa: E402
@@ -198,6 +199,21 @@ class Steps:
         expect(spare not in volumes(self.cluster), "the volume is no longer listed")
         self.require_same_boot()
 
+    def take_snapshot(self):
+        """the running guest gets a snapshot, and then overwrites its data"""
+        snapshots.require(self.cluster, "snapshot", "create", VM, "before", via="n3")
+        self.shell(f"echo changed | dd of={DATA_DEVICE} conv=fsync")
+        self.require_same_boot()
+
+    def revert(self):
+        """a clone of the snapshot has the earlier data, and so has the VM after a revert"""
+        snapshots.require(self.cluster, "clone", VM, "copy", "--snapshot=before",
+                          "--to", self.file.parent)
+        snapshots.require(self.cluster, "snapshot", "revert", VM, "before")
+        for vm in (VM, "copy"):
+            path, = self.storage.glob(f"{vm}-vdc-*")
+            expect(generated_vms.read_image(path).startswith(b"written"), f"{vm} has the data")
+
     def fail_over(self):
         """n2 loses power, and the guest boots with the same addresses and with its data"""
         self.cluster.node("n2").power_cut()
@@ -209,7 +225,7 @@ class Steps:
         view.wait_agents(self.cluster, {VM: new_home()}, interval=1.0)
         expect(self.shell(BOOT_ID) != self.boot, "the guest has booted again")
         self.wait_hardware(2, 384, vda=64, vdc=8)
-        expect(self.shell(f"head -c 7 {DATA_DEVICE}") == "written", "the new disk has its data")
+        expect(self.shell(f"head -c 7 {DATA_DEVICE}") == "changed", "the new disk has its data")
 
 
 def body(scenario):
@@ -221,7 +237,7 @@ def body(scenario):
     steps = Steps(scenario)
     with scenario.witness(data=False) as witness:
         for step in (steps.create, steps.repeat, steps.grow, steps.migrate, steps.lose_file,
-                     steps.remove_disk, steps.fail_over):
+                     steps.remove_disk, steps.take_snapshot, steps.fail_over, steps.revert):
             scenario.step(step.__doc__)
             step()
     scenario.require_no_duplicates(witness)
