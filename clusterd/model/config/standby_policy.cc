@@ -94,7 +94,10 @@ void restrict_backup(std::optional<BackupPolicy>& backup, const BackupPolicy& of
 }  // namespace
 
 VmPolicy standby_policy(const VmPolicy& offered, const RecoveryPlan& plan, NameSet& omitted) {
-  const VmPolicy mapped = mapped_policy(offered, plan);
+  VmPolicy mapped = mapped_policy(offered, plan);
+  // The offered XML has the size, so the VM does not lack these.
+  mapped.memory.reset();
+  mapped.vcpus.reset();
   VmPolicy policy = filter_policy(mapped);
   // It names the storage of the other site. Here, failures of the VM would count against the own
   // VMs that require the same name.

@@ -13,7 +13,7 @@ from . import document, hosts, network
 from .guests import Guest
 from .outages import plug_cords, pull_cords
 from .scenario import expect
-from .sites import RECOVERY_BRIDGE
+from .sites import PLAN, RECOVERY_BRIDGE
 from .topology import Topology
 from .view import vms, wait_armed, wait_online, wait_vms
 from .wait import wait_until
@@ -270,6 +270,8 @@ class SiteTutorial(Tutorial):
             wait_until(self._reaches_prod, DEADLINE, "south reaches prod", 0.5)
         if "When the replica is `ok`" in prose:
             sites.wait_protected(sites.recovery, self.copy_deadline)
+            wait_until(lambda: sites.command(sites.recovery, "check", PLAN).returncode == 0,
+                       DEADLINE, "the receiving node has checked the new replica", 1.0)
         if "When that replica is `ok`" in prose:
             sites.wait_protected(sites.home)
 

@@ -185,7 +185,7 @@ class Steps:
     def revert(self):
         """the VM returns to the snapshot"""
         event = view.last_event(self.home, "n3")
-        self.restart(lambda: self.ctl("vm", "snapshot", "revert", VM, SNAPSHOT))
+        self.restart(lambda: self.ctl("vm", "snapshot", "revert", VM, SNAPSHOT, "--yes"))
         self.database.accept_rollback(SNAPSHOT, self.database.acks())
         expect("vm_failed" not in view.kinds(self.home, "n3", event), "the revert is no failure")
 

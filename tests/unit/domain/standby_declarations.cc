@@ -419,6 +419,7 @@ TEST_CASE("standby: rules and backups get the names of this site, and only losse
   offered.plan.placement.labels = {{"disk", "tier"}, {"disk=ssd", "fast"}};
   offered.plan.repositories = {{"vault", "south-vault"}};
   offered.policy.group = "web";
+  offered.policy.memory = 1 << 20;  // the XML has the size
   offered.policy.placement = PlacementRules{
       .allow = {"n1"}, .avoid = {"n2", "n3"}, .node_selector = {{"disk", {"nvme", "ssd"}}}};
   offered.policy.backup = BackupPolicy{.repository = "vault", .keep = {.last = 1}, .copy_to = "x"};
