@@ -185,8 +185,10 @@ Start on_snapshot(SnapshotAction action) {
   return [action](SimSite& site, const SimNode& via) {
     const std::vector<std::string> ready = ready_snapshots(via.state(), vm_id(1));
     std::string name = "s" + std::to_string(via.state().position.index.value);
-    if (action != SnapshotAction::create && !ready.empty()) {
-      name = action == SnapshotAction::revert ? ready.front() : ready.back();
+    if (action != SnapshotAction::create) {
+      // No snapshot is ready while a restore writes the disks.
+      const bool reverts = action == SnapshotAction::revert;
+      name = ready.empty() ? "first" : reverts ? ready.front() : ready.back();
     }
     return site.cluster().send(via.id(), snapshot_command(site.cluster(), action, vm_id(1), name));
   };
