@@ -197,7 +197,9 @@ vms:
 """)
     wait_booted(cluster, "vm2", 6)
     files = node.shell("stat -c '%U %a' /export/disks/vm2-*").splitlines()
-    expect(files == ["libvirt-qemu 600"] * 2, f"both volumes belong to QEMU's user: {files}")
+    # libvirt adds the group's access when it opens a file as QEMU's user, for example for its size.
+    expect(len(files) == 2 and set(files) <= {"libvirt-qemu 600", "libvirt-qemu 660"},
+           f"both volumes belong to QEMU's user, and others cannot read them: {files}")
     for words in ("snapshot create vm2 s1", "snapshot revert vm2 s1 --yes",
                   "clone vm2 vm2-copy --start --to /root", "snapshot delete vm2 s1"):
         cluster.ctl("n1", "vm", *words.split(), "--timeout=300", timeout=2 * DEADLINE)
