@@ -327,6 +327,7 @@ TEST_CASE("restore points: a failing repository gives no partial list, and the q
   CHECK(points.get("") == "503 ctl_repository_failed");
   CHECK(points.get("", {{"repository", "far"}}) == "far/a1 far/b2 ");
   points.hanging = std::exchange(points.damaged, "");
+  points.now += PointApi::kLifetime;  // the damage is remembered for as long as a listing
   points.listings = 0;
   points.responses.clear();
   for (std::size_t i = 0; i < PointApi::kMaxWaiting; ++i) points.send("");
@@ -335,7 +336,7 @@ TEST_CASE("restore points: a failing repository gives no partial list, and the q
   CHECK(Json::parse(points.responses.front().body).at("code") == "api_busy");
   CHECK(std::ranges::count(points.responses, 503, &HttpResponse::status) ==
         PointApi::kMaxWaiting + 1);
-  CHECK(points.listings == 1);  // the later requests were already late
+  CHECK(points.listings == 2);  // one for each repository: the later requests were already late
   points.hanging.clear();
   CHECK(points.get("/a1") == "far/a1 near/a1 ");
 }
