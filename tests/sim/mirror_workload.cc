@@ -540,7 +540,9 @@ void MirrorWorkload::check_verification() {
     const bool is_displaced = name == "m1" && may_migrate_by_itself(cluster_);
     if (is_displaced) {
       cluster_.request(NodeId(1), NodeCommand{name_of(left), NodeCommandKind::drain, false});
-      cluster_.run_until([&] { return record().primary != left; }, minutes(2));
+      // A verification that is already running may have passed the block that goes bad.
+      cluster_.run_until([&] { return record().primary != left && !record().verification; },
+                         minutes(2));
       mirrors_.rot(name, left);
     }
     if (!is_displaced && !differ() && prng_.chance(700)) continue;
