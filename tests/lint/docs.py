@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Builds the documentation site, which checks every link, every anchor and the navigation. Also
 checks that the pages and the decisions that any file names exist, and that the links of the
-installed pages resolve. The tutorials and the examples must need neither XML nor virsh.
+installed pages resolve. The tutorials and the examples must need neither XML nor virsh. The page
+of known limitations must link to every section "Limitations" and "Known defects".
 
   docs.py             prints each problem; exits with 1 if there is any
   docs.py --selftest  checks that each kind of problem is detected
@@ -26,6 +27,19 @@ ADOPTION = re.compile(r"^#+ Adopt .*?(?=^#+ |\Z)", re.M | re.S)
 # A reader only runs this program, which queries libvirt.
 PROGRAM = "etc/examples/migration-certificates"
 NUMBER = re.compile(r"\d{4}")
+LIMITATIONS = "docs/explanation/limitations.md"
+CAVEATS = re.compile(r"^#+ (Limitations|Known defects)$", re.M)
+
+
+def unlisted_caveats(root):
+    """Yields a problem for each section of limitations or defects that LIMITATIONS omits."""
+    index = root / LIMITATIONS
+    links = re.findall(r"\]\(([^#:)]+)#([^)]+)\)", index.read_text("utf-8"))
+    linked = {((index.parent / path).resolve(), anchor) for path, anchor in links}
+    for page in sorted(root.glob("docs/**/*.md")):
+        for heading in CAVEATS.findall(page.read_text("utf-8")):
+            if (page.resolve(), heading.lower().replace(" ", "-")) not in linked:
+                yield f'{LIMITATIONS} has no link to "{heading}" in {page.relative_to(root)}'
 
 
 def problems(root, paths):
@@ -35,6 +49,7 @@ def problems(root, paths):
                                cwd=root, capture_output=True, text=True, check=False)
     if build.returncode != 0:
         yield build.stderr + build.stdout
+    yield from unlisted_caveats(root)
     recorded = {number for page in root.glob("docs/decisions/*.md")
                 for heading in re.findall(r"^#+ [\d, ]+", page.read_text("utf-8"), re.M)
                 for number in NUMBER.findall(heading)}
@@ -64,14 +79,18 @@ def installed_problems():
 def selftest():
     valid = {name: pathlib.Path(REPOSITORY, name).read_text("utf-8")
              for name in ("mkdocs.yml", "packaging/docs_site.py")}
-    valid["docs/README.md"] = "# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
+    valid["docs/README.md"] = ("# Index\n## Pages\n- [Home](../README.md#a-b_c)\n"
+                               "- [A](a.md)\n- [Limits](explanation/limitations.md)\n")
+    valid["docs/a.md"] = "# A\n## Limitations\n"
+    valid[LIMITATIONS] = "# Limits\n[A](../a.md#limitations)\n"
     valid["README.md"] = "# A `b_c`\n`[no link](none.md)`\n## Adopt it\nvirsh\n"
     # The references are split, so that this file passes the check.
     broken = {"README.md": "# A `b_c`\n[a](gone.md) [b](#lost) ![c](gone.png) <img src=x>\n",
               "tests/orphan.md": "# Orphan\n", "a.cc": "// decision " + "0999, how-to/" + "old.md",
-              "etc/examples/a.xml": "# Adopt it\n# Start it\nvirsh"}
+              "etc/examples/a.xml": "# Adopt it\n# Start it\nvirsh",
+              "docs/a.md": "# A\n## Limitations\n## Known defects\n"}
     faults = ("gone.md", "#lost", "gone.png", "<img", "orphan.md", "0999", "old.md", '"xml"',
-              '"virsh"')
+              '"virsh"', '"Known defects"')
     for files, expected in ((valid, ()), (valid | broken, faults)):
         with tempfile.TemporaryDirectory() as folder:
             root = pathlib.Path(folder)
