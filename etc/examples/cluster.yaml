@@ -1,4 +1,4 @@
-# Three worker nodes that share the backup node n4. Preview the effect of this file with:
+# Three worker nodes that share the spare node n4. Preview the effect of this file with:
 # clusterctl apply -f cluster.yaml --dry-run
 cluster:
   name: prod
@@ -96,7 +96,7 @@ nodes:
     capacity: { memory: 64GiB, vcpus: 32 }
     fencing: [[bmc-n3]]
   n4:
-    role: backup
+    role: backup # a spare node; unrelated to backups of data
     provides: [san-a, vlan-12]
     labels: { rack: r4 }
     host_reserved: { memory: 2GiB, vcpus: 1 }

@@ -141,7 +141,7 @@ def _yaml(topology, placed, backup, after_fence, fence_timeout, memory, preempti
 
 
 def _memory(node, placed, backup):
-    """Returns a node's memory in MiB: enough for all VMs on the backup node, and for twice the
+    """Returns a node's memory in MiB: enough for all VMs on the spare node, and for twice the
     initial number of VMs on a worker."""
     per_node = [name for name, _ in placed]
     largest = max(map(per_node.count, per_node), default=0)

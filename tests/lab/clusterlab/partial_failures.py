@@ -1,6 +1,6 @@
 """The cases in which a host or a network only half fails, for the tests and for the benchmark.
 
-Each case needs a new lab with the parameters LAB. The VM runs on n1, and n5 is the backup node.
+Each case needs a new lab with the parameters LAB. The VM runs on n1, and n5 is the spare node.
 Only a client that pings the guest decides whether the VM is back.
 """
 

@@ -73,7 +73,7 @@ def add_n4(scenario, cluster):
     scenario.measured("the ring has four nodes after", cluster.wait_formed())
     wait_until(lambda: set(status(cluster, "n4")["cluster"]["members"]) == set(cluster.nodes),
                DEADLINE, "n4 is a member")
-    scenario.step("n4 is declared as the backup node, with its fence device")
+    scenario.step("n4 is declared as the spare node, with its fence device")
     cluster.declare(workers=["n1", "n2"], backup="n4", vms_per_node=1)
     wait_online(cluster)
     scenario.step("n4 reaches every fence device:")

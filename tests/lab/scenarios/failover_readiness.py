@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Every node checks the resources of every VM, and a failover goes to the node that is ready.
 
-vm1 runs on n1. The backup node n2 has only a copy of one disk, including the marker file. n3 lacks
+vm1 runs on n1. The spare node n2 has only a copy of one disk, including the marker file. n3 lacks
 a bridge and an ISO at first, and then has a hung mount. The stopped VM `picky` needs huge pages, a
 secret and a libvirt network. The disk of the stopped VM `twin` is a symbolic link to that of vm1,
 which raises an alarm. When n1 loses power, vm1 must start on n3 at the first attempt.

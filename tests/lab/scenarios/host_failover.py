@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # capability: Failover
-"""Failover after a power loss, with three worker nodes of two VMs each and one backup node.
+"""Failover after a power loss, with three worker nodes of two VMs each and one spare node.
 
 First n2 loses power, then the coordinator n1. Each time, the survivors must confirm the death
 through IPMI and start exactly the two affected VMs on n4. No other QEMU process may change, and

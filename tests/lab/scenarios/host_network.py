@@ -175,7 +175,7 @@ def check_untracked(cluster):
 
 
 def check_full_libvirt(scenario):
-    scenario.step("libvirt on the backup node accepts no new connection")
+    scenario.step("libvirt on the spare node accepts no new connection")
     cluster = scenario.cluster
     n2 = cluster.node("n2")
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Three nodes lose power one after another, and the backup node finally runs all VMs alone.
+"""Three nodes lose power one after another, and the spare node finally runs all VMs alone.
 
 The quorum device is configured as in etc/corosync/four-nodes-and-qdevice.conf. When the first node
 dies, the next coordinator cannot reach the quorum device and is the only node without quorum. At

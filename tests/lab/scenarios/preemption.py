@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # ctest: full
-"""A node with guaranteed VMs loses power while the backup node is full of preemptible VMs.
+"""A node with guaranteed VMs loses power while the spare node is full of preemptible VMs.
 
 The three VMs of n1 must restart on n3, which has capacity for four. Exactly two of its three
 preemptible VMs are shut down, and the third keeps running. The two start on n1 when it returns. No
@@ -28,7 +28,7 @@ PHASES = ("view_installed", "fenced", "planned", "first_active", "last_active", 
 def body(scenario):
     cluster = scenario.cluster
     with scenario.witness() as witness:
-        scenario.step("three VMs on n1; n3, the backup node, is full of preemptible ones")
+        scenario.step("three VMs on n1; n3, the spare node, is full of preemptible ones")
         # The lab's VMs have equal sizes and priorities, so their ids decide which are preempted.
         initialize_and_wait(cluster, GUARANTEED | PREEMPTIBLE, workers=["n1", "n3"], backup="n3",
                             preemptible=set(PREEMPTIBLE), vm_capacity={"n1": 3, "n2": 0, "n3": 4})

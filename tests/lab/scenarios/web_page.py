@@ -34,7 +34,7 @@ PLAYWRIGHT = os.path.join(REPOSITORY, "tests/web/node_modules/playwright-core")
 def body(scenario):
     cluster = scenario.cluster
     expect(os.path.isdir(PLAYWRIGHT), "Playwright is installed (npm ci --prefix tests/web)")
-    scenario.step("four VMs on two workers, and a backup node")
+    scenario.step("four VMs on two workers, and a spare node")
     initialize_and_wait(cluster, HOMES, workers=["n1", "n2"], backup="n3", vms_per_node=2)
     hostile_clients(scenario, cluster)
     forecast = cluster.ctl("n3", "what-if", "--down", LOST, "--json")["actions"]

@@ -54,7 +54,7 @@ Shift shift(const NodeCapacity& before, const NodeCapacity& after) {
 // The benefit of a migration, compared lexicographically. Larger is better.
 struct Gain {
   std::int64_t preferences = 0;
-  std::int64_t backup = 0;  // 1 if it leaves a backup node, -1 if it enters one
+  std::int64_t backup = 0;  // 1 if it leaves a spare node, -1 if it enters one
   std::int64_t relief = 0;  // see LoadModel::relief()
   std::int64_t load = 0;
 

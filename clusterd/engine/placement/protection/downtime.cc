@@ -45,7 +45,7 @@ class Spans {
   std::map<Key, Duration> longest_;
 };
 
-// Returns how many nodes would share the VMs of `lost`. A backup node takes all of them.
+// Returns how many nodes would share the VMs of `lost`. A spare node takes all of them.
 std::size_t recovery_targets(const ClusterState& state, NodeId lost) {
   std::size_t workers = 0;
   for (const auto& [id, member] : state.view.members) {

@@ -174,7 +174,7 @@ std::uint64_t count_violations(const PlacementInput& input, const PlacementGroup
 }
 
 // Compared lexicographically; smaller is better. The retry order, the rank from fitness(), the
-// nodes that a move is to leave, and `stay_on` come first. Then a failover prefers the backup node,
+// nodes that a move is to leave, and `stay_on` come first. Then a failover prefers the spare node,
 // the `prefer` rules and the most free memory. Any other start prefers `prefer.nodes`, then worker
 // nodes, then its previous node.
 using Score = std::array<std::uint64_t, 9>;

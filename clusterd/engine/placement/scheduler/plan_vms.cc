@@ -103,7 +103,7 @@ bool is_joining(const ClusterState& state, NodeId id, const Member& member) {
 }
 
 // Returns the VM's previous node if that node has rebooted and rejoined. The VM then returns there.
-// Otherwise, all VMs would start on the backup node after a cluster-wide power failure.
+// Otherwise, all VMs would start on the spare node after a cluster-wide power failure.
 std::optional<NodeId> rebooted_last_node(const ClusterState& state, const VmState& vm) {
   if (!ended_with_node(vm.next_cause) || !vm.last_host) return std::nullopt;
   const NodeId home = vm.last_host->node;
