@@ -19,3 +19,17 @@ scrape_configs:
     static_configs:
       - targets: ["n1:9465", "n2:9465", "n3:9465", "n4:9465"]
         labels: { cluster: prod }
+
+  # The load of each VM, from Debian's prometheus-libvirt-exporter. Remove this job if the nodes do
+  # not run it. Its series get the labels cluster, node and vm, as those of clusterd have.
+  - job_name: libvirt
+    # During an incoming migration, each scrape waits in libvirt. Frequent scrapes would pile up.
+    scrape_interval: 30s
+    static_configs:
+      - targets: ["n1:9177", "n2:9177", "n3:9177", "n4:9177"]
+        labels: { cluster: prod }
+    relabel_configs:
+      # The group must match the name of the node. For n1.example.org, use '([^.]+)\..+'.
+      - { source_labels: [__address__], regex: '(.+):\d+', target_label: node }
+    metric_relabel_configs:
+      - { source_labels: [domain], target_label: vm }

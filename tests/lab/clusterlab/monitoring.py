@@ -96,7 +96,7 @@ class Monitoring(Alertmanager):
         shutil.copyfile(RULES, f"{self._folder}/clusterd.rules.yml")
         self._start("prometheus", "--config.file", "--storage.tsdb.path",
                     f"--web.listen-address={PROMETHEUS}")
-        wait_until(lambda: self.query("count(up == 1)") == len(self._topology.nodes),
+        wait_until(lambda: self.query("sum(up{job='clusterd'})") == len(self._topology.nodes),
                    START_TIMEOUT, "Prometheus scrapes every node")
 
     def query(self, expression):
