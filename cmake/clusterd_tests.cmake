@@ -116,6 +116,8 @@ function(clusterd_web_tests)
   clusterd_program(web-states tests/web/states.cc ALONE
     DEPENDS runtime web adapters_http adapters_qb LIBS Threads::Threads)
   add_test(NAME web.page COMMAND ${CMAKE_SOURCE_DIR}/tests/web/page.mjs $<TARGET_FILE:web-states>)
+  add_test(NAME web.grafana_schema COMMAND ${CMAKE_SOURCE_DIR}/tests/web/grafana_schema.mjs)
+  set_tests_properties(web.grafana_schema PROPERTIES LABELS web TIMEOUT 120)
   set_tests_properties(web.page PROPERTIES LABELS web TIMEOUT 600 COST 300)
 endfunction()
 

@@ -37,6 +37,22 @@ HEALTHS = {"healthy": GOOD, "booting": INFO, "none": "gray", "unknown": "gray",
            "degraded": WARN, "suspect": WARN, "unhealthy": BAD, "unchecked": "gray",
            "agent_silent": WARN}
 
+# The options of each panel type, including all those that Grafana's schema requires.
+LEGEND = {"showLegend": True, "displayMode": "list", "placement": "bottom", "calcs": []}
+LAST_VALUE = {"calcs": ["last"]}
+OPTIONS = {
+    "timeseries": {"legend": LEGEND, "tooltip": {"mode": "multi", "sort": "none"}},
+    "state-timeline": {"mergeValues": True, "showValue": "never", "rowHeight": 0.85,
+                       "legend": LEGEND, "tooltip": {"mode": "single", "sort": "none"}},
+    "stat": {"colorMode": "value", "graphMode": "none", "reduceOptions": LAST_VALUE,
+             "orientation": "auto", "justifyMode": "auto", "textMode": "auto", "wideLayout": True,
+             "showPercentChange": False, "percentChangeColorMode": "standard"},
+    "bargauge": {"orientation": "horizontal", "displayMode": "basic", "reduceOptions": LAST_VALUE,
+                 "legend": {**LEGEND, "showLegend": False}, "valueMode": "color",
+                 "namePlacement": "auto", "showUnfilled": True, "sizing": "auto",
+                 "minVizWidth": 8, "minVizHeight": 16, "maxVizHeight": 300},
+}
+
 
 def reported(by, metric, *selectors, suffix=""):
     """Returns a query for the cluster-wide value of a metric, grouped by the labels `by`."""
@@ -71,25 +87,16 @@ def panel(kind, title, description, *queries, width=12, height=7, unit="short", 
     # Value mappings colour the states. The mode "thresholds" would override them in a timeline.
     colour_mode = ({"mode": "fixed", "fixedColor": "gray"} if states
                    else {"mode": "thresholds" if limits else "palette-classic"})
-    defaults = {"unit": unit, "min": minimum, "mappings": mappings(states) if states else [],
-                "color": colour_mode,
+    defaults = {"unit": unit, "mappings": mappings(states) if states else [], "color": colour_mode,
                 "thresholds": {"mode": "absolute", "steps": [
                     {"value": value, "color": colour}
                     for value, colour in (limits or [(None, GOOD)])]}}
-    options = {}
+    if minimum is not None:
+        defaults["min"] = minimum
     if kind == "timeseries":
         defaults["custom"] = {"fillOpacity": 8, "lineWidth": 1, "showPoints": "never"}
-        options = {"legend": {"displayMode": "list", "placement": "bottom"},
-                   "tooltip": {"mode": "multi"}}
-    if kind == "state-timeline":
-        options = {"mergeValues": True, "showValue": "never", "rowHeight": 0.85}
-    if kind == "stat":
-        options = {"colorMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["last"]}}
-    if kind == "bargauge":
-        options = {"orientation": "horizontal", "displayMode": "basic",
-                   "reduceOptions": {"calcs": ["last"]}}
     return {"type": kind, "title": title, "description": description, "datasource": SOURCE,
-            "gridPos": {"w": width, "h": height}, "options": options,
+            "gridPos": {"w": width, "h": height}, "options": OPTIONS[kind],
             "fieldConfig": {"defaults": defaults, "overrides": []},
             "targets": [{"refId": chr(ord("A") + number), "datasource": SOURCE, "expr": expression,
                          "legendFormat": legend, "range": kind in ("timeseries", "state-timeline"),
@@ -101,10 +108,10 @@ def variable(name, metric, label, many=False):
     definition = f"label_values({metric}{{{CLUSTER}}}, {label})"
     if name == "cluster":
         definition = f"label_values({metric}, {label})"
-    return {"name": name, "type": "query", "datasource": SOURCE, "definition": definition,
+    all_selected = {"allValue": ".*", "current": {"text": "All", "value": "$__all"}}
+    return {"name": name, "type": "query", "datasource": SOURCE,
             "query": {"query": definition, "refId": name}, "refresh": 2, "sort": 1,
-            "includeAll": many, "multi": False, "allValue": ".*" if many else None,
-            "current": {"text": "All", "value": "$__all"} if many else {}}
+            "includeAll": many, "multi": False, **(all_selected if many else {})}
 
 
 def dashboard(uid, title, panels, *variables):
@@ -121,7 +128,8 @@ def dashboard(uid, title, panels, *variables):
     return {"uid": uid, "title": title, "tags": ["clusterd"], "schemaVersion": 37, "version": 1,
             "editable": True, "time": {"from": "now-6h", "to": "now"}, "refresh": "10s",
             "links": [{"type": "dashboards", "tags": ["clusterd"], "title": "clusterd",
-                       "asDropdown": True, "keepTime": True, "includeVars": True}],
+                       "asDropdown": True, "keepTime": True, "includeVars": True,
+                       "icon": "external link", "tooltip": "", "targetBlank": False}],
             "templating": {"list": [
                 source, variable("cluster", "clusterd_quorate", "cluster", True), *variables]},
             "panels": panels}

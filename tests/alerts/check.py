@@ -272,7 +272,7 @@ def check_dashboard(name, dashboard, metrics):
     for variable in dashboard["templating"]["list"]:
         if variable["type"] == "query":
             yield from check_expression(f"{name}: variable {variable['name']}",
-                                        variable["definition"], metrics)
+                                        variable["query"]["query"], metrics)
 
 
 def problems(rules_text, cases, runbooks, dashboards):

@@ -1,4 +1,4 @@
-"""Runs the queries of the dashboards in etc/grafana, for tests/web/dashboards.mjs to draw."""
+"""Runs the queries of the dashboards in etc/grafana against a real Prometheus."""
 
 import glob
 import json
@@ -11,16 +11,14 @@ STEP = 1.0  # seconds between two points
 
 
 def filled(monitoring, begin, end, chosen):
-    """Returns every dashboard with the series of its panels between two Unix times. `chosen` maps
-    the names of dashboard variables to values."""
+    """Returns the name and the panels of every dashboard. The key `series` of a panel has a list of
+    values for each series between two Unix times. `chosen` maps dashboard variables to values."""
     dashboards = []
     for path in sorted(glob.glob(os.path.join(REPOSITORY, "etc/grafana/*.json"))):
         with open(path, encoding="utf-8") as file:
             dashboard = json.load(file)
         dashboards.append({
             "name": os.path.basename(path).removesuffix(".json"),
-            "title": dashboard["title"],
-            "begin": begin, "end": end,
             "panels": [dict(panel, series=_series(monitoring, panel, begin, end, chosen))
                        for panel in dashboard["panels"]]})
     return dashboards
@@ -30,12 +28,7 @@ def _series(monitoring, panel, begin, end, chosen):
     found = []
     for target in panel["targets"]:
         expression = re.sub(r"\$(\w+)", lambda name: chosen[name[1]], target["expr"])
-        for labels, points in monitoring.points(expression, begin, end,
-                                                None if target["instant"] else STEP):
-            name = re.sub(r"{{(\w+)}}", lambda label, of=labels: of.get(label[1], ""),
-                          target.get("legendFormat", ""))
-            found.append({"name": name,
-                          # Ratios are NaN while there are no observations.
-                          "points": [[at, float(value) if value != "NaN" else None]
-                                     for at, value in points]})
+        step = None if target["instant"] else STEP
+        found += [[float(value) for _, value in points]
+                  for _, points in monitoring.points(expression, begin, end, step)]
     return found

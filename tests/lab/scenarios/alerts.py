@@ -8,10 +8,8 @@ and the mount of the backup repository. Each alert must end with its cause, and 
 of all dashboards must have data.
 """
 
-import json
 import os
 import shutil
-import subprocess
 import sys
 import time
 
@@ -24,7 +22,6 @@ from clusterlab.monitoring import Monitoring  # noqa: E402
 from clusterlab.notices import find, has  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.system import write_file  # noqa: E402
-from clusterlab.topology import REPOSITORY  # noqa: E402
 from clusterlab.view import doctor, status, vms, wait_agents, wait_online, wait_vms  # noqa: E402
 from clusterlab.wait import holds_for, wait_until  # noqa: E402
 
@@ -206,7 +203,7 @@ def backup_fails(scenario, cluster, monitoring, unprepared):
     expect(os.listdir(unprepared.mount_point) == [], "the mount point is still empty")
 
     now = time.time()
-    shown = {panel["title"]: [series["points"][-1][1] for series in panel["series"]]
+    shown = {panel["title"]: [values[-1] for values in panel["series"]]
              for dashboard in dashboards.filled(monitoring, now, now, VARIABLES)
              if dashboard["name"] == "backups"
              for panel in dashboard["panels"] if panel["type"] == "stat"}
@@ -230,7 +227,6 @@ def alerts_end(scenario, cluster, monitoring, unprepared):
 
 
 def dashboards_have_data(scenario, cluster, monitoring, begin):
-    """Set CLUSTERD_PICTURES=FOLDER to also draw the dashboards for the documentation."""
     # A panel ends at its last whole step, so an instant query would find the sample too early.
     wait_until(lambda: monitoring.points("clusterd_node_load_ratio", begin, time.time(),
                                          dashboards.STEP),
@@ -243,10 +239,6 @@ def dashboards_have_data(scenario, cluster, monitoring, begin):
     count = sum(len(dashboard["panels"]) for dashboard in filled)
     scenario.step(f"{count} panels of {len(filled)} dashboards; empty: {sorted(empty)}")
     expect(empty <= MAY_BE_EMPTY, f"every panel has data: {sorted(empty - MAY_BE_EMPTY)}")
-    if "CLUSTERD_PICTURES" in os.environ:
-        data = os.path.join(cluster.topology.directory, "dashboards.json")
-        write_file(data, json.dumps(filled))
-        subprocess.run([os.path.join(REPOSITORY, "tests/web/dashboards.mjs"), data], check=True)
 
 
 if __name__ == "__main__":
