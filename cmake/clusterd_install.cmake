@@ -123,12 +123,14 @@ endforeach()
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/docs/runbooks/*.md)
 file(MAKE_DIRECTORY ${documents}/runbooks)
 # Links between runbooks lead to the HTML pages. Other links lead to the installed Markdown files.
-set(rewrite_links [[s/href="([A-Za-z]+)\.md/href="\1.html/g]])
+set(rewrite_links [[s/href="([A-Za-z-]+)\.md/href="\1.html/g]])
 foreach(source ${sources})
   get_filename_component(runbook ${source} NAME_WLE)
   set(page ${documents}/runbooks/${runbook}.html)
+  file(STRINGS ${source} heading LIMIT_COUNT 1)
+  string(REPLACE "# " "title=" title "${heading}")
   add_custom_command(OUTPUT ${page}
-    COMMAND ${LOWDOWN} -s -thtml -M title=${runbook} -o ${page} ${source}
+    COMMAND ${LOWDOWN} -s -thtml -M ${title} -o ${page} ${source}
     COMMAND sed -E -i ${rewrite_links} ${page}
     DEPENDS ${source} VERBATIM)
   install(FILES ${page} DESTINATION ${CMAKE_INSTALL_DOCDIR}/runbooks)

@@ -28,6 +28,29 @@ std::string command_with(std::string command, const Json& arguments) {
   return command;
 }
 
+constexpr std::string_view kLinkBegin = "<a href=\"";
+
+// Returns the path of the link that begins at `at`, without its fragment.
+std::string link_path(std::string_view html, std::size_t at) {
+  const std::size_t target = at + kLinkBegin.size();
+  return std::string(html.substr(target, html.find_first_of("\"#", target) - target));
+}
+
+// Returns the page that has a section for `alert`, or an empty string. The index links to all
+// pages. The URL has no fragment, so `autofocus` makes the browser scroll to the section.
+std::string page_of_alert(const std::string& alert) {
+  if (!alert.starts_with("Clusterd")) return "";
+  const std::string_view index = asset("runbook-README.html");
+  for (std::size_t at = 0; (at = index.find(kLinkBegin, at)) != index.npos; ++at) {
+    const std::string path = link_path(index, at);
+    const std::string_view page = asset("runbook-" + path.substr(0, path.rfind('.')) + ".html");
+    const std::size_t heading = page.find(">" + alert + "</h2>");
+    if (heading == page.npos) continue;
+    return std::string(page).insert(heading, R"( tabindex="-1" autofocus)");
+  }
+  return "";
+}
+
 }  // namespace
 
 Json advice_view(std::string_view code, const Json& arguments) {
@@ -71,18 +94,17 @@ Json alarms_about(const Json& status, const std::string& key, const std::string&
 }
 
 std::string runbook_html(const std::string& name) {
-  constexpr std::string_view kBegin = "<a href=\"";
   constexpr std::string_view kEnd = "</a>";
   std::string html(asset("runbook-" + name + ".html"));
-  for (std::size_t at = 0; (at = html.find(kBegin, at)) != html.npos; ++at) {
-    const std::size_t target = at + kBegin.size();
-    const std::string path = html.substr(target, html.find_first_of("\"#", target) - target);
+  if (html.empty()) html = page_of_alert(name);
+  for (std::size_t at = 0; (at = html.find(kLinkBegin, at)) != html.npos; ++at) {
+    const std::string path = link_path(html, at);
     if (path.starts_with("../")) {
       const std::size_t text = html.find('>', at) + 1;
       html.replace(html.find(kEnd, at), kEnd.size(), " (<code>" + path.substr(3) + "</code>)");
       html.erase(at, text - at);
     } else if (path.ends_with(".md")) {
-      html.erase(target + path.size() - 3, 3);
+      html.erase(at + kLinkBegin.size() + path.size() - 3, 3);
     }
   }
   return html;

@@ -20,8 +20,10 @@ namespace clusterd::web {
 [[nodiscard]] Json alarms_about(const Json& status, const std::string& key,
                                 const std::string& name);
 
-// Returns the HTML of the runbook with this full name, or an empty string if there is none. Links
-// to other documents become text, because only the runbooks are embedded in the program.
+// Returns the HTML of a page of docs/runbooks, or an empty string if there is none. `name` is the
+// page's file name without ".md", or an alert such as ClusterdNodeLost: the browser then shows the
+// alert's section of its page. Links to other documents become text, because only the runbooks are
+// embedded in the program.
 [[nodiscard]] std::string runbook_html(const std::string& name);
 
 }  // namespace clusterd::web

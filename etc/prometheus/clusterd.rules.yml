@@ -34,520 +34,520 @@ groups:
         expr: clusterd:alarm{runbook="RingStalled"}
         annotations:
           summary: "clusterd on {{ $labels.instance }} has no proof that Corosync delivers messages ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRingStalled.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/cluster-network.html#clusterdringstalled
 
       - alert: ClusterdMetricsAbsent
         expr: clusterd:alarm{runbook="MetricsAbsent"}
         for: 2m
         annotations:
           summary: "clusterd on {{ $labels.instance }} cannot listen on an HTTP port"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMetricsAbsent.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdmetricsabsent
 
       - alert: ClusterdDisarmed
         expr: clusterd:alarm{runbook="Disarmed"}
         for: 2h
         annotations:
           summary: "Cluster {{ $labels.cluster }} has been disarmed for two hours and does not recover VMs"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDisarmed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterddisarmed
 
       - alert: ClusterdReserveLost
         expr: clusterd:alarm{runbook="ReserveLost"}
         for: 5s
         annotations:
           summary: "Cluster {{ $labels.cluster }} tolerates fewer node failures than required ({{ or $labels.limit $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReserveLost.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdreservelost
 
       - alert: ClusterdFailureDomainAtRisk
         expr: clusterd:alarm{runbook="FailureDomainAtRisk"}
         for: 5s
         annotations:
           summary: "Cluster {{ $labels.cluster }} would not recover from the loss of {{ $labels.label }}={{ $labels.value }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailureDomainAtRisk.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdfailuredomainatrisk
 
       - alert: ClusterdDrainFailing
         expr: clusterd:alarm{runbook="DrainFailing"}
         for: 1m
         annotations:
           summary: "VMs cannot migrate off the drained node {{ $labels.node }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDrainFailing.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/placement-and-tasks.html#clusterddrainfailing
 
       - alert: ClusterdTaskOverdue
         expr: clusterd:alarm{runbook="TaskOverdue"}
         for: 1m
         annotations:
           summary: "A {{ $labels.kind }} task has missed its deadline and cannot be ended"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdTaskOverdue.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/placement-and-tasks.html#clusterdtaskoverdue
 
       - alert: ClusterdFailoverSlow
         expr: clusterd:alarm{runbook="FailoverSlow"}
         annotations:
           summary: "VM {{ $labels.vm }} was down for longer than its RTO"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailoverSlow.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdfailoverslow
 
       - alert: ClusterdRtoAtRisk
         expr: clusterd:alarm{runbook="RtoAtRisk"}
         for: 10m
         annotations:
           summary: "The predicted failover time of VM {{ $labels.vm }} exceeds its RTO"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRtoAtRisk.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdrtoatrisk
 
       - alert: ClusterdNodeLost
         expr: max without (code, runbook) (clusterd:alarm{runbook=~"NodeLost|FencingStalled"})
         annotations:
           summary: "Node {{ $labels.node }} is down"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeLost.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdnodelost
 
       - alert: ClusterdFencingStalled
         expr: max without (code) (clusterd:alarm{runbook="FencingStalled"})
         for: 1m
         annotations:
           summary: "Node {{ $labels.node }} is lost but not confirmed dead, so its VMs cannot be restarted elsewhere"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFencingStalled.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdfencingstalled
 
       - alert: ClusterdFencedNodeAlive
         expr: clusterd:alarm{runbook="FencedNodeAlive"}
         for: 30s
         annotations:
           summary: "Node {{ $labels.node }} is alive although it was confirmed dead, or another machine uses its name"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFencedNodeAlive.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-twice.html#clusterdfencednodealive
 
       - alert: ClusterdDaemonDown
         expr: clusterd:alarm{runbook="DaemonDown"}
         for: 1m
         annotations:
           summary: "clusterd is down on {{ $labels.node }}, so the VMs on that node are not monitored"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDaemonDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterddaemondown
 
       - alert: ClusterdNodeFlapping
         expr: clusterd:alarm{runbook="NodeFlapping"}
         annotations:
           summary: "Node {{ $labels.node }} failed three times within an hour and is quarantined"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeFlapping.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdnodeflapping
 
       - alert: ClusterdNodeRenamed
         expr: clusterd:alarm{runbook="NodeRenamed"}
         for: 10m
         annotations:
           summary: "Node {{ $labels.node }} has another name in corosync.conf"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeRenamed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdnoderenamed
 
       - alert: ClusterdClocksDiffer
         expr: clusterd:alarm{runbook="ClocksDiffer"}
         for: 5m
         annotations:
           summary: "The clock of {{ or $labels.node $labels.site }} differs from the others"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdClocksDiffer.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/certificates-and-clocks.html#clusterdclocksdiffer
 
       - alert: ClusterdCertificateExpiring
         expr: clusterd:alarm{runbook="CertificateExpiring"}
         for: 5m
         annotations:
           summary: "A certificate of {{ $labels.node }} expires soon, has expired or cannot be read"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdCertificateExpiring.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/certificates-and-clocks.html#clusterdcertificateexpiring
 
       - alert: ClusterdSensorsUnreadable
         expr: clusterd:alarm{runbook="SensorsUnreadable"}
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} cannot read the sensors of its BMC"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSensorsUnreadable.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-health.html#clusterdsensorsunreadable
 
       - alert: ClusterdDiskFull
         expr: clusterd:alarm{runbook="DiskFull"}
         for: 30s
         annotations:
           summary: "The disk {{ or $labels.subject \"with the state\" }} of {{ or $labels.node $labels.instance }} is full or almost full, or has failed ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskFull.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/disk-space.html#clusterddiskfull
 
       - alert: ClusterdAuditFailing
         expr: clusterd:alarm{runbook="AuditFailing"}
         annotations:
           summary: "clusterd on {{ $labels.instance }} cannot write its audit trail or configuration history"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdAuditFailing.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/disk-space.html#clusterdauditfailing
 
       - alert: ClusterdPacemakerRunning
         expr: clusterd:alarm{runbook="PacemakerRunning"}
         annotations:
           summary: "Pacemaker runs beside clusterd on {{ $labels.instance }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPacemakerRunning.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-twice.html#clusterdpacemakerrunning
 
       - alert: ClusterdLinkDown
         expr: clusterd:alarm{runbook="LinkDown"}
         for: 30s
         annotations:
           summary: "A Corosync link of {{ $labels.instance }}{{ with $labels.node }} to {{ . }}{{ end }} has a problem ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdLinkDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/cluster-network.html#clusterdlinkdown
 
       - alert: ClusterdNodeCondition
         expr: clusterd:alarm{runbook="NodeCondition"}
         for: 30s
         annotations:
           summary: "The {{ $labels.kind }} condition {{ $labels.subject }} affects {{ or $labels.node \"most nodes\" }} ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeCondition.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-health.html#clusterdnodecondition
 
       - alert: ClusterdVmNetworkDown
         expr: clusterd:alarm{runbook="VmNetworkDown"}
         for: 30s
         annotations:
           summary: "VM {{ $labels.vm }} is unreachable through {{ $labels.subject }} on {{ $labels.node }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmNetworkDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-health.html#clusterdvmnetworkdown
 
       - alert: ClusterdFenceDeviceBroken
         expr: clusterd:alarm{runbook="FenceDeviceBroken"}
         for: 5s
         annotations:
           summary: "Fence device {{ $labels.device }} of {{ $labels.node }} does not work ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFenceDeviceBroken.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdfencedevicebroken
 
       - alert: ClusterdFenceDeviceUnreachable
         expr: clusterd:alarm{runbook="FenceDeviceUnreachable"}
         for: 1m
         annotations:
           summary: "{{ $value }} node(s) cannot reach fence device {{ $labels.device }} of {{ $labels.node }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFenceDeviceUnreachable.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdfencedeviceunreachable
 
       - alert: ClusterdNodeUnfenceable
         expr: clusterd:alarm{runbook="NodeUnfenceable"}
         for: 5m
         annotations:
           summary: "Node {{ $labels.node }} cannot be fenced, so a failover of its VMs would need an operator"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeUnfenceable.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdnodeunfenceable
 
       - alert: ClusterdWatchdogNotArmed
         expr: clusterd:alarm{runbook="WatchdogNotArmed"}
         for: 1m
         annotations:
           summary: "The watchdog of {{ $labels.node }} is not armed"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdWatchdogNotArmed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdwatchdognotarmed
 
       - alert: ClusterdNodeOverloaded
         expr: clusterd:alarm{runbook="NodeOverloaded"}
         for: 30m
         annotations:
           summary: "Node {{ $labels.node }} is overloaded"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNodeOverloaded.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-health.html#clusterdnodeoverloaded
 
       - alert: ClusterdStorageLost
         expr: clusterd:alarm{runbook="StorageLost"}
         for: 5s
         annotations:
           summary: "Node {{ $labels.node }} cannot use shared storage {{ $labels.storage }} ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStorageLost.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterdstoragelost
 
       - alert: ClusterdResourceFailed
         expr: clusterd:alarm{runbook="ResourceFailed"}
         for: 5s
         annotations:
           summary: "Resource {{ $labels.resource }} has failed{{ with $labels.node }} on {{ . }}{{ end }} ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdResourceFailed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterdresourcefailed
 
       - alert: ClusterdMirrorDown
         expr: clusterd:alarm{runbook="MirrorDown"}
         for: 1m
         annotations:
           summary: "Mirror {{ $labels.mirror }}{{ with $labels.vm }} of VM {{ . }}{{ end }} cannot be used ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMirrorDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/mirrors.html#clusterdmirrordown
 
       - alert: ClusterdMirrorDegraded
         expr: clusterd:alarm{runbook="MirrorDegraded"}
         for: 5m
         annotations:
           summary: "Mirror {{ $labels.mirror }}{{ with $labels.vm }} of VM {{ . }}{{ end }} is at risk ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMirrorDegraded.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/mirrors.html#clusterdmirrordegraded
 
       - alert: ClusterdVmsUnprotected
         expr: clusterd:alarm{runbook="VmsUnprotected"}
         for: 5m
         annotations:
           summary: "VMs of cluster {{ $labels.cluster }} are not protected ({{ or $labels.cause $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmsUnprotected.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdvmsunprotected
 
       - alert: ClusterdVmNodeNotReady
         expr: clusterd:alarm{runbook="VmNodeNotReady"}
         for: 2m
         annotations:
           summary: "{{ or $labels.node `Every other node` }} lacks {{ or $labels.resource `a resource` }} for {{ or $labels.vm `its VMs` }} ({{ or $labels.cause $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmNodeNotReady.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdvmnodenotready
 
       - alert: ClusterdVmReadinessUnknown
         expr: clusterd:alarm{runbook="VmReadinessUnknown"}
         for: 15m
         annotations:
           summary: "Node {{ $labels.node }} cannot verify {{ $labels.kind }} {{ $labels.resource }} of VM {{ $labels.vm }} ({{ $labels.cause }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmReadinessUnknown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdvmreadinessunknown
 
       - alert: ClusterdVmUndeclared
         expr: clusterd:alarm{runbook="VmUndeclared"}
         for: 10s
         annotations:
           summary: "VM {{ $labels.vm }} is running on {{ $labels.node }} but is not in the configuration"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmUndeclared.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/drift.html#clusterdvmundeclared
 
       - alert: ClusterdVmDuplicate
         expr: clusterd:alarm{runbook="VmDuplicate"}
         annotations:
           summary: "VM {{ $labels.vm }} may be running on two nodes, which corrupts its disks"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDuplicate.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-twice.html#clusterdvmduplicate
 
       - alert: ClusterdVmDrift
         expr: clusterd:alarm{runbook="VmDrift"}
         for: 15m
         annotations:
           summary: "VM {{ $labels.vm }} was changed while it ran, and differs from its declaration"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDrift.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/drift.html#clusterdvmdrift
 
       - alert: ClusterdVmDisksUnsafe
         expr: clusterd:alarm{runbook="VmDisksUnsafe"}
         annotations:
           summary: "VM {{ $labels.vm }} will not be recovered, because a start would endanger its data"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDisksUnsafe.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/drift.html#clusterdvmdisksunsafe
 
       - alert: ClusterdVmHeld
         expr: clusterd:alarm{runbook="VmHeld"}
         annotations:
           summary: "VM {{ $labels.vm }} is held because it may be running outside the cluster ({{ $labels.cause }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHeld.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-twice.html#clusterdvmheld
 
       - alert: ClusterdVmShutDown
         expr: clusterd:alarm{runbook="VmShutDown"}
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} was shut down from inside the guest and stays off"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmShutDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-down.html#clusterdvmshutdown
 
       - alert: ClusterdFirmwareStateNotReplicated
         expr: clusterd:alarm{runbook="FirmwareStateNotReplicated"}
         for: 5m
         annotations:
           summary: "The UEFI variables or TPM state of VM {{ $labels.vm }} are not fully replicated"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFirmwareStateNotReplicated.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdfirmwarestatenotreplicated
 
       - alert: ClusterdSnapshotsNotReplicated
         expr: clusterd:alarm{runbook="SnapshotsNotReplicated"}
         for: 5m
         annotations:
           summary: "The snapshots and checkpoints of VM {{ $labels.vm }} cannot follow it"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSnapshotsNotReplicated.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdsnapshotsnotreplicated
 
       - alert: ClusterdStrayDefinition
         expr: clusterd:alarm{runbook="StrayDefinition"}
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} cannot start on {{ $labels.node }}, which has a persistent definition of it"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStrayDefinition.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdstraydefinition
 
       - alert: ClusterdVmDown
         expr: max without (code, node) (clusterd:alarm{runbook="VmDown"})
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} should be running, but is not"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-down.html#clusterdvmdown
 
       - alert: ClusterdVmStuck
         expr: clusterd:alarm{runbook="VmStuck"}
         for: 1m
         annotations:
           summary: "An operation on VM {{ $labels.vm }} is stuck"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmStuck.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/vm-down.html#clusterdvmstuck
 
       - alert: ClusterdVmUnhealthy
         expr: clusterd:alarm{runbook="VmUnhealthy"}
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} is failing its health checks"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmUnhealthy.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmunhealthy
 
       - alert: ClusterdVmDiskIo
         expr: clusterd:alarm{runbook="VmDiskIo"}
         for: 15s
         annotations:
           summary: "A disk of VM {{ $labels.vm }} does not work ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmDiskIo.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterdvmdiskio
 
       - alert: ClusterdDiskLockProblem
         expr: clusterd:alarm{runbook="DiskLockProblem"}
         for: 15s
         annotations:
           summary: "A disk lock delays the recovery of VM {{ $labels.vm }} ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskLockProblem.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterddisklockproblem
 
       - alert: ClusterdVmAgentSilent
         expr: clusterd:alarm{runbook="VmAgentSilent"}
         for: 1m
         annotations:
           summary: "The guest agent of VM {{ $labels.vm }} has stopped responding"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmAgentSilent.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmagentsilent
 
       - alert: ClusterdVmHealthUnknown
         expr: clusterd:alarm{runbook="VmHealthUnknown"}
         for: 5m
         annotations:
           summary: "A health check of VM {{ $labels.vm }} cannot run"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmHealthUnknown.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmhealthunknown
 
       - alert: ClusterdVmFlapping
         expr: clusterd:alarm{runbook="VmFlapping"}
         annotations:
           summary: "VM {{ $labels.vm }} has rebooted three times within an hour"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmFlapping.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmflapping
 
       - alert: ClusterdBackupOverdue
         expr: max without (code) (clusterd:alarm{runbook="BackupOverdue"})
         for: 5m
         annotations:
           summary: "VM {{ $labels.vm }} has no recent backup"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupOverdue.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackupoverdue
 
       - alert: ClusterdBackupFailing
         expr: clusterd:alarm{runbook="BackupFailing"}
         for: 1m
         annotations:
           summary: "The {{ $labels.kind }} of {{ or $labels.vm $labels.repository }} fails ({{ $labels.cause }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupFailing.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackupfailing
 
       - alert: ClusterdBackupRepositoryDamaged
         expr: clusterd:alarm{runbook="BackupRepositoryDamaged"}
         annotations:
           summary: "The backup repository {{ $labels.repository }} is damaged"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryDamaged.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/repositories.html#clusterdbackuprepositorydamaged
 
       - alert: ClusterdBackupPointsLost
         expr: max without (code, vm) (clusterd:alarm{runbook="BackupPointsLost"})
         annotations:
           summary: "Restore points have vanished from {{ $labels.repository }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupPointsLost.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/repositories.html#clusterdbackuppointslost
 
       - alert: ClusterdBackupRepositoryUnusable
         expr: max without (cause) (clusterd:alarm{runbook="BackupRepositoryUnusable"})
         for: 20m
         annotations:
           summary: "{{ $labels.node }} cannot use the backup repository {{ $labels.repository }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryUnusable.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackuprepositoryunusable
 
       - alert: ClusterdBackupRepositoryLimit
         expr: max without (node) (clusterd:alarm{runbook="BackupRepositoryLimit"})
         for: 15m
         annotations:
           summary: "The backup repository {{ $labels.repository }} has outgrown its storage or the memory of its jobs"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupRepositoryLimit.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/repositories.html#clusterdbackuprepositorylimit
 
       - alert: ClusterdBackupJobOverdue
         expr: clusterd:alarm{runbook="BackupJobOverdue"}
         for: 15m
         annotations:
           summary: "The {{ $labels.kind }} of {{ or $labels.vm $labels.repository }} is overdue"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupJobOverdue.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackupjoboverdue
 
       - alert: ClusterdBackupGuestFrozen
         expr: clusterd:alarm{runbook="BackupGuestFrozen"}
         for: 15s
         annotations:
           summary: "A backup may have left VM {{ $labels.vm }} frozen"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupGuestFrozen.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackupguestfrozen
 
       - alert: ClusterdBackupDifference
         expr: clusterd:alarm{runbook="BackupDifference"}
         annotations:
           summary: "A disk of VM {{ $labels.vm }} has changed without a write by QEMU"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupDifference.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdbackupdifference
 
       - alert: ClusterdBackupNotQuiesced
         expr: clusterd:alarm{runbook="BackupNotQuiesced"}
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} could not be frozen for its newest backup"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupNotQuiesced.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdbackupnotquiesced
 
       - alert: ClusterdRestoreTestFailed
         expr: clusterd:alarm{runbook="RestoreTestFailed"}
         for: 1m
         annotations:
           summary: "The restore test of VM {{ $labels.vm }} has failed"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRestoreTestFailed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdrestoretestfailed
 
       - alert: ClusterdVmWithoutBackup
         expr: clusterd:alarm{runbook="VmWithoutBackup"}
         for: 1h
         annotations:
           summary: "VM {{ $labels.vm }} has no backup policy"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmWithoutBackup.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdvmwithoutbackup
 
       - alert: ClusterdPlanBlocked
         expr: clusterd:alarm{runbook="PlanBlocked"}
         for: 1m
         annotations:
           summary: "The VMs of plan {{ $labels.plan }} wait for site {{ $labels.site }}. If all its hosts are off, run: clusterctl site resume {{ $labels.plan }} --confirm-down {{ $labels.site }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanBlocked.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/site-link.html#clusterdplanblocked
 
       - alert: ClusterdSiteUnreachable
         expr: clusterd:alarm{runbook="SiteUnreachable"}
         for: 2m
         annotations:
           summary: "The link to {{ or $labels.site `other sites` }} does not work ({{ $labels.code }})"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSiteUnreachable.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/site-link.html#clusterdsiteunreachable
 
       - alert: ClusterdSiteCertificateExpiring
         expr: clusterd:alarm{runbook="SiteCertificateExpiring"}
         for: 10m
         annotations:
           summary: "The certificates for site {{ $labels.site }} must be renewed"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdSiteCertificateExpiring.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/site-link.html#clusterdsitecertificateexpiring
 
       - alert: ClusterdPlanUnprotected
         expr: max without (code, vm) (clusterd:alarm{runbook="PlanUnprotected"})
         for: 15m
         annotations:
           summary: "Plan {{ $labels.plan }} has a VM without a known recovery point"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanUnprotected.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/replication.html#clusterdplanunprotected
 
       - alert: ClusterdReplicaCheck
         expr: clusterd:alarm{runbook="ReplicaCheck"}
         for: 1m
         annotations:
           summary: "The replica of VM {{ $labels.vm }} has differed, or is not compared in time"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReplicaCheck.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/replication.html#clusterdreplicacheck
 
       - alert: ClusterdPlanInstantLate
         expr: clusterd:alarm{runbook="PlanInstantLate"}
         for: 5m
         annotations:
           summary: "The VMs of plan {{ $labels.plan }} share no recent recovery point"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanInstantLate.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/replication.html#clusterdplaninstantlate
 
       - alert: ClusterdPlanNotReady
         expr: clusterd:alarm{runbook="PlanNotReady"}
         for: 10m
         annotations:
           summary: "A failover of plan {{ $labels.plan }} would not work as declared"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanNotReady.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/plans.html#clusterdplannotready
 
       - alert: ClusterdPlanTestFailed
         expr: clusterd:alarm{runbook="PlanTestFailed"}
         for: 1m
         annotations:
           summary: "The test of plan {{ $labels.plan }} has failed or is overdue"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanTestFailed.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/plans.html#clusterdplantestfailed
 
       - alert: ClusterdPlanOperationStuck
         expr: max without (code, vm) (clusterd:alarm{runbook="PlanOperationStuck"})
         for: 5m
         annotations:
           summary: "The {{ $labels.kind }} of plan {{ $labels.plan }} does not complete"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanOperationStuck.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/plans.html#clusterdplanoperationstuck
 
       - alert: ClusterdAfterStartFailing
         expr: clusterd:alarm{runbook="AfterStartFailing"}
         for: 2m
         annotations:
           summary: "An after_start command of plan {{ $labels.plan }} keeps failing"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdAfterStartFailing.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/plans.html#clusterdafterstartfailing
 
       - alert: ClusterdLibvirtUnresponsive
         expr: clusterd:alarm{runbook="LibvirtUnresponsive"}
         for: 1m
         annotations:
           summary: "libvirt is unusable on {{ or $labels.node $labels.instance }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdLibvirtUnresponsive.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdlibvirtunresponsive
 
       # --- absent or disagreeing daemons ----------------------------------------------------------
 
@@ -557,7 +557,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Cluster {{ $labels.cluster }} has no quorum and cannot recover VMs"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdQuorumLost.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/quorum.html#clusterdquorumlost
 
       - alert: ClusterdNotSynced
         expr: clusterd_synced == 0 or clusterd_quorate == 0
@@ -565,7 +565,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "clusterd on {{ $labels.instance }} is not synced or has no quorum"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdNotSynced.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/quorum.html#clusterdnotsynced
 
       - alert: ClusterdMetricsAbsent
         expr: >
@@ -575,7 +575,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Prometheus cannot scrape any clusterd daemon{{ with $labels.cluster }} of cluster {{ . }}{{ end }}, so no other alert can fire"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMetricsAbsent.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdmetricsabsent
 
       - alert: ClusterdVersionSkew
         expr: count by (cluster) (count by (cluster, version) (clusterd_build_info)) > 1
@@ -583,7 +583,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Cluster {{ $labels.cluster }} runs {{ $value }} different versions of clusterd"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVersionSkew.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/daemon.html#clusterdversionskew
 
       # --- rates ----------------------------------------------------------------------------------
 
@@ -594,7 +594,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Cluster messages from {{ $labels.source }} are being rejected"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdMessagesRejected.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/cluster-network.html#clusterdmessagesrejected
 
       - alert: ClusterdStorageSlow
         expr: >
@@ -604,7 +604,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Storage heartbeats of {{ $labels.instance }} on {{ $labels.storage }} take {{ $value | humanizeDuration }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdStorageSlow.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/storage.html#clusterdstorageslow
 
       - alert: ClusterdDiskSlow
         expr: >
@@ -614,7 +614,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Writes to the state directory on {{ $labels.instance }} take {{ $value }} s"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdDiskSlow.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/disk-space.html#clusterddiskslow
 
       - alert: ClusterdVmFlapping
         expr: >
@@ -624,7 +624,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "VM {{ $labels.vm }} was restarted more than twice within an hour"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmFlapping.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/guest-health.html#clusterdvmflapping
 
       - alert: ClusterdBackupFullReads
         expr: >
@@ -634,7 +634,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The backups of VM {{ $labels.vm }} keep reading its disks in full"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdBackupFullReads.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdbackupfullreads
 
       # --- states that are normal unless they last ------------------------------------------------
 
@@ -646,7 +646,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "VM {{ $labels.vm }} violates its placement rule {{ $labels.rule }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdVmRuleViolated.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/placement-and-tasks.html#clusterdvmruleviolated
 
       - alert: ClusterdFirmwareStateNotReplicated
         expr: >
@@ -656,7 +656,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The UEFI variables or TPM state of VM {{ $labels.vm }} are not fully replicated"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFirmwareStateNotReplicated.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdfirmwarestatenotreplicated
 
       - alert: ClusterdReplicaLate
         expr: >
@@ -667,7 +667,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The replica of VM {{ $labels.vm }} misses the RPO of plan {{ $labels.plan }}"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdReplicaLate.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/replication.html#clusterdreplicalate
 
       - alert: ClusterdPlanUnprotected
         expr: >
@@ -678,7 +678,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Plan {{ $labels.plan }} has a VM without a known recovery point"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdPlanUnprotected.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/replication.html#clusterdplanunprotected
 
       # --- information ----------------------------------------------------------------------------
 
@@ -692,7 +692,7 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "Cluster {{ $labels.cluster }} is recovering the VMs of a failed node"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdFailover.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdfailover
 
       - alert: ClusterdRestoreTestIncomplete
         expr: >
@@ -703,4 +703,4 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "The restore test of VM {{ $labels.vm }} did not run all checks"
-          runbook_url: file:///usr/share/doc/clusterd/runbooks/ClusterdRestoreTestIncomplete.html
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/restore-points.html#clusterdrestoretestincomplete

@@ -6,7 +6,8 @@
 
 - promtool accepts the rules, and each alert fires only as tests/alerts/cases.yml specifies.
 - Each alarm in clusterd/notices/alarms.cc fires the alert of its runbook, with its own severity.
-- Each alert has a severity and a runbook, docs/runbooks/<AlertName>.md, with the standard sections.
+- Each alert has a section on one page of docs/runbooks. Its runbook_url, the first table of that
+  page and the index agree with that section, and the table has the alert's highest severity.
 - The metrics, labels and label values in rules and dashboards are documented in
   docs/reference/metrics.md. metrics_exporter_test.cc compares that page with a real scrape.
 """
@@ -29,8 +30,7 @@ WITHOUT_ALARM_RULE = {"ReplicaLate", "VmRuleViolated"}
 SEVERITIES = {"critical", "warning", "info"}
 METRICS = "docs/reference/metrics.md"
 RUNBOOKS = "docs/runbooks"
-RUNBOOK_URL = "file:///usr/share/doc/clusterd/runbooks/{}.html"
-RUNBOOK_SECTIONS = ("Meaning", "Impact", "Diagnosis", "Action")
+RUNBOOK_URL = "file:///usr/share/doc/clusterd/runbooks/{}.html#{}"
 STEP = 30  # seconds between two evaluations
 LONG = 3 * 3600  # seconds; longer than the `for` period of every alert
 # Labels that Prometheus adds, or that belong to a histogram.
@@ -43,11 +43,9 @@ def read(path):
 
 
 def read_runbooks():
-    """Returns the text of each runbook by alert name. README.md is the index, not a runbook."""
+    """Returns the text of each page by its name. README is the index."""
     paths = glob.glob(os.path.join(ROOT, RUNBOOKS, "*.md"))
-    runbooks = {os.path.basename(path).removesuffix(".md"): read(path) for path in paths}
-    runbooks.pop("README", None)
-    return runbooks
+    return {os.path.basename(path).removesuffix(".md"): read(path) for path in paths}
 
 
 def read_alarms():
@@ -85,14 +83,12 @@ def check_expression(where, expression, metrics):
 
 
 def check_rules(rules, cases, metrics):
-    """Yields the problems of the rules' expressions, severities, URLs and test cases."""
+    """Yields the problems of the rules' expressions, severities and test cases."""
     alerts = [rule for rule in rules if "alert" in rule]
     for rule in rules:
         yield from check_expression(rule.get("alert", "rule"), rule["expr"], metrics)
     for alert in alerts:
         name = alert["alert"]
-        if alert["annotations"].get("runbook_url") != RUNBOOK_URL.format(name):
-            yield f"{name}: the runbook_url must be {RUNBOOK_URL.format(name)}"
         if is_alarm_rule(alert):
             if "labels" in alert:
                 yield f"{name}: the labels must come from the alarm"
@@ -108,17 +104,43 @@ def check_rules(rules, cases, metrics):
         yield f"{name}: a runbook in {ALARMS} needs a rule on clusterd:alarm, and vice versa"
 
 
+def highest_severities(alerts):
+    """Returns the highest severity of each alert, from its alarms and its rules."""
+    pairs = {("Clusterd" + runbook, severity) for _, severity, runbook in read_alarms()[0]}
+    pairs |= {(alert["alert"], alert.get("labels", {}).get("severity")) for alert in alerts}
+    return {name: severity for severity in ("info", "warning", "critical")
+            for name, found in pairs if found == severity}
+
+
 def check_runbooks(rules, runbooks):
-    """Yields the runbooks that are missing, belong to no alert or lack a section."""
-    alerts = {rule["alert"] for rule in rules if "alert" in rule}
-    for name in sorted(alerts - runbooks.keys()):
-        yield f"{RUNBOOKS}/{name}.md: the runbook is missing"
-    for name, text in sorted(runbooks.items()):
-        if name not in alerts:
-            yield f"{RUNBOOKS}/{name}.md: there is no alert {name}"
-        for section in RUNBOOK_SECTIONS:
-            if not re.search(rf"^#+ {section}$", text, re.M):
-                yield f"{RUNBOOKS}/{name}.md: the section {section} is missing"
+    """Yields the differences between the alerts and the sections, which determine their pages."""
+    alerts = [rule for rule in rules if "alert" in rule]
+    severities = highest_severities(alerts)
+    pages = {}
+    for page, text in sorted(runbooks.items()):
+        if page == "README":
+            continue
+        where = f"{RUNBOOKS}/{page}.md"
+        names = re.findall(r"^## (Clusterd\w+)$", text, re.M)
+        for name in names:
+            if name in pages:
+                yield f"{where}: {name} already has a section in {pages[name]}.md"
+            if all(alert["alert"] != name for alert in alerts):
+                yield f"{where}: there is no alert {name}"
+            pages[name] = page
+            row = f"| [{name}](#{name.lower()}) | {severities.get(name)} |"
+            if row not in text.split("\n## ")[0]:
+                yield f"{where}: the first table needs a row that begins with {row}"
+        listed = re.search(rf"^\| \[.*\]\({page}\.md\) \| (.*) \|$", runbooks["README"], re.M)
+        if not listed or set(listed[1].split(", ")) != set(names):
+            yield f"{RUNBOOKS}/README.md: the row of {page}.md must list {', '.join(names)}"
+    for alert in alerts:
+        name = alert["alert"]
+        url = RUNBOOK_URL.format(pages.get(name), name.lower())
+        if name not in pages:
+            yield f"{name}: no page in {RUNBOOKS} has the section \"## {name}\""
+        elif alert["annotations"].get("runbook_url") != url:
+            yield f"{name}: the runbook_url must be {url}"
 
 
 def seconds(text):
@@ -291,15 +313,21 @@ def selftest(rules_text, cases, runbooks, dashboards):
     """Returns the injected mistakes that problems() does not detect."""
     first = next(iter(dashboards.values()))
     broken = json.loads(json.dumps(first).replace("clusterd_quorate", "clusterd_accurate"))
-    (name, text), *others = runbooks.items()
+
+    def edited(page, old, new):
+        return rules_text, {**runbooks, page: runbooks[page].replace(old, new)}
+
     mistakes = {
         "an unknown metric": (rules_text.replace("_quorate", "_accurate"), runbooks),
         "an unknown label": (rules_text.replace('{reason="bitmap', '{heap="bitmap'), runbooks),
         "an unknown label value": (rules_text.replace('"pending"', '"asleep"'), runbooks),
-        "a wrong runbook URL": (rules_text.replace(f"/{name}.html", "/Other.html"), runbooks),
-        "a missing runbook": (rules_text, dict(others)),
-        "a runbook without an alert": (rules_text, {**runbooks, "ClusterdOther": text}),
-        "a missing section": (rules_text, {**runbooks, name: text.replace("# Impact", "# Other")}),
+        "a wrong runbook page": (rules_text.replace("/quorum.html", "/daemon.html"), runbooks),
+        "a wrong runbook anchor": (rules_text.replace("#clusterdvmdown", "#other"), runbooks),
+        "a missing runbook": (rules_text, {k: v for k, v in runbooks.items() if k != "quorum"}),
+        "a section without an alert": edited("quorum", "## The", "## ClusterdOther\n## The"),
+        "a second section": edited("quorum", "## The", "## ClusterdNotSynced\n## The"),
+        "a wrong severity in a runbook": edited("quorum", "| critical |", "| warning |"),
+        "an incomplete index": edited("README", ", ClusterdNotSynced", ""),
         "a false alarm": (rules_text.replace("|copying", "|copying|ok"), runbooks),
         "a silent alarm": (rules_text.replace('="VmStuck"', '="VmStuck",code="other"'), runbooks),
         "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), runbooks),

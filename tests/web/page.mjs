@@ -207,7 +207,7 @@ async function runbookLink(browser) {
     const advice = page.locator("[data-code=alarm_node_fencing] .advice");
     assert.equal(await advice.locator("code").innerText(), "clusterctl node confirm-dead n1");
     await advice.locator("a").click();
-    await page.getByRole("heading", { name: "ClusterdFencingStalled" }).waitFor();
+    await page.locator("h2#clusterdfencingstalled:focus").waitFor();
     await page.finish();
     console.log("lost: the alarm shows its command, and the node serves its runbook");
   });

@@ -76,19 +76,30 @@ TEST_CASE("web advice: every alarm has advice, and its command uses only the ala
   }
 }
 
-TEST_CASE("web advice: every runbook exists, is embedded, and links only to other runbooks") {
-  const std::regex link("href=\"([^\"#]*)");
-  std::set<std::string> names{"README"};
-  for (const AlarmType& advice : alarm_types())
-    names.insert(std::string("Clusterd") + advice.runbook);
-  for (const std::string& name : names) {
+TEST_CASE("web advice: the name of an alert leads to its section of a runbook") {
+  for (const AlarmType& type : alarm_types()) {
+    const std::string alert = std::string("Clusterd") + type.runbook;
+    INFO(alert);
+    CHECK(runbook_html(alert).find(" autofocus>" + alert + "</h2>") != std::string::npos);
+  }
+  for (const char* name : {"", "Clusterd", "ClusterdNode", "NodeLost", "Find the cause"}) {
     INFO(name);
-    CHECK(std::filesystem::exists(test::source_file("docs/runbooks/" + name + ".md")));
+    CHECK(runbook_html(name).empty());
+  }
+}
+
+TEST_CASE("web advice: every runbook is embedded, and links only to sections of runbooks") {
+  const std::regex link("href=\"([^\"#]*)#?([^\"]*)");
+  for (const auto& file : std::filesystem::directory_iterator(test::source_file("docs/runbooks"))) {
+    const std::string name = file.path().stem().string();
     std::string html = runbook_html(name);
+    INFO(name);
     CHECK_FALSE(html.empty());
     for (std::smatch match; std::regex_search(html, match, link); html = match.suffix()) {
-      INFO(match[1]);
-      CHECK_FALSE(runbook_html(match[1]).empty());
+      INFO(match.str());
+      const std::string target = runbook_html(match.length(1) > 0 ? match.str(1) : name);
+      const std::string wanted = match.length(2) > 0 ? " id=\"" + match.str(2) + "\"" : "<h1";
+      CHECK(target.find(wanted) != std::string::npos);
     }
   }
 }
