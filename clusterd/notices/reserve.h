@@ -7,11 +7,17 @@ namespace clusterd::notice {
 
 // ---- why the reserve does not hold, and how to restore it --------------------------------------
 
-CLUSTERD_NOTICE(reserve_vm_unplaceable, (nodes, vm),
-                "{vm} fits on no other node after a failure of {nodes}");
+CLUSTERD_NOTICE(reserve_vm_unplaceable, (nodes, vm, exclusions),
+                "{vm} could not be restarted after a failure of {nodes}{exclusions:? (%)}");
+CLUSTERD_NOTICE(reserve_node_contested, (),
+                "the node can run the VM, but not together with the other VMs that would be "
+                "restarted");
 CLUSTERD_NOTICE(reserve_undecided, (), "the search for a failover plan reached its work limit");
 CLUSTERD_NOTICE(remedy_add_memory, (memory, node), "add {memory} of memory to {node}");
 CLUSTERD_NOTICE(remedy_migrate, (vm, from, to), "migrate {vm} from {from} to {to}");
+CLUSTERD_NOTICE(remedy_allow_node, (vm),
+                "correct the cause on one of these nodes, so that it can run {vm}");
+CLUSTERD_NOTICE(remedy_add_capacity, (), "stop or shrink a VM, or add a node");
 CLUSTERD_NOTICE(remedy_either, (first, second), "{first}, or {second}");
 
 // ---- admission ---------------------------------------------------------------------------------

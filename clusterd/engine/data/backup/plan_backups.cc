@@ -15,8 +15,10 @@
 #include "clusterd/engine/data/test_copies/test_memory.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
+#include "clusterd/engine/vm/constraints/eligible_nodes.h"
 #include "clusterd/engine/vm/constraints/fitness.h"
 #include "clusterd/notices/backup.h"
+#include "clusterd/notices/scheduler.h"
 #include "clusterd/notices/snapshots.h"
 
 namespace clusterd {
@@ -131,6 +133,8 @@ class BackupPlanner {
       return notice::backup_vm_busy(subject_of(state_, task));
     }
     const std::vector<NodeBoot> hosts = hosts_for(task);
+    // The details are too costly for the scheduled tests of thousands of VMs.
+    if (hosts.empty() && queued && task.kind == BackupJobKind::test) return why_no_test_host(task);
     if (hosts.empty()) return why_no_host(task);
     const auto free = std::find_if(hosts.begin(), hosts.end(), [&](const NodeBoot& host) {
       return slots_.has_room(task, host.node);
@@ -219,6 +223,24 @@ class BackupPlanner {
       if (auto blocker = disk_copy_blocker(state_, state_.vms.at(*task.vm))) return *blocker;
     }
     return notice::backup_no_node();
+  }
+
+  Notice why_no_test_host(const BackupTask& task) {
+    const VmState& vm = state_.vms.at(*task.vm);
+    const PlacementVm checked(state_, vm);
+    std::vector<EligibleNodes::Excluded> excluded;
+    for (const auto& [node, record] : state_.nodes) {
+      auto reason =
+          fitness(checked, {state_, node, now_}, NodePurpose::test, Detail::full, Fit::last_resort)
+              .reason;
+      if (!reason) {
+        reason = room_exclusion(node, {.memory = test_memory(node)}, {.memory = vm.size.memory},
+                                Detail::full);
+      }
+      if (reason) excluded.push_back({node_name(state_, node), describe(*reason)});
+    }
+    if (excluded.empty()) return notice::backup_no_node();
+    return notice::placement_no_node(notice::node_exclusion_list(merge_reasons(excluded)));
   }
 
   // Returns the memory that the running and the planned tests leave on the node.

@@ -168,7 +168,10 @@ std::variant<Notice, ControlReply> drain_outcome(const ClusterState& state, Node
     const std::string& vm = state.vms.at(relocation.vm).name;
     const auto* none = std::get_if<NoCandidate>(&relocation.result);
     if (none != nullptr && !vm_storage().is_gaining_a_node(state, state.vms.at(relocation.vm))) {
-      blocked = blocked || !none->excluded.empty();
+      // A stale copy on the target is removed without an operator, so the drain keeps waiting.
+      blocked = blocked || std::ranges::any_of(none->excluded, [](const Exclusion& one) {
+                  return one.kind != ExclusionKind::migration;
+                });
       remaining.push_back(notice::remains_no_target(vm, describe(state, *none)));
     } else if (const auto failure = abandoned_relocation(state, relocation, now)) {
       blocked = true;

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/engine/placement/reserve/blocking_cause.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/vm/constraints/constraints.h"
 #include "clusterd/engine/vm/devices/devices.h"
@@ -106,19 +107,22 @@ std::optional<Notice> unknown_capacity(const ClusterState& state, ClusterTime no
   return std::nullopt;
 }
 
-Notice describe_cause(const ClusterState& state, const Blocking& set) {
-  if (!set.vm) return notice::reserve_undecided();
-  std::vector<std::string> nodes;
-  for (const NodeId node : set.down) nodes.push_back(node_name(state, node));
-  return notice::reserve_vm_unplaceable(nodes, state.vms.at(*set.vm).name);
+// Creates a notice of this type for the `requirement` that the failure of `set` breaks. It has the
+// cause, and the computed remedy or else a general one.
+template <class Requirement>
+Notice describe_failure(const NoticeType<3>& type, const Requirement& requirement,
+                        const ClusterState& state, const Reserve& reserve, const Blocking& set,
+                        ClusterTime now) {
+  const auto remedy = reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt;
+  if (!set.vm) return type(requirement, notice::reserve_undecided(), remedy);
+  const BlockingCause found = explain_blocking(state, set.down, *set.vm, now);
+  return type(requirement, found.cause, remedy.value_or(found.advice));
 }
 
-// Creates a notice of this type with the cause of a broken reserve, and the remedy if one is known.
-Notice describe_broken(const NoticeType<3>& type, const ClusterState& state,
-                       const Reserve& reserve) {
+Notice describe_broken(const NoticeType<3>& type, const ClusterState& state, const Reserve& reserve,
+                       ClusterTime now) {
   const Blocking first = reserve.blocking.empty() ? Blocking{} : reserve.blocking.front();
-  return type(reserve.required, describe_cause(state, first),
-              reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt);
+  return describe_failure(type, reserve.required, state, reserve, first, now);
 }
 
 // Admission runs on the event loop, and a daemon that acknowledges log entries too late must exit
@@ -162,11 +166,11 @@ std::optional<AdmissionDenial> check_hosts(const ClusterState& before, const Clu
   if (!kept.covers_hosts() && reserve_with(before, promised, now, effort(0)).covers_hosts()) {
     const bool rejects = is_enforced(before, after);
     const auto& type = rejects ? notice::admission_denied : notice::admission_reserve_broken;
-    return AdmissionDenial{describe_broken(type, after, kept), rejects};
+    return AdmissionDenial{describe_broken(type, after, kept, now), rejects};
   }
   if (wanted <= had) return std::nullopt;
-  return AdmissionDenial{describe_broken(notice::admission_reserve_not_reached, after, reserve),
-                         false};
+  return AdmissionDenial{
+      describe_broken(notice::admission_reserve_not_reached, after, reserve, now), false};
 }
 
 // Evaluates a change after which `reserve` does not cover every domain of these labels.
@@ -177,8 +181,8 @@ std::optional<AdmissionDenial> check_failure_domains(const ClusterState& before,
                                                      ClusterTime now) {
   const auto describe_domain = [&](const NoticeType<3>& type, const std::string& label) {
     const DomainReserve& domain = *reserve.failing_domain(label);
-    return type(label + "=" + domain.value, describe_cause(after, {domain.down, domain.vm}),
-                reserve.remedy ? std::optional(reserve.remedy->advice) : std::nullopt);
+    return describe_failure(type, label + "=" + domain.value, after, reserve,
+                            {domain.down, domain.vm}, now);
   };
   const Reserve previous = reserve_with(before, 0, now, effort(0));
   std::optional<AdmissionDenial> warning;

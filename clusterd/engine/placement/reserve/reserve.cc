@@ -7,6 +7,7 @@
 
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/packing/failure_sets.h"
+#include "clusterd/engine/placement/reserve/blocking_cause.h"
 #include "clusterd/engine/placement/scheduler/plan_vms.h"
 #include "clusterd/engine/vm/constraints/host_devices.h"
 #include "clusterd/model/config/labels.h"
@@ -22,15 +23,6 @@ constexpr std::uint64_t kWorstSets = 16;
 constexpr std::size_t kMaxFailingSets = 64;
 // For fewer displaced VMs, quick_targets() would save no noticeable time.
 constexpr std::size_t kManyVms = 256;
-
-std::map<VmId, NodeId> places_of(const std::vector<Placement>& placements) {
-  std::map<VmId, NodeId> places;
-  for (const Placement& placement : placements) {
-    // The reserve does not rely on migrations.
-    if (const auto node = direct_node(placement.result)) places[placement.vm] = *node;
-  }
-  return places;
-}
 
 // Returns the online nodes, sorted by the impact of their loss: displaced plus free memory.
 std::vector<Index> worst_first(const PackingModel& model) {
@@ -358,7 +350,7 @@ std::optional<Remedy> ReserveProver::remedy(const ClusterState& state, const Pac
 }
 
 Reserve ReserveProver::prove(const ClusterState& state, ClusterTime now) {
-  const std::map<VmId, NodeId> planned = places_of(plan_vms(state, now).placements);
+  const std::map<VmId, NodeId> planned = direct_nodes(plan_vms(state, now).placements);
   if (!rules_ || epoch_ != state.position.epoch || version_ != state.config.version) {
     rules_.emplace(state.config);
   }

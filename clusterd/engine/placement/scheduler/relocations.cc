@@ -91,8 +91,10 @@ std::variant<Chosen, NoCandidate> find_place(PlacementInput& input,
   auto place = clusterd::place(input, restrict_targets(input, request, leaving, disks));
   input.nodes = nodes;
   if (auto* none = std::get_if<NoCandidate>(&place)) {
-    std::erase_if(none->excluded,
-                  [](const Exclusion& one) { return one.kind == ExclusionKind::migration; });
+    // A stale copy on a node has the same kind, but its notice is a cause that must be reported.
+    std::erase_if(none->excluded, [](const Exclusion& one) {
+      return one.kind == ExclusionKind::migration && !one.detail;
+    });
   }
   return place;
 }

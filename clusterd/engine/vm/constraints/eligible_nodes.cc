@@ -79,22 +79,6 @@ bool has_two_eligible_nodes(const ClusterState& state, const std::vector<Affinit
   return false;
 }
 
-// Combines nodes with the same reason, which keeps the message short in a large cluster.
-std::vector<Notice> merge_reasons(const std::vector<EligibleNodes::Excluded>& excluded) {
-  std::vector<std::pair<Notice, std::vector<std::string>>> by_reason;
-  for (const auto& one : excluded) {
-    auto same = std::find_if(by_reason.begin(), by_reason.end(),
-                             [&](const auto& entry) { return entry.first == one.reason; });
-    if (same == by_reason.end()) same = by_reason.insert(same, {one.reason, {}});
-    same->second.push_back(one.node);
-  }
-  std::vector<Notice> reasons;
-  for (const auto& [reason, nodes] : by_reason) {
-    reasons.push_back(notice::node_exclusion_reason(nodes, reason));
-  }
-  return reasons;
-}
-
 EligibleNodes classify_nodes(const ClusterState& state,
                              const std::vector<AffinityMember>& members) {
   EligibleNodes nodes;
@@ -114,6 +98,21 @@ EligibleNodes classify_nodes(const ClusterState& state,
 }
 
 }  // namespace
+
+std::vector<Notice> merge_reasons(const std::vector<EligibleNodes::Excluded>& excluded) {
+  std::vector<std::pair<Notice, std::vector<std::string>>> by_reason;
+  for (const auto& one : excluded) {
+    auto same = std::find_if(by_reason.begin(), by_reason.end(),
+                             [&](const auto& entry) { return entry.first == one.reason; });
+    if (same == by_reason.end()) same = by_reason.insert(same, {one.reason, {}});
+    same->second.push_back(one.node);
+  }
+  std::vector<Notice> reasons;
+  for (const auto& [reason, nodes] : by_reason) {
+    reasons.push_back(notice::node_exclusion_reason(nodes, reason));
+  }
+  return reasons;
+}
 
 EligibleNodes eligible_nodes(const ClusterState& state, const Relations& relations,
                              const VmId& vm) {

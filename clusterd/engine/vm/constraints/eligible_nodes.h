@@ -26,6 +26,11 @@ struct EligibleNodes {
 [[nodiscard]] EligibleNodes eligible_nodes(const ClusterState& state, const Relations& relations,
                                            const VmId& vm);
 
+// Returns one node_exclusion_reason for each distinct reason, which keeps a message short in a
+// large cluster.
+[[nodiscard]] std::vector<Notice> merge_reasons(
+    const std::vector<EligibleNodes::Excluded>& excluded);
+
 // Returns a warning if the VM has fewer than two eligible nodes. Unmanaged VMs and single-node
 // clusters get none.
 [[nodiscard]] std::optional<Notice> too_few_nodes(const ClusterState& state,

@@ -11,6 +11,7 @@
 #include "clusterd/model/config/time_window.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/backup_server.h"
+#include "clusterd/notices/scheduler.h"
 #include "tests/support/backup_bench.h"
 #include "tests/support/catch.h"
 #include "tests/support/tasks.h"
@@ -113,6 +114,14 @@ TEST_CASE("Thirty VMs that are due at once stay within the limits, and each is b
   }
   CHECK(bench.planned().empty());
   for (const auto& [vm, record] : bench.backups().vms) CHECK(record.totals.backups == 1);
+}
+
+TEST_CASE("A requested restore test that has no node reports the cause") {
+  BackupBench bench;
+  bench.policy().every = 0h;
+  for (auto& [id, node] : bench.cluster.state().nodes) node.maintenance = true;
+  const OpId job = bench.request({BackupJobKind::test, bench.web, "vault"});
+  CHECK(why_waiting(bench.state(), job).value().contains(notice::excluded_maintenance));
 }
 
 TEST_CASE("An intent that exceeds a limit, or whose job is no longer due, is rejected") {

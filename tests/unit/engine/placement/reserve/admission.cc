@@ -11,6 +11,7 @@
 #include "clusterd/engine/whatif/review.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/reserve.h"
+#include "clusterd/notices/scheduler.h"
 #include "tests/support/catch.h"
 #include "tests/support/cluster_builder.h"
 
@@ -403,9 +404,36 @@ TEST_CASE("admission: a migration is suggested if more memory would not help") {
   cluster.vm("b");
   const ClusterState before = ClusterBuilder(cluster).command("b", DesiredState::stopped).build();
   const auto denial = check_admission(before, cluster.run("b", "n3").state(), before.time);
+  const std::vector reasons{
+      notice::node_exclusion_reason(std::vector{"n2"}, notice::excluded_anti_affinity("a")),
+      notice::node_exclusion_reason(std::vector{"n3"}, notice::excluded_anti_affinity("b"))};
+  const Notice cause =
+      notice::reserve_vm_unplaceable(std::vector{"n1"}, "db", notice::node_exclusion_list(reasons));
   CHECK(denial.value().reason ==
-        notice::admission_denied(1, notice::reserve_vm_unplaceable(std::vector{"n1"}, "db"),
-                                 notice::remedy_migrate("a", "n2", "n3")));
+        notice::admission_denied(1, cause, notice::remedy_migrate("a", "n2", "n3")));
+}
+
+TEST_CASE("admission: on empty nodes, the denial names what keeps the VM off the others") {
+  ClusterBuilder cluster = ClusterBuilder().node("n1", {.provides = {"san"}});
+  cluster.node("n2", {.memory = gib(8)}).node("n3", {.memory = gib(8)});
+  const auto denial_for = [&](const VmOptions& options) {
+    cluster.vm("db", options).command("db", DesiredState::stopped);
+    ClusterState state = cluster.build();
+    return deliver(state, VmCommandEntry{cluster.vm_id("db"), VmCommandKind::start, 0})
+        .rejection.value();
+  };
+  const std::vector others{"n2", "n3"};
+  SECTION("a rule") {
+    const Notice denial = denial_for({.needs = {"san"}});
+    CHECK(includes(denial, notice::node_exclusion_reason, others));
+    CHECK(denial.contains(notice::excluded_requires));
+    CHECK(includes(denial, notice::remedy_allow_node, "db"));
+  }
+  SECTION("its size") {
+    const Notice denial = denial_for({.memory = gib(12)});
+    CHECK(includes(denial, notice::node_exclusion_reason, others));
+    CHECK(includes(denial, notice::excluded_memory, Bytes{gib(12)}));
+  }
 }
 
 TEST_CASE("admission: a reserve that is too hard to prove counts as broken") {

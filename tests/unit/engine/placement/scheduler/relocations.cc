@@ -121,6 +121,8 @@ TEST_CASE("migration: the target's copy is destroyed if the guest stays on the s
   REQUIRE(lab.vm().stale_target);
   CHECK(lab.vm().stale_target->kind == VmOpKind::migrate_cleanup);
   CHECK(lab.vm().stale_target->executor.node == n2);
+  const auto again = find_destination(lab.state, lab.state.vms.begin()->first, n2, lab.state.time);
+  CHECK(describe(lab.state, std::get<NoCandidate>(again)).contains(notice::excluded_stale_target));
   lab.target_reports(Outcome::done, DomainState::running);
   CHECK(lab.vm().stale_target->unknown);
   lab.target_reports(Outcome::done, DomainState::absent);
