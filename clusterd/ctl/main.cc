@@ -59,6 +59,25 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
   return groups;
 }
 
+// The first help screen has only these commands, below these headings. `help --all` has all.
+const std::map<std::string, std::set<std::string>> kEverydayCommands{
+    {"Status commands", {"status", "explain", "history", "failover", "doctor"}},
+    {"VM and node commands", {"vm", "node", "storage", "task", "backup"}},
+    {"Configuration commands", {"apply", "edit", "what-if", "cluster"}}};
+
+// CLI11 omits a command without a heading from the help, but still accepts it.
+void hide_rare_commands(CLI::App& root) {
+  for (CLI::App* command : root.get_subcommands({})) {
+    command->group("");
+    for (const auto& [heading, names] : kEverydayCommands) {
+      if (names.contains(command->get_name())) command->group(heading);
+    }
+  }
+  root.footer(
+      "Run `clusterctl help --all` for the other commands, and `clusterctl help COMMAND` for the\n"
+      "arguments of one.");
+}
+
 // An unset variable in a script must not select a default, such as this node or all VMs.
 std::string check_not_empty(const std::string& value) {
   return value.empty() ? "the value is empty" : "";
@@ -138,6 +157,10 @@ std::string invocation(const CLI::App& app) {
 // Commands that users of other tools try, and their equivalents. The nearest spelling would
 // mislead, as `get` does for `vm set`.
 constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = {
+    {"clusterctl top", "clusterctl status --watch"},
+    {"clusterctl watch", "clusterctl status --watch"},
+    {"clusterctl events", "clusterctl history"},
+    {"clusterctl logs", "clusterctl history"},
     {"clusterctl vm set", "clusterctl edit vm NAME"},
     {"clusterctl vm delete", "clusterctl delete"},
     {"clusterctl vm rollback", "clusterctl vm snapshot revert"},
@@ -150,8 +173,23 @@ constexpr std::pair<std::string_view, std::string_view> kEquivalentCommands[] = 
     {"clusterctl user delete", "clusterctl user revoke"},
 };
 
+// Returns whether the command only prints something. A command that is not listed here counts as
+// one that changes the cluster, so a new one is safe by default.
+bool only_prints(const CLI::App& command) {
+  static const std::set<std::string> kVerbs{"list", "show", "status", "history", "diff"};
+  static const std::set<std::string> kCommands{
+      "audit",   "config check", "config schema", "doctor",          "get",
+      "health",  "help",         "plan",          "site check",      "site points",
+      "storage", "version",      "vm export",     "storage volumes", "what-if"};
+  const std::string words = invocation(command);
+  const bool prints_its_help = command.get_require_subcommand_min() > 0;
+  return prints_its_help || kVerbs.contains(command.get_name()) ||
+         kCommands.contains(words.substr(words.find(' ') + 1));
+}
+
 // Returns the commands that `word` resembles most. It searches the subcommands of `parent`, then
-// theirs, as for `drain`, and then the commands beside `parent`, as for `vm wait`.
+// theirs, as for `drain`, and then the commands beside `parent`, as for `vm wait`. A command that
+// changes something is returned only if `word` is its exact name (decision 0144).
 std::vector<std::string> similar_commands(const CLI::App& parent, const std::string& word) {
   for (const auto& [tried, equivalent] : kEquivalentCommands) {
     if (tried == invocation(parent) + " " + word) return {std::string(equivalent)};
@@ -163,6 +201,7 @@ std::vector<std::string> similar_commands(const CLI::App& parent, const std::str
       const bool shortened = word.size() >= 3 && name != word && name.starts_with(word);
       const std::size_t distance = shortened ? 1 : edit_distance(lower_ascii(word), name);
       if (distance > (word.size() > 5 ? 2U : 1U)) continue;
+      if (distance > 0 && !only_prints(*command)) continue;
       found[{distance, rank}].push_back(invocation(*command));
     }
   };
@@ -173,8 +212,9 @@ std::vector<std::string> similar_commands(const CLI::App& parent, const std::str
 }
 
 ControlReply unknown_command(const CLI::App& parent, const std::string& word) {
+  const char* list = parent.get_parent() == nullptr ? " help --all" : " --help";
   ControlReply reply{ReplyCode::usage,
-                     {notice::ctl_help_unknown_command(word, invocation(parent))}};
+                     {notice::ctl_help_unknown_command(word, invocation(parent) + list)}};
   if (const auto similar = similar_commands(parent, word); !similar.empty()) {
     reply.notices.push_back(notice::ctl_similar_commands(similar));
   }
@@ -258,6 +298,7 @@ int run(int argc, char** argv) {
   app.add_flag("-y,--yes", options.yes,
                "Confirm without a prompt, except that a node or a site is powered off");
   app.add_flag("-q,--quiet", options.quiet, "Do not report progress");
+  app.add_flag("-v,--verbose", options.verbose, "Also print internal details and passed checks");
   app.add_option("--host", options.host, "Run the command against this [USER@]HOST over ssh")
       ->check(check_not_empty);
   const CLI::Option* on_host = app.add_flag(kOnHostOption)->group("");
@@ -271,15 +312,20 @@ int run(int argc, char** argv) {
   const Command* selected = nullptr;
   for (const auto& [heading, commands] : groups) add_commands(app, heading, commands, selected);
   std::vector<std::string> topic;
-  const Command help{
-      .run = [&](const Options& set) { return print_command_help(set, app, topic); }};
-  app.add_subcommand("help", "Show the arguments and options of a command")
-      ->group(kOtherCommands)
-      ->callback([&] { selected = &help; })
-      ->add_option("command", topic, "The command, such as `vm start`");
+  bool lists_all = false;
+  const Command help{.run = [&](const Options& set) {
+    if (!lists_all) hide_rare_commands(app);
+    return print_command_help(set, app, topic);
+  }};
+  CLI::App* help_app = app.add_subcommand("help", "Show the arguments and options of a command")
+                           ->group(kOtherCommands)
+                           ->callback([&] { selected = &help; });
+  help_app->add_option("command", topic, "The command, such as `vm start`");
+  help_app->add_flag("--all", lists_all, "List all commands, and not only the everyday ones");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
+    hide_rare_commands(app);
     return report_parse_error(app, error, arguments);
   }
   options.terminal = isatty(STDOUT_FILENO) == 1;

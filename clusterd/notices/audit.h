@@ -34,8 +34,17 @@ CLUSTERD_NOTICE(audit_records_unsaved, (),
 CLUSTERD_NOTICE(audit_file_damaged, (file),
                 "The earlier records are in a damaged file, which was renamed to {file}.damaged");
 CLUSTERD_NOTICE(audit_scope, (node, others),
-                "These are the requests that {node} has received{others:?. For those of %, run "
-                "`clusterctl --host NODE audit`}");
+                "These are the requests that {node} has received{others:?. For those of %, add "
+                "--all-nodes}");
+CLUSTERD_NOTICE(audit_merged, (nodes), "These are the requests that were received by {nodes}");
+CLUSTERD_NOTICE(audit_reads_hidden, (), "Requests that only read are hidden. --reads shows them");
+CLUSTERD_NOTICE(audit_more_until, (time),
+                "There are older records. Show them with `--until {time}`");
+CLUSTERD_NOTICE(audit_node_warning, (node, warning), "{node}: {warning}");
+CLUSTERD_NOTICE(audit_node_unread, (node, causes),
+                "The records of {node} are missing: {causes:*. }");
+CLUSTERD_NOTICE(audit_other_node_replied, (node),
+                "ssh has reached {node} under that name. Check ~/.ssh/config and the host names");
 CLUSTERD_NOTICE(audit_expired, (pool, until),
                 "Records of the class `{pool}` up to {until} were deleted to limit the size");
 CLUSTERD_NOTICE(audit_more, (id), "There are older records. Show them with `--before {id}`");

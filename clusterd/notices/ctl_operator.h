@@ -5,8 +5,8 @@
 
 namespace clusterd::notice {
 
-CLUSTERD_NOTICE(ctl_help_unknown_command, (command, parent),
-                "Unknown command '{command}'. Run `{parent} --help` for a list");
+CLUSTERD_NOTICE(ctl_help_unknown_command, (command, help),
+                "Unknown command '{command}'. Run `{help}` for a list");
 CLUSTERD_NOTICE(ctl_similar_commands, (commands), "Did you mean `{commands:*` or `}`?");
 CLUSTERD_NOTICE(ctl_version, (version), "clusterctl {version}");
 CLUSTERD_NOTICE(ctl_not_confirmed, (),

@@ -76,7 +76,8 @@ CLUSTERD_NOTICE(fence_wait_node_isolated, (heartbeat, wait),
 
 // Why a fence did not confirm that the node is dead.
 CLUSTERD_NOTICE(fence_off_not_reported, (), "the fence devices did not report \"off\"");
-CLUSTERD_NOTICE(fence_executor_lost, (executor), "the executor {executor} became unavailable");
+CLUSTERD_NOTICE(fence_executor_lost, (executor),
+                "{executor}, which was operating the fence devices, became unavailable");
 CLUSTERD_NOTICE(fence_off_unverified, (node, device),
                 "{device} reports \"off\" but has not reported \"on\" since {node} booted");
 CLUSTERD_NOTICE(fence_off_untrusted, (node, device),

@@ -22,7 +22,7 @@ CLUSTERD_NOTICE(removal_reserve_failures, (before, after),
                 "the reserve for {before:% host failure|% host failures}, of which {after} would "
                 "remain");
 CLUSTERD_NOTICE(removal_reserve_setting, (key), "the reserve that `{key}` ensures");
-CLUSTERD_NOTICE(removal_backup_node, (node), "the role of {node} as a backup node");
+CLUSTERD_NOTICE(removal_backup_node, (node), "the role of {node} as a spare node");
 CLUSTERD_NOTICE(removal_provided, (node, resource),
                 "{node} as a host for VMs that need {resource}");
 CLUSTERD_NOTICE(removal_management, (vm), "the recovery of {vm}, which becomes unmanaged");

@@ -39,7 +39,10 @@ def check_command(path):
     text = run(CLUSTERCTL, *path, "--help").stdout
     if run(CLUSTERCTL, "help", *path).stdout != text:
         problems.append(f"`clusterctl help {' '.join(path)}` differs from the output of --help")
-    options, _, inner = text.partition("commands:\n")
+    complete = run(CLUSTERCTL, "help", "--all", *path).stdout
+    if (complete == text) != bool(path):
+        problems.append(f"--all must extend only the first help screen, but see {path}")
+    options, _, inner = complete.partition("commands:\n")
     for option, kind in re.findall(r"^  (?:-\w,)?(--[\w-]+)(?: (TEXT))?", options, re.M):
         if option not in completions(*path, "-"):
             problems.append(f"{COMPLETION} does not offer `{option}` after `{' '.join(path)}`")
@@ -100,7 +103,7 @@ manual = run("packaging/manual", f"{MANUALS}/clusterctl.8.md", BIN, "--check")
 if manual.returncode != 0:
     problems.append((manual.stdout + manual.stderr).strip())
 if len(check_command([])) < 10:
-    problems.append("found fewer than 10 commands in `clusterctl --help`: has its format changed?")
+    problems.append("found fewer than 10 commands in `help --all`: has its format changed?")
 check_clusterd()
 check_versions()
 print("\n".join(problems) or "passed")

@@ -4,7 +4,9 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <map>
 
+#include "clusterd/base/text.h"
 #include "clusterd/base/units.h"
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/core/format.h"
@@ -185,12 +187,29 @@ std::string format_backups(const BackupReport& backups, ClusterTime now, bool co
 
 std::string format_backup_summary(const StatusReport& status, bool colour) {
   if (status.backups.repositories.empty()) return "";
-  const std::size_t all = status.vms.size();
-  const std::size_t without = status.coverage.without_backup.size();
-  const std::string share = fmt::format("{} of {}", all - without, count_of(all, "VM"));
-  return fmt::format("Backups: {} backed up on schedule, {} open. See `clusterctl backup status`\n",
-                     colourize(share, Colour::yellow, colour && without > 0),
-                     count_of(status.backups.jobs.size(), "job"));
+  std::size_t current = 0;
+  std::map<BackupStatus, std::size_t> others;
+  for (const VmBackupReport& vm : status.backups.vms) {
+    ++(is_backed_up(vm) ? current : others[vm.backup.state]);
+  }
+  std::string text;
+  std::size_t remaining = status.backups.vms.size();
+  const auto add = [&](std::size_t count, const char* condition, bool warns = false) {
+    if (count == 0) return;
+    remaining -= count;
+    add_to_list(
+        text, colourize(count_of(count, "VM") + " " + condition, Colour::yellow, colour && warns));
+  };
+  add(current, "backed up on schedule");
+  add(others[BackupStatus::pending], "waiting for a scheduled backup");
+  add(others[BackupStatus::off], "without scheduled backups");
+  add(others[BackupStatus::no_policy], "without a backup policy", true);
+  add(others[BackupStatus::unknown], "with unverified backups", true);
+  add(remaining, "without a current backup", true);
+  if (const std::size_t jobs = status.backups.jobs.size(); jobs > 0) {
+    add_to_list(text, count_of(jobs, "job") + " open");
+  }
+  return text.empty() ? "" : "Backups: " + text + ". See `clusterctl backup status`\n";
 }
 
 std::string format_test_checks(const BackupJobReport& job) {

@@ -73,6 +73,38 @@ std::string format_recovery_summary(const FailoverReport& record, const Failover
                      count_of(record.vms.size(), "VM"));
 }
 
+// Returns a line, or nothing if no phase has ended.
+std::string format_longest_phase(const FailoverCosts& costs) {
+  const auto longest = std::ranges::max_element(costs.phases, {}, &FailoverCosts::Phase::duration);
+  if (longest == costs.phases.end()) return "";
+  return fmt::format("The longest phase was {}: {}. It depends on {}.\n", longest->name,
+                     format_duration(longest->duration), longest->depends_on);
+}
+
+Table downtime_table(const FailoverReport& record, Duration detection) {
+  Table vms({"VM", "FROM", "TO", "DOWNTIME"});
+  for (const FailoverReport::Vm& vm : record.vms) {
+    const char* not_restarted = record.done ? "-" : "still down";
+    vms.add({vm.vm, vm.from, or_dash(vm.to),
+             vm.active ? format_duration(*vm.active + detection) : not_restarted});
+  }
+  return vms;
+}
+
+std::string format_failover_details(const FailoverReport& record, const FailoverCosts& costs) {
+  Table milestones({"MILESTONE", "AFTER RING CHANGE"});
+  for (const auto& [name, at] : record.phases) milestones.add({name, format_offset(at)});
+  Table vms({"VM", "PLANNED", "ACTIVE", "START COMPLETED", "GUEST AGENT UP"});
+  for (const FailoverReport::Vm& vm : record.vms) {
+    vms.add({vm.vm, format_offset(vm.planned), format_offset(vm.active),
+             format_offset(vm.create_returned), format_offset(vm.agent)});
+  }
+  const std::string text =
+      fmt::format("\nEpoch {}, coordinator {}\n\n{}\n{}\n{}", record.epoch.value,
+                  record.coordinator, milestones.str(), vms.str(), phase_table(costs).str());
+  return costs.alternatives.empty() ? text : text + "\n" + alternative_table(costs).str();
+}
+
 int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   const ControlReply reply = send_request(options, GetFailovers{id});
   if (reply.code != ReplyCode::done) return finish(options, reply);
@@ -87,39 +119,36 @@ int show_failover(const Options& options, std::uint64_t id, bool markdown) {
   if (stored.code != ReplyCode::done) return finish(options, stored);
   const Json config = Json::parse(stored.payload);
   if (!markdown) {
-    print_text(format_failover(record, detection, config));
+    print_text(format_failover(record, detection, config, options.verbose));
     return 0;
   }
   // Request the oldest events since the failover began. Any number of newer ones may exist.
   const ControlReply history = send_request(options, GetHistory{.since = record.ring, .newest = 0});
   if (history.code != ReplyCode::done) return finish(options, history);
-  const auto page = read_report<HistoryPage<>>(Json::parse(history.payload));
+  auto page = read_report<HistoryPage<>>(Json::parse(history.payload));
+  std::erase_if(page.events, [&](const NamedEvent& line) {
+    return !is_event_listed(line.event, options.verbose);
+  });
   print_text(format_failover_report(record, detection, config, page.events));
   return 0;
 }
 
 }  // namespace
 
-std::string format_failover(const FailoverReport& record, Duration detection, const Json& config) {
-  std::string text = fmt::format("Failover {}: ring changed at {}, coordinator {}\n", record.id,
-                                 format_time(record.ring), record.coordinator);
+std::string format_failover(const FailoverReport& record, Duration detection, const Json& config,
+                            bool verbose) {
+  const FailoverCosts costs = analyze_failover(record, detection, config);
+  std::string text =
+      fmt::format("Failover {}, {}: lost {}. {}\n", record.id, format_time(record.ring),
+                  lost_node_names(record), format_recovery_summary(record, costs));
   for (const FailoverReport::Node& lost : record.lost) text += format_lost_node(lost, record.done);
-  Table milestones({"MILESTONE", "AFTER RING CHANGE"});
-  for (const auto& [name, at] : record.phases) milestones.add({name, format_offset(at)});
-  Table vms({"VM", "FROM", "TO", "PLANNED", "ACTIVE", "START COMPLETED", "GUEST AGENT UP"});
-  for (const FailoverReport::Vm& vm : record.vms) {
-    vms.add({vm.vm, vm.from, or_dash(vm.to), format_offset(vm.planned), format_offset(vm.active),
-             format_offset(vm.create_returned), format_offset(vm.agent)});
-  }
-  std::string recoveries = vms.str();
   for (const FailoverReport::Vm& vm : record.vms) {
     if (vm.migrations == 0) continue;
-    recoveries += fmt::format("Live migrations that were needed to make room for {}: {}\n", vm.vm,
-                              vm.migrations);
+    text += fmt::format("Live migrations that were needed to make room for {}: {}\n", vm.vm,
+                        vm.migrations);
   }
-  const FailoverCosts costs = analyze_failover(record, detection, config);
-  text += fmt::format("\n{}\n{}\n{}", milestones.str(), recoveries, phase_table(costs).str());
-  return costs.alternatives.empty() ? text : text + "\n" + alternative_table(costs).str();
+  text += format_longest_phase(costs) + "\n" + downtime_table(record, detection).str();
+  return verbose ? text + format_failover_details(record, costs) : text;
 }
 
 std::string format_failover_report(const FailoverReport& record, Duration detection,
@@ -131,27 +160,15 @@ std::string format_failover_report(const FailoverReport& record, Duration detect
       "# Failover {}, {}\n\nLost nodes: {}. Affected VMs: {}. {}\n\n## Duration by phase\n\n{}",
       record.id, format_time(record.ring), lost_node_names(record), vm_names,
       format_recovery_summary(record, costs), phase_table(costs).markdown());
-  const auto longest =
-      std::max_element(costs.phases.begin(), costs.phases.end(),
-                       [](const auto& a, const auto& b) { return a.duration < b.duration; });
-  if (longest != costs.phases.end()) {
-    text += fmt::format("\nThe longest phase was {}. It depends on {}.\n", longest->name,
-                        longest->depends_on);
-  }
+  if (!costs.phases.empty()) text += "\n" + format_longest_phase(costs);
   if (!costs.alternatives.empty()) {
     text += "\n## Possible improvements\n\n" + alternative_table(costs).markdown();
   }
   text += "\n## Lost nodes\n\n";
   for (const FailoverReport::Node& lost : record.lost)
     text += format_lost_node(lost, record.done) + "\n";
-  Table vms({"VM", "FROM", "TO", "DOWNTIME"});
-  for (const FailoverReport::Vm& vm : record.vms) {
-    vms.add({vm.vm, vm.from, or_dash(vm.to),
-             vm.active     ? format_duration(*vm.active + detection)
-             : record.done ? "-"
-                           : "still down"});
-  }
-  return fmt::format("{}## VMs\n\n{}\n{}", text, vms.markdown(), format_timeline(record, events));
+  return fmt::format("{}## VMs\n\n{}\n{}", text, downtime_table(record, detection).markdown(),
+                     format_timeline(record, events));
 }
 
 Commands failover_commands() {

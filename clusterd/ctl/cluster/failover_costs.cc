@@ -158,7 +158,7 @@ std::string format_lost_node(const FailoverReport::Node& lost, bool done) {
   const std::string& node = lost.node;
   std::string text;
   if (const auto fenced = lost.fenced) {
-    text = fmt::format("{} was confirmed dead {} after the ring changed: {}\n", node,
+    text = fmt::format("{} was confirmed dead {} after its loss was detected: {}\n", node,
                        format_duration(*fenced), render(lost.confirmation));
   } else if (done) {
     text = node + " was not confirmed dead: it rejoined, or its VMs no longer needed recovery\n";
@@ -166,7 +166,7 @@ std::string format_lost_node(const FailoverReport::Node& lost, bool done) {
     text = node + " is not confirmed dead yet\n";
   }
   if (const auto off = lost.found_off) {
-    text += fmt::format("{} was found powered off {} {} the ring changed\n", node,
+    text += fmt::format("{} was found powered off {} {} Corosync detected its loss\n", node,
                         format_duration(std::chrono::abs(*off)),
                         *off < Duration(0) ? "before" : "after");
   }

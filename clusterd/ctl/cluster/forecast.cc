@@ -75,7 +75,7 @@ std::string format_feasibility(const ForecastReport& forecast, bool colour) {
 
 std::string describe_benefit(RebalanceReason reason) {
   if (reason == RebalanceReason::preference) return "satisfies a placement preference";
-  if (reason == RebalanceReason::backup) return "frees a backup node";
+  if (reason == RebalanceReason::backup) return "frees a spare node";
   return reason == RebalanceReason::overload ? "relieves an overloaded node" : "balances the load";
 }
 
@@ -100,7 +100,8 @@ std::string format_violations(const std::vector<ViolationReport>& violations) {
   return fmt::format("{}\nUse --json to see {} more\n\n", table.str(), violations.size() - shown);
 }
 
-std::string format_forecast(const ForecastReport& forecast, bool colour) {
+std::string format_forecast(const ForecastReport& forecast, const Options& options) {
+  const bool colour = options.terminal;
   std::string text = format_places(forecast.assumed, Table({"VM", "ASSUMED NODE"}));
   Table actions({"VM", "ACTION", "FROM", "TO"});
   for (const ForecastReport::Action& one : forecast.actions) {
@@ -119,8 +120,8 @@ std::string format_forecast(const ForecastReport& forecast, bool colour) {
   if (!forecast.degraded.empty()) {
     text += "Memory overcommitted (degraded_memory) on: " + joined(forecast.degraded) + "\n";
   }
-  text += format_reserve("Reserve now", forecast.reserve_before, colour);
-  text += format_reserve("Reserve afterwards", forecast.reserve, colour);
+  text += format_reserve("Reserve now", forecast.reserve_before, colour, options.verbose);
+  text += format_reserve("Reserve afterwards", forecast.reserve, colour, options.verbose);
   return text + format_feasibility(forecast, colour);
 }
 

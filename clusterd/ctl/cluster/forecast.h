@@ -8,7 +8,7 @@
 namespace clusterd::ctl {
 
 // Formats the actions, the VMs that fit nowhere, and the N+k reserve.
-[[nodiscard]] std::string format_forecast(const ForecastReport& forecast, bool colour);
+[[nodiscard]] std::string format_forecast(const ForecastReport& forecast, const Options& options);
 
 // Formats a list of planned migrations, one on each line.
 [[nodiscard]] std::string format_migrations(const std::vector<MigrationReport>& migrations);

@@ -114,7 +114,7 @@ int drain_nodes(const Options& options, NodeCommand request, const std::set<std:
     if (request.force) json.at("drain_rejected") = nullptr;
     const auto forecast = read_report<ForecastReport>(json);
     loses_quorum = forecast.drain_rejected.has_value();
-    options.json ? print_json(json) : print_text(format_forecast(forecast, options.terminal));
+    options.json ? print_json(json) : print_text(format_forecast(forecast, options));
     const bool succeeds = forecast.feasible && !loses_quorum;
     if (dry_run) return exit_code(succeeds ? ReplyCode::done : ReplyCode::rejected);
   }

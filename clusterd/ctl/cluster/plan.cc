@@ -126,7 +126,7 @@ int run_plan(const Options& options, const PlanArguments& arguments) {
   ForecastReport report = report_forecast(state, forecast_failure(state, down, state.time));
   report.reserve_before = report_reserve(state, reserve_of(state, state.time), state.time);
   if (place_first) report.assumed = active_placements(state);
-  print_text(options.json ? to_json(report) + "\n" : format_forecast(report, options.terminal));
+  print_text(options.json ? to_json(report) + "\n" : format_forecast(report, options));
   const bool violated =
       std::ranges::count(report.violations, Repair::impossible, &ViolationReport::repair) != 0;
   if (!options.json && violated) print_text("RULES VIOLATED: no live migration repairs them\n");
@@ -139,7 +139,7 @@ int run_what_if(const Options& options, const WhatIf& request) {
     return finish(options, {ReplyCode::usage, {notice::ctl_what_if_no_node()}});
   }
   return run_query(options, request, [&](const Json& json) {
-    return format_forecast(read_report<ForecastReport>(json), options.terminal);
+    return format_forecast(read_report<ForecastReport>(json), options);
   });
 }
 

@@ -48,7 +48,7 @@ int run_rebalance(const Options& options, bool dry_run) {
 Commands rebalance_commands() {
   static bool dry_run = false;
   return {{"rebalance",
-           "Live-migrate VMs to preferred nodes, off backup nodes, or to balance load",
+           "Live-migrate VMs to preferred nodes, off spare nodes, or to balance load",
            {{"--dry-run", &dry_run, "Only show the recommended migrations"}},
            [](const Options& options) { return run_rebalance(options, dry_run); }}};
 }

@@ -85,7 +85,7 @@ Json root_commands_json(const Declarations& applied, const Json& changes) {
   return commands;
 }
 
-std::string format_review(const Json& json) {
+std::string format_review(const Json& json, bool verbose) {
   if (json.at("changes").empty()) return "No changes\n";
   const auto review = read_report<ConfigurationReview>(json);
   std::string text = format_changes(json.at("changes"));
@@ -103,7 +103,7 @@ std::string format_review(const Json& json) {
     text += fmt::format("{} will keep violating a placement rule on {}: {}\n", one.vm, one.node,
                         render(one.reason));
   }
-  text += format_reserve("Reserve afterwards", review.reserve, false);
+  text += format_reserve("Reserve afterwards", review.reserve, false, verbose);
   if (review.blocked_by) text += "No VM can start at present: " + render(review.blocked_by) + "\n";
   return text + format_removals(review.removals);
 }
@@ -295,7 +295,7 @@ class ConfigurationChange {
       if (auto failed = add_stored_profiles(options_, upsert)) return failed;
       review["runs_as_root"] = root_commands_json(upsert, review.at("changes"));
     }
-    if (!options_.json) print_text(format_review(review));
+    if (!options_.json) print_text(format_review(review, options_.verbose));
     for (const Notice& step : plan.steps()) {
       review["volumes"].push_back(notice_json(step));
       if (!options_.json) print_text(render(step) + "\n");

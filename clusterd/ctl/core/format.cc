@@ -14,6 +14,26 @@ std::string format_tolerance(bool at_least, std::uint32_t tolerated) {
   return (at_least ? "at least " : "") + count_of(tolerated, "host failure");
 }
 
+// Returns the indented lines that explain why no further host failure is tolerated.
+std::string format_reserve_limit(const ReserveReport& reserve, bool verbose) {
+  std::string text;
+  const ReserveReport::Capacity& capacity = reserve.capacity;
+  if (names_of(reserve.limit.cause).code != std::string_view("capacity")) {
+    // The reason includes advice, and every cluster has some limit.
+    if (reserve.tolerated < reserve.required) text += "  " + render(reserve.limit.reason) + "\n";
+    if (verbose) {
+      text += fmt::format("  capacity alone would tolerate {}\n",
+                          format_tolerance(capacity.at_least, capacity.tolerated));
+    }
+    if (capacity.ok) return text;
+  }
+  for (const auto& [down, vm] : reserve.blocking) {
+    text += fmt::format("  without {}: {}\n", joined(down),
+                        vm.empty() ? "not every VM is known to fit" : "no node can run " + vm);
+  }
+  return text;
+}
+
 }  // namespace
 
 std::string field(const Json& object, const char* key) {
@@ -60,34 +80,27 @@ std::string outdated_note(bool synced, bool colour) {
 }
 
 std::string format_reserve(std::string_view label, const std::optional<ReserveReport>& reserve,
-                           bool colour) {
+                           bool colour, bool verbose) {
   if (!reserve) return "";
-  const std::string_view limit = names_of(reserve->limit.cause).code;
+  const bool too_few_hosts = reserve->tolerated < reserve->required;
   const Colour ok = reserve->power_loss.empty() ? Colour::green : Colour::yellow;
   std::string text = fmt::format(
-      "{}: {} (tolerates {}, {} required), limited by {}\n", label,
+      "{}: {} (tolerates {}, {} required)", label,
       reserve->ok ? colourize("OK", ok, colour) : colourize("INSUFFICIENT", Colour::red, colour),
-      format_tolerance(reserve->at_least, reserve->tolerated), reserve->required, limit);
+      format_tolerance(reserve->at_least, reserve->tolerated), reserve->required);
+  if (verbose || too_few_hosts) {
+    text += fmt::format(", limited by {}", names_of(reserve->limit.cause).code);
+  }
+  text += "\n";
   if (!reserve->power_loss.empty()) {
     text += "  " + render(notice::power_loss_needs_operator(reserve->power_loss)) + "\n";
   }
   if (reserve->proof != Proof::exact) {
     text += "  the capacity check reached its search limit, so more failures may be tolerated\n";
   }
-  const bool by_capacity = limit == "capacity";
-  const ReserveReport::Capacity& capacity = reserve->capacity;
-  if (!by_capacity) {
-    // The reason includes advice, and every cluster has some limit.
-    if (reserve->tolerated < reserve->required) text += "  " + render(reserve->limit.reason) + "\n";
-    text += fmt::format("  capacity alone would tolerate {}\n",
-                        format_tolerance(capacity.at_least, capacity.tolerated));
-  }
-  for (const auto& [down, vm] : reserve->blocking) {
-    if (!by_capacity && capacity.ok) break;
-    text += fmt::format("  without {}: {}\n", joined(down),
-                        vm.empty() ? "not every VM is known to fit" : "no node can run " + vm);
-  }
+  if (verbose || too_few_hosts) text += format_reserve_limit(*reserve, verbose);
   for (const ReserveReport::Domain& domain : reserve->domains) {
+    if (!domain.limit && !verbose) continue;
     text += fmt::format("  loss of {}={} ({}): ", domain.label, domain.value, joined(domain.nodes));
     text += !domain.limit
                 ? "tolerated\n"
@@ -97,6 +110,10 @@ std::string format_reserve(std::string_view label, const std::optional<ReserveRe
   }
   if (reserve->remedy) text += "  to restore the reserve, " + render(reserve->remedy) + "\n";
   return text;
+}
+
+bool is_event_listed(const HistoryEvent& event, bool verbose) {
+  return verbose || event.kind != EventKind::view_installed;
 }
 
 std::string format_event(const HistoryEvent& event) {

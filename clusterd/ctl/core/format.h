@@ -49,9 +49,15 @@ enum class Colour : std::uint8_t { green, yellow, red };
 [[nodiscard]] std::string outdated_note(bool synced, bool colour);
 
 // Describes how many node failures the cluster tolerates, in lines of which the first begins with
-// `label`. Returns an empty string without a `reserve`.
+// `label`. Only with `verbose` does it explain the requirements that are met. Returns an empty
+// string without a `reserve`.
 [[nodiscard]] std::string format_reserve(std::string_view label,
-                                         const std::optional<ReserveReport>& reserve, bool colour);
+                                         const std::optional<ReserveReport>& reserve, bool colour,
+                                         bool verbose);
+
+// Returns whether text output lists the event. A new membership is listed only with `verbose`,
+// because the events of the nodes that joined or left state the same without an epoch.
+[[nodiscard]] bool is_event_listed(const HistoryEvent& event, bool verbose);
 
 // Returns the message of a history event, and the user if the event records a command.
 [[nodiscard]] std::string format_event(const HistoryEvent& event);

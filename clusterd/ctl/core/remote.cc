@@ -55,8 +55,11 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
       "site join",     "site pair",     "site replace-certificates",
       "token create",  "user create",   "vm create",
       "vm clone",      "vm diagnostics"};
-  const auto graphical = std::ranges::find(command.arguments, "--graphical", &Argument::name);
-  if (graphical != command.arguments.end()) return *std::get<bool*>(graphical->target);
+  // The viewer and the keys for the other nodes are here.
+  for (const char* name : {"--graphical", "--all-nodes"}) {
+    const auto flag = std::ranges::find(command.arguments, name, &Argument::name);
+    if (flag != command.arguments.end()) return *std::get<bool*>(flag->target);
+  }
   // An update reboots options.host too, and reaches all nodes by itself.
   if (path == "cluster update") return true;
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||

@@ -79,11 +79,17 @@ class Checks {
     return {{"checks", std::move(all)}};
   }
 
-  // Returns one line for each check, with the problems first.
-  [[nodiscard]] std::string text(bool colour) const {
+  // Returns one line for each check, with the problems first. Without `verbose`, the checks that
+  // have passed are only counted.
+  [[nodiscard]] std::string text(bool colour, bool verbose) const {
     std::string lines;
     for (const auto result : {CheckResult::problem, CheckResult::warning, CheckResult::ok}) {
       const std::string label = colourize(style(result).first, style(result).second, colour);
+      if (result == CheckResult::ok && !verbose) {
+        const auto passed = std::ranges::count(checks_, result, &Check::result);
+        return lines + fmt::format("{} of {} passed. --verbose lists them\n", passed,
+                                   count_of(checks_.size(), "check"));
+      }
       for (const Check& check : checks_) {
         if (check.result != result) continue;
         lines += fmt::format("{} {}: {}\n", label, check.category, field(check.notice, "message"));
@@ -603,7 +609,7 @@ int run_doctor(const Options& options) {
   if (options.json) {
     print_json(checks.json());
   } else {
-    print_text(checks.text(options.terminal));
+    print_text(checks.text(options.terminal, options.verbose));
   }
   return checks.has_problem() ? exit_code(ReplyCode::rejected) : 0;
 }

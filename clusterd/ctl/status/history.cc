@@ -38,7 +38,7 @@ ControlReply print_history(const Options& options, GetHistory& query, bool skip_
     for (const Json& event : json.at("events")) events.push_back(event);
     const auto page = read_report<HistoryPage<>>(json);
     for (const NamedEvent& line : page.events) {
-      text += format_event_line(line.event);
+      if (is_event_listed(line.event, options.verbose)) text += format_event_line(line.event);
       next.after_sequence = line.event.sequence;
     }
     more = page.more;

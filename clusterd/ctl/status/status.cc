@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <cstdint>
 
 #include "clusterd/base/text.h"
@@ -22,18 +23,45 @@
 namespace clusterd::ctl {
 namespace {
 
-std::string format_cluster_summary(const StatusReport& status, bool colour) {
+// Returns, for example, "3 of 4 nodes online, 9 of 9 VMs running". A count is coloured if it lacks
+// an object that should be part of it.
+std::string format_counts(const StatusReport& status, bool colour) {
+  const auto share = [&](std::size_t count, std::size_t all, bool lacks, const char* noun) {
+    return colourize(fmt::format("{} of {}", count, count_of(all, noun)), Colour::yellow,
+                     colour && lacks);
+  };
+  const auto online = static_cast<std::size_t>(
+      std::ranges::count(status.nodes, NodeStatus::online, &NodeReport::state));
+  std::size_t running = 0;
+  std::size_t unknown = 0;
+  bool lacks_vm = false;
+  for (const VmReport& vm : status.vms) {
+    const bool runs = vm.state == VmStatus::running || vm.state == VmStatus::migrating;
+    running += runs ? 1 : 0;
+    unknown += vm.state == VmStatus::unknown ? 1 : 0;
+    lacks_vm = lacks_vm || (!runs && vm.desired == DesiredState::running);
+  }
+  const std::size_t nodes = status.nodes.size();
+  const std::string text = share(online, nodes, online < nodes, "node") + " online, ";
+  if (status.vms.empty()) return text + "no VMs declared";
+  return text + share(running, status.vms.size(), lacks_vm, "VM") + " running" +
+         (unknown == 0 ? "" : fmt::format(" ({} unknown)", unknown));
+}
+
+std::string format_cluster_summary(const StatusReport& status, bool colour, bool verbose) {
   const auto warning = [&](std::string_view text) {
     return colourize(text, Colour::yellow, colour);
   };
   const std::string blocker = render(status.blocked_by);
   if (!status.initialized) return fmt::format("{}: {}\n", warning("No cluster"), blocker);
   std::string text =
-      fmt::format("Cluster {}: {}, epoch {}, coordinator {}, members {}{}\n", status.name,
-                  status.quorate ? colourize("quorate", Colour::green, colour)
-                                 : colourize("NOT QUORATE", Colour::red, colour),
-                  status.epoch, or_dash(status.coordinator), joined(status.members, " "),
-                  status.armed ? "" : ", " + warning("DISARMED"));
+      fmt::format("Cluster {}: {}{}{}\n", status.name,
+                  status.quorate ? "" : colourize("NOT QUORATE", Colour::red, colour) + ", ",
+                  format_counts(status, colour), status.armed ? "" : ", " + warning("DISARMED"));
+  if (verbose) {
+    text += fmt::format("Membership: epoch {}, coordinator {}, members {}\n", status.epoch,
+                        or_dash(status.coordinator), joined(status.members, " "));
+  }
   text += outdated_note(status.synced, colour);
   if (!blocker.empty()) text += fmt::format("{}: {}\n", warning("Blocked"), blocker);
   return text;
@@ -109,6 +137,22 @@ std::string format_resources(const StatusReport& status) {
       add_to_list(holders, text_of(holder.state) + " on " + holder.node);
     }
     table.add({resource.name, resource.agent, holders.empty() ? "inactive" : holders});
+  }
+  return table.empty() ? "" : "\n" + table.str();
+}
+
+// Returns a table of at most `limit` rows with a leading empty line, or nothing if it has none.
+std::string format_operations(const StatusReport& status, std::size_t limit, bool verbose) {
+  std::vector<std::string> header{"OPERATION", "VM", "NODE", "SINCE", "CAUSE"};
+  if (verbose) header.insert(header.end() - 1, {"ID", "EXECUTOR"});
+  Table table(header);
+  std::size_t listed = 0;
+  for (const OperationReport& one : status.operations) {
+    if (++listed > limit) break;
+    std::vector<std::string> row{text_of(one.kind), or_dash(one.vm), one.node,
+                                 format_time(one.since), render(one.cause)};
+    if (verbose) row.insert(row.end() - 1, {one.id, one.executor});
+    table.add(std::move(row));
   }
   return table.empty() ? "" : "\n" + table.str();
 }
@@ -256,8 +300,9 @@ int run_get(Options options, std::string kind) {
 
 }  // namespace
 
-std::string format_status(const StatusReport& status, bool colour, const VmSelection& selection) {
-  std::string text = format_cluster_summary(status, colour);
+std::string format_status(const StatusReport& status, bool colour, const VmSelection& selection,
+                          bool verbose) {
+  std::string text = format_cluster_summary(status, colour, verbose);
   const std::size_t limit = selection.all ? SIZE_MAX : VmSelection::kMaxRows;
   const auto omitted = [&](std::size_t count, const char* noun) -> std::string {
     if (count <= limit) return "";
@@ -273,7 +318,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   if (const auto& violations = status.scheduling.violations; !violations.empty()) {
     text += "\n" + format_violations(violations);
   }
-  text += format_reserve("Reserve", status.reserve, colour);
+  text += format_reserve("Reserve", status.reserve, colour, verbose);
   text += format_mirror_summary(status, colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
@@ -292,15 +337,8 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
     text += fmt::format("\nNot protected: {}. Run `clusterctl discover` for details\n",
                         count_of(status.undeclared.size(), "undeclared VM"));
   }
-  Table operations({"OPERATION", "KIND", "VM", "NODE", "EXECUTOR", "SINCE", "CAUSE"});
-  std::size_t listed = 0;
-  for (const OperationReport& one : status.operations) {
-    if (++listed > limit) break;
-    operations.add({one.id, text_of(one.kind), or_dash(one.vm), one.node, one.executor,
-                    format_time(one.since), render(one.cause)});
-  }
-  if (operations.empty()) return text;
-  return text + "\n" + operations.str() + omitted(status.operations.size(), "operations");
+  return text + format_operations(status, limit, verbose) +
+         omitted(status.operations.size(), "operations");
 }
 
 Command list_command(Selectable kind) {
@@ -326,7 +364,7 @@ Commands status_commands() {
   const auto status = [](const Options& options) {
     if (watch) return watch_status(options, selection);
     return print_status(options, selection.filter, [&](const StatusReport& report) {
-      return format_status(report, options.terminal, selection);
+      return format_status(report, options.terminal, selection, options.verbose);
     });
   };
   std::vector<Argument> status_arguments{{"--watch", &watch, "Refresh every second"},

@@ -8,9 +8,9 @@
 
 namespace clusterd::ctl {
 
-// Returns the output of `status`.
+// Returns the output of `status`. `verbose` adds the internal details.
 [[nodiscard]] std::string format_status(const StatusReport& status, bool colour,
-                                        const VmSelection& selection = {});
+                                        const VmSelection& selection = {}, bool verbose = false);
 
 // Returns the subcommand `list`, which does the same as `get vms` or `get nodes`.
 [[nodiscard]] Command list_command(Selectable kind);

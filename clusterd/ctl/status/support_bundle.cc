@@ -40,7 +40,7 @@ std::map<std::string, std::string> collect_bundle(const Options& options,
   const std::string run_dir = std::filesystem::absolute(options.run_dir);
   std::map<std::string, std::vector<std::string>> tools{
       {"version.txt", {kOwnProgram, "--version"}},
-      {"doctor.txt", {kOwnProgram, "--run-dir", run_dir, "doctor"}},
+      {"doctor.txt", {kOwnProgram, "--run-dir", run_dir, "doctor", "--verbose"}},
       {"host.txt", {"uname", "-a"}},
       {"corosync.conf", {"cat", "/etc/corosync/corosync.conf"}},
       {"corosync-quorum.txt", {"corosync-quorumtool", "-s"}},

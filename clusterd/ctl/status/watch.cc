@@ -78,7 +78,7 @@ std::string truncate_line(std::string_view line, std::size_t columns) {
 int print_status_repeatedly(const Options& options, const VmSelection& selection) {
   for (bool first = true;; first = false) {
     const int code = print_status(options, selection.filter, [&](const StatusReport& status) {
-      return format_status(status, options.terminal, selection) + "\n";
+      return format_status(status, options.terminal, selection, options.verbose) + "\n";
     });
     if (first && code != 0) return code;
     std::this_thread::sleep_for(kRefreshInterval);
@@ -124,7 +124,7 @@ int watch_status(const Options& options, const VmSelection& selection) {
       for (const Notice& cause : failed->notices) error += render(cause) + "\n";
       error += "Showing the last status that was received\n\n";
     } else {
-      status = format_status(std::get<StatusReport>(fetched), true, selection);
+      status = format_status(std::get<StatusReport>(fetched), true, selection, options.verbose);
     }
     screen.show(error + status);
     std::this_thread::sleep_for(kRefreshInterval);

@@ -64,7 +64,7 @@ def requests_are_recorded(scenario, cluster):
     restore = only_record(cluster, "--action", "backup files", "--target", "vm1")
     expect(restore["arguments"]["path"] == "/etc/shadow" and restore["outcome"] == "rejected",
            f"the path and the outcome: {restore}")
-    expect("hunter2" not in json.dumps(records(cluster)), "no record has the secret")
+    expect("hunter2" not in json.dumps(records(cluster, "--reads")), "no record has the secret")
     expect("/bin/true" in cluster.ctl("n1", "audit"), "the text names the script")
 
 

@@ -101,7 +101,7 @@ def credentials_are_replicated(scenario, cluster):
     expect(found.returncode == 1, f"no file has a secret: {found}")
     cluster.ctl("n1", "support-bundle", "-o", "/run/bundle.tar.gz", timeout=DEADLINE)
     shown = node.run(["tar", "-xOf", "/run/bundle.tar.gz"]).stdout
-    shown += json.dumps(cluster.ctl("n1", "audit", "--json"))
+    shown += json.dumps(cluster.ctl("n1", "audit", "--reads", "--json"))
     expect("credential_created" in shown, "the creation is recorded")
     expect(hashlib.sha256(token.encode()).hexdigest() not in shown and "$y$" not in shown,
            "the support bundle and the audit trail have no hash")

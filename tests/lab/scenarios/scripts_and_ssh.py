@@ -44,23 +44,32 @@ class Workstation:
             write_file(f"{self.home}/.ssh/authorized_keys", key.read())
         write_file(f"{self.home}/passwd", f"root:x:0:0::{self.home}:/bin/bash\n")
         node.run(["dropbearkey", "-t", "ed25519", "-f", f"{self.home}/host_key"])
-        node.popen(
-            ["env", f"BASH_ENV={self.home}/.bashrc", "unshare", "-m", "sh", "-c",
-             f"mount --bind {self.home}/passwd /etc/passwd && exec "
-             f"dropbear -F -E -e -s -p 127.0.0.1:2222 -r {self.home}/host_key"],
-            stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        proxy = shlex.join([*node.enter(), "busybox", "nc", "127.0.0.1", "2222"])
-        write_file(f"{folder}/ssh_config",
-                   f"Host n2\nProxyCommand {proxy}\nHost down\nProxyCommand false\nHost *\n"
-                   f"IdentityFile {folder}/key\nStrictHostKeyChecking no\n"
-                   "UserKnownHostsFile /dev/null\n")
+        self._proxies = dict.fromkeys(["down", *cluster.nodes], "false")
+        self._servers = set()
         write_file(f"{folder}/ssh", f'#!/bin/sh\nexec /usr/bin/ssh -F {folder}/ssh_config "$@"\n')
         os.chmod(f"{folder}/ssh", 0o755)
         self.bin = cluster.topology.bin_directory
         self.login_script(f"PATH={self.bin}:/usr/sbin:/usr/bin")
         self.environment = {"PATH": f"{folder}:{self.bin}:/usr/bin", "HOME": folder,
                             "LC_ALL": "C.UTF-8", "ANSIBLE_REMOTE_TMP": folder, "TERM": "xterm"}
-        wait_until(lambda: self.run("ssh", "n2", "true").returncode == 0, 20.0, "ssh logs in")
+        self.connect("n2", node)
+
+    def connect(self, name, node):
+        """Makes ssh reach `node` under `name`."""
+        if node.name not in self._servers:
+            self._servers.add(node.name)
+            node.popen(
+                ["env", f"BASH_ENV={self.home}/.bashrc", "unshare", "-m", "sh", "-c",
+                 f"mount --bind {self.home}/passwd /etc/passwd && exec "
+                 f"dropbear -F -E -e -s -p 127.0.0.1:2222 -r {self.home}/host_key"],
+                stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self._proxies[name] = shlex.join([*node.enter(), "busybox", "nc", "127.0.0.1", "2222"])
+        hosts = "".join(f"Host {host}\nProxyCommand {proxy}\n"
+                        for host, proxy in self._proxies.items())
+        write_file(f"{self.folder}/ssh_config",
+                   f"{hosts}Host *\nIdentityFile {self.folder}/key\nStrictHostKeyChecking no\n"
+                   "UserKnownHostsFile /dev/null\n")
+        wait_until(lambda: self.run("ssh", name, "true").returncode == 0, 20.0, "ssh logs in")
 
     def login_script(self, text):
         write_file(f"{self.home}/.bashrc", text + "\n")
@@ -81,6 +90,7 @@ def body(scenario):
         client = Workstation(cluster, folder)
         examples_are_idempotent(scenario, cluster, client)
         commands_run_on_the_host(scenario, cluster, client)
+        audit_reads_all_nodes(scenario, cluster, client)
         failures_of_ssh(scenario, cluster, client)
         errors_are_json(scenario, cluster)
         reached_states_succeed(scenario, cluster)
@@ -163,6 +173,35 @@ def commands_run_on_the_host(scenario, cluster, client):
         os.write(outer, b"no\r")
         expect(ask.wait(30) == 1, "a wrong confirmation is rejected")
     os.close(outer)
+
+
+def audit_reads_all_nodes(scenario, cluster, client):
+    scenario.step("audit hides reads, merges the nodes by time, and fails if one is missing")
+    for node, command in (("n1", "disarm"), ("n2", "arm"), ("n1", "disarm"), ("n2", "arm")):
+        cluster.ctl(node, command)
+    cluster.ctl("n2", "config", "history")
+
+    def audit(*words):
+        reply = client.ctl("audit", *words)
+        return reply, [(one["node"], one["action"]) for one in reply.final["records"]]
+
+    reply, found = audit("--newest=1")
+    expect(found == [("n2", "arm")] and reply.final["more"], f"reads displace nothing: {reply}")
+    expect(("n2", "config history") in audit("--reads")[1], "--reads shows them")
+    expect(audit("--action=config history")[1], "so does their action")
+
+    client.connect("n1", cluster.node("n1"))
+    reply, found = audit("--all-nodes", "--newest=4")
+    expect(found == [("n1", "disarm"), ("n2", "arm")] * 2, f"the records are merged: {reply}")
+    expect(reply.returncode == 3 and has(reply.final["notices"], "audit_node_unread", node="n3"),
+           f"the unreachable node is named: {reply}")
+    client.connect("n3", cluster.node("n1"))
+    reply, _ = audit("--all-nodes")
+    expect(reply.returncode == 3 and has(reply.final["notices"], "audit_other_node_replied"),
+           f"the records of n1 do not count for n3: {reply}")
+    client.connect("n3", cluster.node("n3"))
+    reply, _ = audit("--all-nodes")
+    expect(reply.returncode == 0, f"all nodes are read: {reply}")
 
 
 def failures_of_ssh(scenario, cluster, client):

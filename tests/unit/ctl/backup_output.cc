@@ -37,6 +37,19 @@ TEST_CASE("backup output: every problem precedes the table, and every VM has a r
   CHECK(format_test_checks(backups.finished.back()).find("not_run") != text.npos);
 }
 
+TEST_CASE("backup output: the summary warns only if an expected backup is missing") {
+  using enum BackupStatus;
+  const BackupStatus state = GENERATE(off, pending, no_policy, overdue, failing, lost, unknown);
+  StatusReport status;
+  status.backups.repositories.emplace_back();
+  status.backups.vms.emplace_back().backup.state = state;
+  ::unsetenv("NO_COLOR");
+  const bool warns = format_backup_summary(status, true) != format_backup_summary(status, false);
+  CHECK(warns == (state != off && state != pending));
+  CHECK_THAT(format_backup_summary(status, false),
+             Catch::Contains("1 VM") && !Catch::Contains("0"));
+}
+
 TEST_CASE("backup output: a progress bar is full only at the end, and fits its line") {
   constexpr std::uint64_t kHuge = std::uint64_t{1} << 60;
   CHECK(format_progress("x", 1, 2, 80) == "[##########----------]  50% x");

@@ -49,8 +49,8 @@ NamedEvent event_at(std::int64_t ms, EventKind kind, const char* message) {
       .event = {.at = ClusterTime{ms}, .kind = kind, .notice = notice::external_message(message)}};
 }
 
-std::string plain_text(const FailoverReport& record) {
-  return format_failover(record, kDetection, fencing_config());
+std::string plain_text(const FailoverReport& record, bool verbose = false) {
+  return format_failover(record, kDetection, fencing_config(), verbose);
 }
 
 std::string markdown_text(const FailoverReport& record,
@@ -89,12 +89,22 @@ TEST_CASE("failover: the text and the Markdown report show the same confirmation
   const FailoverCosts costs = analyze_failover(recovered(), kDetection, fencing_config());
   const std::string confirmation = format_lost_node(recovered().lost.at(0), true);
   CHECK_THAT(confirmation, Catch::Contains(" 7 s ") && Catch::Contains("CONFIRMATION"));
-  CHECK_THAT(plain_text(recovered()), Catch::Contains(confirmation) &&
-                                          Catch::Contains(phase_table(costs).str()) &&
-                                          Catch::Contains(alternative_table(costs).str()));
+  CHECK_THAT(plain_text(recovered(), true), Catch::Contains(confirmation) &&
+                                                Catch::Contains(phase_table(costs).str()) &&
+                                                Catch::Contains(alternative_table(costs).str()));
   CHECK_THAT(markdown_text(recovered()), Catch::Contains(confirmation) &&
                                              Catch::Contains(phase_table(costs).markdown()) &&
                                              Catch::Contains(" | 12.1 s |\n"));
+}
+
+TEST_CASE("failover: the normal text has only the table of VMs, and no internal names") {
+  const std::string text = plain_text(recovered());
+  CHECK(text.find("\n\n") == text.rfind("\n\n"));
+  CHECK_THAT(text, Catch::Contains("14.1 s\n") && Catch::Contains("17.1 s\n"));
+  for (const char* internal : {"view_installed", "n2"}) {
+    CHECK_THAT(text, !Catch::Contains(internal));
+    CHECK_THAT(plain_text(recovered(), true), Catch::Contains(internal));
+  }
 }
 
 TEST_CASE("failover: the output shows whether a node was found off before or after the new ring") {
@@ -132,6 +142,13 @@ TEST_CASE("history: a line has the time in the format of --since, and the user o
   CHECK(format_event_line(event) == "1970-01-01T00:00:00.001Z  node drain n1\n");
   event.by = "alice on n2";
   CHECK(format_event_line(event) == "1970-01-01T00:00:00.001Z  node drain n1 (alice on n2)\n");
+}
+
+TEST_CASE("history: a new membership is listed only on request, and a lost node always") {
+  const HistoryEvent membership = event_at(1, EventKind::view_installed, "").event;
+  CHECK_FALSE(is_event_listed(membership, false));
+  CHECK(is_event_listed(membership, true));
+  CHECK(is_event_listed(event_at(1, EventKind::node_lost, "").event, false));
 }
 
 }  // namespace failover_test

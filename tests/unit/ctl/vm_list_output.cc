@@ -1,6 +1,7 @@
 // A long list of VMs shows its problems, and a filter selects VMs.
 #include <string>
 
+#include "clusterd/ctl/status/status.h"
 #include "clusterd/ctl/vm/vm_list.h"
 #include "tests/support/catch.h"
 
@@ -46,6 +47,26 @@ TEST_CASE("vm list: a filter lists every VM that meets all of its conditions") {
   CHECK(lists(both, "ill"));
   CHECK_FALSE(lists(both, "crashed"));
   CHECK_FALSE(lists(both, "web0"));
+}
+
+TEST_CASE("status: the first line counts nodes and VMs, and internal details need --verbose") {
+  StatusReport status = large_status();
+  status.initialized = status.quorate = status.synced = true;
+  status.epoch = 4711;
+  status.coordinator = "leader";
+  for (const NodeStatus state : {NodeStatus::online, NodeStatus::online, NodeStatus::dead}) {
+    status.nodes.emplace_back().state = state;
+  }
+  OperationReport& operation = status.operations.emplace_back();
+  operation.id = "8.15";
+  operation.executor = "worker7";
+  const std::string text = format_status(status, false);
+  CHECK_THAT(text.substr(0, text.find('\n')),
+             Catch::Contains("2 of 3") && Catch::Contains("501 of 1002"));
+  for (const char* internal : {"4711", "leader", "8.15", "worker7"}) {
+    CHECK_THAT(text, !Catch::Contains(internal));
+    CHECK_THAT(format_status(status, false, {}, true), Catch::Contains(internal));
+  }
 }
 
 }  // namespace vm_list_output_test
