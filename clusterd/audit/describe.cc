@@ -7,6 +7,7 @@
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/root_commands.h"
 #include "clusterd/domain/xml_diff.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/model/config/merge.h"
 #include "clusterd/model/config/sections.h"
 
@@ -189,6 +190,7 @@ struct Describer {
   AuditAction operator()(const CredentialCommand& r) const {
     const Credential& made = r.credential;
     if (r.revoke) return {words(yaml_value(made.kind), "revoke"), r.name};
+    if (is_password_change(r)) return {"password change", r.name};
     std::string selector;
     for (const auto& [label, values] : made.binding.vm_selector) {
       add_to_list(selector, label + "=" + joined(values, "|"));

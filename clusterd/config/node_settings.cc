@@ -1,11 +1,51 @@
 #include "clusterd/config/node_settings.h"
 
+#include <charconv>
 #include <filesystem>
 
 #include "clusterd/config/read_sections.h"
 #include "clusterd/config/web_config.h"
+#include "clusterd/model/api/permission.h"
+#include "clusterd/notices/render.h"
 
 namespace clusterd::config {
+namespace {
+
+bool has_privileged_port(const std::string& listen) {
+  unsigned port = 0;
+  std::from_chars(listen.data() + (listen.rfind(':') + 1), listen.data() + listen.size(), port);
+  return port > 0 && port < 1024;
+}
+
+// Checks the keys of single sign-on together. Each of them must be valid by itself.
+void check_web_proxy(const YamlValue& root, const NodeSettings& settings) {
+  const auto secret = root.find("web_proxy_secret_file");
+  const auto groups = root.find("web_proxy_groups");
+  if (!secret) {
+    if (groups) groups->error("single sign-on also needs web_proxy_secret_file");
+    return;
+  }
+  if (settings.web_proxy.groups.empty()) {
+    return secret->error("single sign-on also needs at least one group in web_proxy_groups");
+  }
+  if (settings.web_proxy.secret == settings.alert_token) {
+    secret->error("the secret must differ from the token in alert_token_file");
+  }
+  if (settings.web_access.tls.certificates.empty() && !has_privileged_port(settings.web_listen)) {
+    secret->error(
+        "any user could bind the port of web_listen while clusterd is down, and would receive this "
+        "secret. Use a port below 1024, such as 127.0.0.1:946, or enable TLS in web_config");
+  }
+  const auto check_group = [&](const std::string& name, const YamlValue& group) {
+    if (name.find(',') != std::string::npos) group.error("a group's name cannot have a comma");
+    if (const auto problem = check_binding(settings.web_proxy.groups.at(name))) {
+      group.error(render(*problem));
+    }
+  };
+  groups->entries(check_group, schema::formats::text(limits::kDetail));
+}
+
+}  // namespace
 
 std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& file) {
   constexpr std::size_t kMaxBytes = 64 * 1024;
@@ -26,9 +66,13 @@ std::variant<NodeSettings, ConfigErrors> load_node_settings(const std::string& f
     }
   };
   const auto token_file = [&](const YamlValue& v) { settings.alert_token = load_token(v); };
-  read_section(
-      *root, settings,
-      {{"virt_type", virt_type}, {"web_config", web_config}, {"alert_token_file", token_file}});
+  const auto secret_file = [&](const YamlValue& v) { settings.web_proxy.secret = load_token(v); };
+  read_section(*root, settings,
+               {{"virt_type", virt_type},
+                {"web_config", web_config},
+                {"alert_token_file", token_file},
+                {"web_proxy_secret_file", secret_file}});
+  if (errors.empty()) check_web_proxy(*root, settings);
   if (!errors.empty()) return errors;
   return settings;
 }

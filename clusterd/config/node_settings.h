@@ -11,6 +11,7 @@
 #include "clusterd/config/config_error.h"
 #include "clusterd/model/config/keys.h"
 #include "clusterd/model/web_access.h"
+#include "clusterd/model/web_proxy.h"
 
 namespace clusterd::config {
 
@@ -43,6 +44,7 @@ struct NodeSettings {
   std::string virt_type = "kvm";  // or qemu
   WebAccess web_access;           // from the file `web_config`; by default, access is unrestricted
   std::string alert_token;        // from `alert_token_file`; empty disables the webhook
+  WebProxy web_proxy;             // its secret is from `web_proxy_secret_file`
 
   CLUSTERD_KEYS(
       Key("libvirt_uri", s.libvirt_uri, as::text(limits::kDetail)),
@@ -64,6 +66,7 @@ struct NodeSettings {
       Key("link_probe_port", s.link_probe_port, as::count(1, 65535).or_zero()),
       Key("console_port", s.console_port, as::count(1, 65535).or_zero()),
       Key("web_listen", s.web_listen, as::text(limits::kDetail)), Key("web_actions", s.web_actions),
+      Key("web_proxy_groups", s.web_proxy.groups, as::text(limits::kDetail).text_keys()),
       Key("web_names", s.web_names, as::kName));
 };
 

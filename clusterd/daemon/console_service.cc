@@ -105,7 +105,7 @@ void ConsoleService::open(ClientId client, const Principal& principal, std::opti
 bool ConsoleService::has_room_for(const Principal& principal, std::optional<uid_t> uid) const {
   const bool administers = principal.role() == Role::administrator;
   const auto is_own = [&](const auto& one) {
-    return one.second.uid == uid && one.second.principal.credential == principal.credential;
+    return one.second.uid == uid && (uid || one.second.principal.name == principal.name);
   };
   return consoles_.size() < (administers ? kMaxConsoles : kMaxConsolesForOperators) &&
          std::ranges::count_if(consoles_, is_own) < kMaxConsolesOfUser;

@@ -5,6 +5,7 @@
 
 #include "clusterd/codec/validate.h"
 #include "clusterd/engine/admin/commands/authorize.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
@@ -119,12 +120,14 @@ control::ControlHandlers ControlService::handlers() {
 }
 
 // The role is checked on the caller's thread, so that no request of a reader reaches the main loop.
+// The exception is the change of a password, whose rate ActionApi limits.
 void ControlService::route(ClientId client, const Principal& principal, const Lane& lane,
                            ControlRequest request) {
   const auto [needs, kind] = classify(request);
   if (needs == Role::reader) return execute(client, principal, lane, std::move(request));
   const AuditActor actor = actor_of(principal, lane.uid);
-  if (const auto denial = check_role(principal, needs)) {
+  const auto denial = check_role(principal, needs);
+  if (denial && !changes_own_password(principal, request)) {
     audit_.reject(actor, request, {ReplyCode::rejected, {*denial}});
     return deny(client, lane, *denial);
   }

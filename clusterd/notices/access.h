@@ -38,6 +38,7 @@ CLUSTERD_NOTICE(access_group_reserved, (group),
 CLUSTERD_NOTICE(credential_created, (kind, name, role),
                 "Created the {kind} {name} with the role {role}");
 CLUSTERD_NOTICE(credential_revoked, (kind, name), "Revoked the {kind} {name}");
+CLUSTERD_NOTICE(credential_password_changed, (name), "Changed the password of the user {name}");
 CLUSTERD_NOTICE(credential_exists, (kind, name),
                 "The {kind} {name} already exists. Choose another name, or run `clusterctl {kind} "
                 "revoke {name}` first");

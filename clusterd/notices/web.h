@@ -25,11 +25,31 @@ CLUSTERD_NOTICE(api_wrong_secret, (),
 CLUSTERD_NOTICE(api_session_ended, (), "Your session has ended. Log in again");
 CLUSTERD_NOTICE(api_login_failed, (), "Incorrect user name or password");
 CLUSTERD_NOTICE(api_login_throttled, (), "Too many failed logins. Try again in a moment");
+CLUSTERD_NOTICE(api_password_wrong, (), "The current password is incorrect");
+CLUSTERD_NOTICE(api_password_too_soon, (), "You can change your password only once a minute");
+CLUSTERD_NOTICE(api_no_password, (),
+                "Tokens and users of single sign-on have no password in clusterd");
+CLUSTERD_NOTICE(proxy_not_trusted, (),
+                "The request has a header of a proxy, but Clusterd-Proxy-Secret is not the secret "
+                "in this node's web_proxy_secret_file");
+CLUSTERD_NOTICE(proxy_header_repeated, (header),
+                "The request has the header {header} more than once. The proxy must replace it");
+CLUSTERD_NOTICE(proxy_user_invalid, (most),
+                "The proxy must send the header Clusterd-User, with 1 to {most} ASCII letters, "
+                "digits and characters of ._-@+'=|:/\\");
+CLUSTERD_NOTICE(proxy_user_without_role, (user),
+                "No group of {user} has a role. Ask an administrator to check web_proxy_groups in "
+                "clusterd.yaml");
 CLUSTERD_NOTICE(api_node_not_confirmed, (),
                 "The confirmation (`confirm`) must be the name of the node that is powered off");
 CLUSTERD_NOTICE(
     api_site_not_confirmed, (),
     "The confirmation (`confirm`) must be the name of the site whose hosts are all off");
+CLUSTERD_NOTICE(api_vm_not_confirmed, (),
+                "The confirmation (`confirm`) must be the name of the VM whose disks are replaced");
+CLUSTERD_NOTICE(api_missing_parameter, (name), "Parameter {name} is required");
+CLUSTERD_NOTICE(api_vm_declared_elsewhere, (vm, plan),
+                "{vm} is declared at the site that has sent the recovery plan {plan}");
 CLUSTERD_NOTICE(api_result_unknown, (),
                 "The cluster has not confirmed the action in time. It may still take effect, so "
                 "check the status before you repeat it");

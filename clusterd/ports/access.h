@@ -5,12 +5,13 @@
 #include <optional>
 #include <string>
 
+#include "clusterd/base/result.h"
 #include "clusterd/model/api/control.h"
 #include "clusterd/model/api/principal.h"
 
 namespace clusterd {
 
-// Each function returns nullopt for a wrong, unknown, revoked or expired credential. The caller
+// A Principal is nullopt for a wrong, unknown, revoked or expired credential. The caller
 // sets Principal::source.
 class Authenticator {
  public:
@@ -21,6 +22,8 @@ class Authenticator {
       const std::string& user, const std::string& password) const = 0;
   // Looks up Principal::credential again. A session must do so for every request.
   [[nodiscard]] virtual std::optional<Principal> find(OpId credential) const = 0;
+  // Returns the hash that verify_password() needs for a new password. It takes as long.
+  [[nodiscard]] virtual Result<std::string> make_hash(const std::string& password) const = 0;
 };
 
 class RequestGateway {

@@ -9,6 +9,8 @@
 #include <utility>
 #include <vector>
 
+#include "clusterd/model/web_proxy.h"
+
 namespace clusterd {
 
 // All text is URL-decoded, valid UTF-8 and free of control characters.
@@ -34,6 +36,9 @@ struct HttpPost {
   std::string session;  // the header Clusterd-Session
   std::string type;     // the header Content-Type
   std::string body;
+  // Only for a handler with `for_users`, which then receives no token. A browser sends the proxy's
+  // cookie by itself, so this does not prove that the user has intended the request.
+  std::optional<ProxyUser> proxy_user;
   // Calls `is_correct`, which checks a password, and returns true. After recent wrong passwords it
   // only returns false. It is valid until the handler returns.
   std::function<bool(const std::function<bool()>& is_correct)> try_password;

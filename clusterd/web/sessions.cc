@@ -7,20 +7,28 @@
 
 namespace clusterd::web {
 
-void Sessions::open(std::string secret, OpId credential, Instant now) {
+void Sessions::open(std::string secret, Principal owner, Instant now) {
   const std::lock_guard lock(mutex_);
   expire(now);
-  if (std::cmp_greater_equal(std::ranges::count(sessions_, credential, &Session::credential),
-                             kMaxPerUser)) {
-    sessions_.erase(std::ranges::find(sessions_, credential, &Session::credential));
+  const auto is_own = [&](const Session& session) { return session.owner.name == owner.name; };
+  if (std::cmp_greater_equal(std::ranges::count_if(sessions_, is_own), kMaxPerUser)) {
+    sessions_.erase(std::ranges::find_if(sessions_, is_own));
+  } else if (sessions_.size() >= kMax) {
+    sessions_.erase(sessions_.begin());
   }
-  sessions_.push_back({std::move(secret), credential, now, now});
+  sessions_.push_back({std::move(secret), std::move(owner), now, now});
 }
 
-std::optional<OpId> Sessions::find(const std::string& secret, Instant now) {
+std::optional<Principal> Sessions::find(const std::string& secret, Instant now) {
   const std::lock_guard lock(mutex_);
   const auto found = locate(secret, now);
-  return found == sessions_.end() ? std::nullopt : std::optional(found->credential);
+  return found == sessions_.end() ? std::nullopt : std::optional(found->owner);
+}
+
+void Sessions::rebind(const std::string& secret, std::vector<RoleBinding> bindings, Instant now) {
+  const std::lock_guard lock(mutex_);
+  const auto found = locate(secret, now);
+  if (found != sessions_.end()) found->owner.bindings = std::move(bindings);
 }
 
 void Sessions::renew(const std::string& secret, Instant now) {

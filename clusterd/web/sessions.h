@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "clusterd/base/time.h"
-#include "clusterd/model/ids.h"
+#include "clusterd/model/api/principal.h"
 
 namespace clusterd::web {
 
@@ -17,11 +17,16 @@ class Sessions {
   static constexpr Duration kIdleTimeout{30 * 60'000};
   static constexpr Duration kLifetime{8 * 3'600'000};
   static constexpr std::size_t kMaxPerUser = 16;
+  static constexpr std::size_t kMax = 4096;  // a proxy can name any number of users
 
-  // Opens a session with the random `secret`. At the limit, it replaces that user's oldest one.
-  void open(std::string secret, OpId credential, Instant now);
-  // Returns the credential of a session, or nullopt if the session is unknown or has expired.
-  [[nodiscard]] std::optional<OpId> find(const std::string& secret, Instant now);
+  // Opens a session with the random `secret`. At a limit, it replaces the oldest one of that user,
+  // or else of all users.
+  void open(std::string secret, Principal owner, Instant now);
+  // Returns the owner of a session, or nullopt if the session is unknown or has expired. The
+  // owner's credential may have been revoked since the login.
+  [[nodiscard]] std::optional<Principal> find(const std::string& secret, Instant now);
+  // Replaces the owner's bindings. It ignores an unknown or expired session.
+  void rebind(const std::string& secret, std::vector<RoleBinding> bindings, Instant now);
   // Restarts the idle timeout. Like close(), it ignores an unknown or expired session.
   void renew(const std::string& secret, Instant now);
   void close(const std::string& secret, Instant now);
@@ -29,7 +34,7 @@ class Sessions {
  private:
   struct Session {
     std::string secret;
-    OpId credential;
+    Principal owner;
     Instant opened;
     Instant used;
   };

@@ -31,5 +31,9 @@
 # TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml
 
+# Single sign-on through a reverse proxy that sends this secret; see the guide "Grant access":
+#   web_proxy_secret_file: /etc/clusterd/proxy-secret
+#   web_proxy_groups: { platform: { role: administrator }, staff: { role: reader } }
+
 # The bearer token that enables the webhook for Alertmanager, in a file with the mode 0600:
 #   alert_token_file: /etc/clusterd/alert-token

@@ -54,4 +54,8 @@ std::optional<Principal> AccessDirectory::find(OpId credential) const {
   return find_valid([&](const Credential& stored) { return stored.id == credential; });
 }
 
+Result<std::string> AccessDirectory::make_hash(const std::string& password) const {
+  return hash_password(password);
+}
+
 }  // namespace clusterd::credentials

@@ -29,6 +29,7 @@ class AccessDirectory final : public Authenticator {
   [[nodiscard]] std::optional<Principal> verify_password(
       const std::string& user, const std::string& password) const override;
   [[nodiscard]] std::optional<Principal> find(OpId credential) const override;
+  [[nodiscard]] Result<std::string> make_hash(const std::string& password) const override;
 
  private:
   struct Content {

@@ -16,6 +16,7 @@
 
 #include "clusterd/adapters/http/request_line.h"
 #include "clusterd/base/text.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/os/start_thread.h"
 
 namespace clusterd::http {
@@ -120,6 +121,7 @@ struct HttpServer::Callbacks {
     Client& client = client_of(connection);
     client.responding = client.streaming = client.needs_password = false;
     client.post.reset();
+    client.proxy_user.reset();
     client.since = Clock::now();
   }
 
@@ -382,6 +384,9 @@ Access HttpServer::access_of(MHD_Connection* connection) {
   const bool host_allowed = is_host_allowed(connection);
   const std::optional<Post>& post = Callbacks::client_of(connection).post;
   if (!host_allowed || is_foreign_fetch(connection, post.has_value())) return Access::foreign_host;
+  if (Callbacks::client_of(connection).proxy_user && (!post || post->handler->for_users)) {
+    return Access::granted;
+  }
   const std::string token = bearer_token(text_or_nothing(header(connection, "Authorization")));
   const PostHandler* handler = post ? post->handler : nullptr;
   if (!post && !token.empty() && !options_.access.users.empty()) {
@@ -398,6 +403,16 @@ Access HttpServer::access_of(MHD_Connection* connection) {
 }
 
 bool HttpServer::begin_request(MHD_Connection* to, std::string_view method, const char* url) {
+  std::vector<std::pair<std::string, std::string>> headers;
+  MHD_get_connection_values(to, MHD_HEADER_KIND, Callbacks::collect, &headers);
+  ProxyResult claim = check_proxy_headers(options_.proxy, headers);
+  if (!std::holds_alternative<NoProxyHeaders>(claim)) {
+    if (const Access access = check_.of_transport(to); access != Access::granted) {
+      return deny_access(to, access);
+    }
+    if (const auto* denial = std::get_if<ProxyDenial>(&claim)) return deny_proxy(to, *denial);
+    Callbacks::client_of(to).proxy_user = std::get<ProxyUser>(std::move(claim));
+  }
   if (method == "POST") {
     const auto path = decode_url(url);
     for (const PostHandler& handler : options_.handlers) {
@@ -424,6 +439,10 @@ bool HttpServer::begin_post(MHD_Connection* to, const PostHandler& handler,
             .token = bearer_token(text_or_nothing(header(to, "Authorization"))),
             .session = text_or_nothing(header(to, "Clusterd-Session")),
             .type = text_or_nothing(header(to, "Content-Type"))}};
+  if (Client& client = Callbacks::client_of(to); client.proxy_user && handler.for_users) {
+    client.post->request.proxy_user = client.proxy_user;
+    client.post->request.token.clear();
+  }
   if (const Access access = access_of(to); access != Access::granted) {
     return deny_access(to, access);
   }
@@ -566,6 +585,11 @@ bool HttpServer::deny_access(MHD_Connection* to, Access why) {
   return send(to, {401, kText, "a user name and password are required\n"});
 }
 
+bool HttpServer::deny_proxy(MHD_Connection* to, const ProxyDenial& denial) {
+  options_.on_proxy_denial(address_of(to), denial);
+  return reject(to, 403, "not_permitted", render(denial.cause).c_str());
+}
+
 bool HttpServer::reject(MHD_Connection* to, int status, const char* kind, const char* why) {
   options_.on_rejected(kind);
   return send(to, {status, "text/plain; charset=utf-8", std::string(why) + "\n"});
@@ -666,6 +690,10 @@ bool HttpServer::queue(MHD_Connection* to, int status, MHD_Response* response) {
   // Without this, keep-alive clients could occupy all connections with occasional requests.
   if (connections_are_scarce() && status != 101) {
     MHD_add_response_header(response, "Connection", "close");
+  }
+  // All users share the cached pages, so a page detects the proxy by this header.
+  if (client.proxy_user) {
+    MHD_add_response_header(response, kProxyUserHeader, client.proxy_user->name.c_str());
   }
   MHD_add_response_header(response, "Content-Security-Policy", kContentPolicy);
   MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");

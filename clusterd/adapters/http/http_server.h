@@ -20,6 +20,7 @@
 
 #include "clusterd/adapters/http/access_check.h"
 #include "clusterd/adapters/http/listen_socket.h"
+#include "clusterd/adapters/http/proxy_check.h"
 #include "clusterd/adapters/http/response_cache.h"
 #include "clusterd/adapters/http/web_socket.h"
 #include "clusterd/base/result.h"
@@ -39,6 +40,7 @@ struct HttpServerOptions {
   std::set<std::string> names;  // accepted in the Host header, besides localhost and IP addresses
   bool any_name = false;        // accept every Host header
   WebAccess access;             // TLS and passwords
+  WebProxy proxy;               // its users need no password of `access`
   std::vector<PostHandler> handlers;
   // Serves the GET requests that take too long for the Website, with the same access rules. Returns
   // false for a path that it does not serve. Otherwise it has the duties of PostHandler::handle,
@@ -64,6 +66,9 @@ struct HttpServerOptions {
   std::function<void(const char* kind)> on_rejected = [](const char*) {};
   // Also called for a wrong bearer token, or a wrong password of basic authentication.
   std::function<void(const std::string& address)> on_wrong_secret = [](const std::string&) {};
+  // Also called for a request whose headers of single sign-on are rejected.
+  std::function<void(const std::string& address, const ProxyDenial& denial)> on_proxy_denial =
+      [](const std::string&, const ProxyDenial&) {};
   std::function<void(const std::string& line)> log = [](const std::string&) {};
 };
 
@@ -95,8 +100,9 @@ class HttpServer final {
     int fd = -1;
     bool responding = false;  // false while a request is being received
     bool streaming = false;
-    bool needs_password = false;  // a 401 asks for basic authentication instead of a token
-    Clock::time_point since;      // when the current phase began
+    bool needs_password = false;          // a 401 asks for basic authentication instead of a token
+    Clock::time_point since;              // when the current phase began
+    std::optional<ProxyUser> proxy_user;  // of the current request
     std::optional<Post> post;
     Descriptor redeemed;  // until the upgrade to `web_socket`
     std::unique_ptr<WebSocket> web_socket;
@@ -142,6 +148,7 @@ class HttpServer final {
   [[nodiscard]] bool finish_post(MHD_Connection* to, Client& client);
   [[nodiscard]] bool respond(MHD_Connection* to, const char* url);
   [[nodiscard]] bool deny_access(MHD_Connection* to, Access why);
+  [[nodiscard]] bool deny_proxy(MHD_Connection* to, const ProxyDenial& denial);
   [[nodiscard]] bool reject(MHD_Connection* to, int status, const char* kind, const char* why);
   [[nodiscard]] bool send(MHD_Connection* to, HttpResponse content);
   [[nodiscard]] bool send(MHD_Connection* to, const std::shared_ptr<PreparedResponse>& content);

@@ -9,6 +9,7 @@
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/selection.h"
 #include "clusterd/ctl/core/table.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/model/api/permission.h"
 #include "clusterd/model/config/quantity.h"
 #include "clusterd/notices/access.h"
@@ -50,8 +51,6 @@ std::optional<Notice> read_credential_limits(const CredentialArguments& given, C
 }
 
 std::variant<std::string, Notice> read_new_password() {
-  constexpr std::size_t kShortest = 12;
-  constexpr std::size_t kLongest = 256;
   const auto ask = [](const char* question) {
     const char* typed = ::getpass(question);
     return std::string(typed == nullptr ? "" : typed);
@@ -63,9 +62,7 @@ std::variant<std::string, Notice> read_new_password() {
   } else {
     std::getline(std::cin, password);
   }
-  if (password.size() < kShortest || password.size() > kLongest || needs_escaping(password)) {
-    return notice::credential_password_invalid(kShortest, kLongest);
-  }
+  if (auto problem = check_new_password(password)) return *problem;
   return password;
 }
 

@@ -184,4 +184,32 @@ TEST_CASE("node settings: the alert token is long, and its file is private") {
   }
 }
 
+TEST_CASE("node settings: single sign-on needs a private secret, roles and a protected port") {
+  const WebFolder folder;
+  folder.write("secret", std::string(32, 'a'));
+  const std::string secret = "web_proxy_secret_file: " + folder.path + "/secret\n";
+  const std::string port = "web_listen: 127.0.0.1:946\n";
+  const std::string groups = "web_proxy_groups:\n  /Domain Admins: { role: operator }\n";
+  const auto line_of_error = [](const std::string& text) {
+    const auto errors = errors_of(text);
+    REQUIRE(errors.size() == 1);
+    return std::stoi(errors.front());
+  };
+  CHECK(std::get<NodeSettings>(load_text(port)).web_proxy.secret.empty());
+  const WebProxy proxy = std::get<NodeSettings>(load_text(port + secret + groups)).web_proxy;
+  CHECK(proxy.secret == std::string(32, 'a'));
+  CHECK(proxy.groups.at("/Domain Admins").role == Role::operator_);
+  CHECK(line_of_error(secret + groups) == 1);
+  CHECK(line_of_error(port + secret) == 2);
+  CHECK(line_of_error(port + "web_proxy_groups: { a: { role: reader } }\n") == 2);
+  CHECK(line_of_error(port + secret + groups + "alert_token_file: " + folder.path + "/secret") ==
+        2);
+  for (const char* group : {"'a,b': { role: reader }", "a: { role: root }", "a: {}",
+                            "a: { role: administrator, vm_selector: { team: shop } }"}) {
+    CHECK(line_of_error(port + secret + groups + "  " + group) == 5);
+  }
+  folder.write("secret", std::string(32, 'a'), 0640);
+  CHECK(line_of_error(port + secret + groups) == 2);
+}
+
 }  // namespace node_settings_test

@@ -1,8 +1,9 @@
-// Applies `clusterctl token` and `clusterctl user` commands.
+// Applies `clusterctl token` and `clusterctl user` commands, and changes of passwords.
 #include "clusterd/base/text.h"
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/model/api/permission.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/admin.h"
@@ -39,15 +40,32 @@ std::optional<Notice> revoke_credential(ApplyContext& entry, const CredentialCom
   return std::nullopt;
 }
 
+// The new id ends the user's sessions on all nodes.
+std::optional<Notice> replace_password(ApplyContext& entry, const CredentialCommandEntry& body) {
+  const CredentialCommand& request = body.request;
+  const auto found = entry.state.credentials.find(request.name);
+  if (found == entry.state.credentials.end() || found->second.kind != CredentialKind::user ||
+      found->second.id != request.credential.id) {
+    return notice::access_denied(body.by, notice::access_revoked());
+  }
+  found->second.hash = request.credential.hash;
+  found->second.id = entry.id;
+  entry.note = notice::credential_password_changed(request.name);
+  return std::nullopt;
+}
+
+std::optional<Notice> change_credentials(ApplyContext& entry, const CredentialCommandEntry& body) {
+  if (body.request.revoke) return revoke_credential(entry, body.request);
+  if (is_password_change(body.request)) return replace_password(entry, body);
+  return create_credential(entry, body);
+}
+
 }  // namespace
 
 std::optional<Notice> on(ApplyContext& entry, const CredentialCommandEntry& body) {
   ClusterState& state = entry.state;
   if (synced_member(state, entry.sender) == nullptr) return notice::command_sender_not_synced();
-  if (auto rejection = body.request.revoke ? revoke_credential(entry, body.request)
-                                           : create_credential(entry, body)) {
-    return rejection;
-  }
+  if (auto rejection = change_credentials(entry, body)) return rejection;
   record(state, EventKind::command, std::nullopt, std::nullopt, *entry.note);
   demand_durable(state);
   return std::nullopt;

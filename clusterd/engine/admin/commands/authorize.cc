@@ -3,6 +3,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/core.h"
@@ -167,6 +168,7 @@ class OperatorCheck {
 
 std::optional<Notice> authorize(const ClusterState& state, const Principal& principal,
                                 const ControlRequest& request) {
+  if (changes_own_password(principal, request)) return std::nullopt;
   const Role needed = classify(request).needs;
   if (auto denial = check_role(principal, needed)) return denial;
   if (needed == Role::reader || principal.role() == Role::administrator) return std::nullopt;

@@ -3,6 +3,7 @@
 
 #include "clusterd/adapters/credentials/access_directory.h"
 #include "clusterd/adapters/credentials/hashes.h"
+#include "clusterd/model/api/password.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/tasks.h"
 #include "clusterd/runtime/read_requests.h"
@@ -105,6 +106,31 @@ TEST_CASE_METHOD(CredentialBench,
   REQUIRE_FALSE(send({"bob", user, true}));
   REQUIRE_FALSE(send({"bob", user}));
   CHECK_FALSE(directory.find(session));
+}
+
+TEST_CASE_METHOD(CredentialBench, "credentials: a user changes only the own password, and once") {
+  const auto hash = [](const char* text) { return credentials::hash_password(text).value(); };
+  const Credential user{CredentialKind::user, {}, hash("old"), now() + Duration(60'000)};
+  REQUIRE_FALSE(send({"bob", user}));
+  REQUIRE_FALSE(send({"eve", user}));
+  const Principal bob = directory.verify_password("bob", "old").value();
+  const Principal eve = directory.verify_password("eve", "old").value();
+  CredentialCommand change = password_change("bob", *bob.credential, hash("new"));
+  CHECK_FALSE(authorize(state(), bob, change));
+  CHECK(authorize(state(), eve, change) == notice::access_denied);
+  CHECK(authorize(state(), Principal{"uid 1000"}, change) == notice::access_denied);
+  CHECK(authorize(state(), bob, CredentialCommand{"eve", change.credential, true}) ==
+        notice::access_denied);
+  CHECK(send(password_change("bob", *eve.credential, hash("new"))) == notice::access_denied);
+  change.credential.binding.role = Role::administrator;
+  REQUIRE_FALSE(send(change));
+  CHECK(directory.verify_password("bob", "new").value().role() == Role::reader);
+  CHECK(state().credentials.at("bob").expires == user.expires);
+  CHECK_FALSE(directory.verify_password("bob", "old"));
+  CHECK_FALSE(directory.find(*bob.credential));
+  CHECK(send(change) == notice::access_denied);
+  REQUIRE_FALSE(send({"bob", user, true}));
+  CHECK(send(change) == notice::access_denied);
 }
 
 TEST_CASE_METHOD(CredentialBench, "credentials: invalid commands are rejected") {
