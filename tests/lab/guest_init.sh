@@ -34,16 +34,27 @@ start_agent > /dev/console 2>&1 &
 load /modules/other
 acpid -d < /dev/null > /dev/null 2>&1 &
 
-# With ip4=ADDRESS on the kernel command line, configure the network and start a web server. A guest
-# that boots from its disk needs heartbeat=off, since the heartbeats would replace its boot sector.
+# Prints the first address in the cloud-init data; see busybox_disk in clusterlab/generated_vms.py.
+seed_address() {
+  load /modules/seed
+  mkdir /seed
+  until mount -rt iso9660 /dev/sda /seed 2>/dev/null; do sleep 0.1; done
+  sed -n 's/^ *addresses:[^0-9]*\([0-9.]*\).*/\1/p;T;q' /seed/network-config
+}
+
+# With ip4=ADDRESS or ip4=seed on the kernel command line, configure the network and start a web
+# server. A guest that boots from its disk needs heartbeat=off, since the heartbeats would replace
+# its boot sector.
 heartbeat=on
 for argument in $(cat /proc/cmdline); do
   case $argument in
     heartbeat=off) heartbeat= ;;
     ip4=*)
+      address=${argument#ip4=}
+      [ "$address" != seed ] || address=$(seed_address)
       ip link set lo up
       ip link set eth0 up
-      ip addr add "${argument#ip4=}/24" dev eth0
+      ip addr add "$address/24" dev eth0
       echo ok > /www/healthz
       httpd -p 80 -h /www
       ;;

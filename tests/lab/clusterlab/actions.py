@@ -9,12 +9,16 @@ from .wait import wait_until
 TASK_TIMEOUT = 300.0
 
 
-def enable(cluster, name):
-    """Restarts the node's daemon with `web_actions`. The cluster must be initialized."""
-    node = cluster.node(name)
+def configure(node):
+    """Sets `web_actions` for the next start of the node's daemon."""
     write_file(node.disk("/etc/clusterd/clusterd.yaml"),
                configs.CLUSTERD_YAML + "web_actions: true\n")
-    node.kill_service("clusterd")
+
+
+def enable(cluster, name):
+    """Restarts the node's daemon with `web_actions`. The cluster must be initialized."""
+    configure(cluster.node(name))
+    cluster.node(name).kill_service("clusterd")
     view.wait_online(cluster)
 
 

@@ -1,29 +1,47 @@
 """The demo (tests/lab/demo): a node or a whole site loses power, and its VMs are recovered."""
 
 import argparse
+import os
 import subprocess
 import sys
 import time
 
-from . import capabilities
+from . import actions, capabilities, generated_vms, network, shared_mount
+from .client import PING_GAP, Client
 from .cluster import Cluster, down
+from .configs import WEB_PORT
 from .declarations import MIGRATION
+from .forwarder import forward
+from .guests import Guest
 from .notices import select
+from .scenario import TOKEN_MS
 from .sites import PLAN, Sites, accept_loss, recovery_name
-from .system import LabError, complete_path
+from .system import LabError, complete_path, write_file
 from .topology import DEFAULT_BIN
-from .view import events, last_event, wait_agents, wait_online, wait_vms
+from .view import events, last_event, vms, wait_online, wait_vms
 from .wait import WaitTimeout, wait_until
 from .witness_process import WitnessProcess
 
 NAME = "demo"
-LOST, VIA, BACKUP = "n1", "n2", "n4"
-HOMES = {f"vm{number}": f"n{(number + 2) // 3}" for number in range(1, 10)}
-AFFECTED = {name for name, home in HOMES.items() if home == LOST}
-# A loop device has no identity, so clusterd could not verify that all nodes see the same disk.
-LAB = {"node_count": 4, "shared_files": True}
-IMAGE_FILES = dict.fromkeys(HOMES, {"block": False})
-PROGRAMS = {"bindfs": "bindfs"}
+LOST, VIA, SPARE = "n1", "n2", "n5"
+AFFECTED = "web1"
+HOMES = {AFFECTED: LOST, "web2": VIA}
+DEADLINE = 180.0
+# Four nodes remain after the failure, so the cluster could survive another one.
+LAB = {"node_count": 5, "shared_files": True, "token_ms": TOKEN_MS, "hold_clusterd": True}
+PROGRAMS = {**generated_vms.PROGRAMS, **shared_mount.PROGRAMS}
+STORAGE = """\
+storage:
+  shared: {{ directory: {directory} }}
+vms:
+"""
+VM = """\
+  {name}:
+    memory: {memory}
+    disks: {{ vda: {{ image: {image} }} }}
+    networks: {{ eth0: {{ bridge: {bridge}, address: {address}/24 }} }}
+    placement: {{ prefer: [{home}] }}
+"""
 WITNESS_MESSAGES = {
     "appeared": "QEMU process of {name} started on {node} (pid {pid})",
     "vanished": "QEMU process of {name} ended on {node} (pid {pid})",
@@ -33,43 +51,69 @@ WITNESS_MESSAGES = {
     "gap": "ERROR: no scan for {seconds} s; the machine is overloaded",
 }
 LEGEND = """\
-Times are seconds since the power cut. "history" lines are clusterd's event history. "witness" lines
-come from an independent observer that checks that no VM ever runs twice.
+Times are seconds since the power cut. "client" lines come from a client that pings the VMs, and
+"history" lines from clusterd. The "witness" is an independent check that no VM ever runs twice.
 """
 NEXT_STEPS = """
-The cluster is still running. Try these commands as root:
-  export CLUSTERD_LAB_NAME=demo
+The cluster is still running. Open its web console in a browser on this machine:
+
+  {address}
+
+Reading needs no login. To act there, create a user with the second of these commands, and click
+"Log in". Run them as root:
+
+  export CLUSTERD_LAB_NAME={name}
+  tests/lab/lab exec n2 -- clusterctl user create alice --role administrator
   tests/lab/lab exec n2 -- clusterctl status --watch
-  tests/lab/lab exec n2 -- clusterctl explain vm vm1
-  tests/lab/lab power-on n1          # n1 rejoins without VMs
-  tests/lab/lab exec n2 -- clusterctl vm migrate vm1 --to n1
-  tests/lab/lab power-cut n3         # causes another failover
-  tests/lab/lab down                 # removes the cluster"""
+  tests/lab/lab power-cut n1         # causes another failover
+  tests/lab/lab power-on n1
+  tests/lab/lab down                 # removes the cluster
+
+docs/tutorial/first-failover.md continues from here."""
 
 
 class Timeline:
-    """Prints the history events and witness events that occur after its creation."""
+    """Prints what the history, the witness and the client record after its creation."""
 
-    def __init__(self, cluster, witness):
-        self._cluster, self._witness = cluster, witness
+    def __init__(self, cluster, witness, client):
+        self._cluster, self._witness, self._client = cluster, witness, client
         self._sequence = last_event(cluster, VIA)
         self._witnessed = len(witness.events())
-        self._begin = time.time()
-        self._boot_to_wall = self._begin - time.clock_gettime(time.CLOCK_BOOTTIME)
-        self.guests_up = set()  # the VMs whose guest agents have responded since then
+        self._wall, self._boot = time.time(), time.clock_gettime(time.CLOCK_BOOTTIME)
+        self._begin = time.monotonic()
+        self._client_lines = set()
+        self.outages = {}  # VM -> the seconds of its last outage that has ended
 
     def print_new(self):
-        history = events(self._cluster, VIA, self._sequence)
-        if history:
-            self._sequence = history[-1]["sequence"]
-        self.guests_up |= {event["vm"] for event in select(history, "guest_agent_up")}
-        lines = [(event["at_ms"] / 1000, "history", event["message"]) for event in history]
+        lines = [*self._new_history(), *self._new_witness_events(), *self._new_outages()]
+        for seconds, source, text in sorted(lines, key=lambda line: line[0]):
+            print(f"{seconds:+8.2f} s  {source:7}  {text}", flush=True)
+
+    def _new_history(self):
+        for event in events(self._cluster, VIA, self._sequence):
+            self._sequence = event["sequence"]
+            if not select([event], "view_installed"):  # `history` shows these only with --verbose
+                yield event["at_ms"] / 1000 - self._wall, "history", event["message"]
+
+    def _new_witness_events(self):
         for event in self._witness.events()[self._witnessed:]:
             self._witnessed += 1
             if message := WITNESS_MESSAGES.get(event["event"]):
-                lines.append((event["t"] + self._boot_to_wall, "witness", message.format(**event)))
-        for at, source, text in sorted(lines, key=lambda line: line[0]):
-            print(f"{at - self._begin:+8.2f} s  {source}  {text}", flush=True)
+                yield event["t"] - self._boot, "witness", message.format(**event)
+
+    def _new_outages(self):
+        lines = set()
+        for vm in self._client.vms:
+            last_reply = self._client.last_reply(vm)
+            for begin, end in self._client.outages(vm, self._begin):
+                lines.add((begin + PING_GAP - self._begin, "client", f"{vm} does not reply"))
+                if end <= last_reply:
+                    self.outages[vm] = end - begin
+                    lines.add((end - self._begin, "client",
+                               f"{vm} replies again, after {end - begin:.1f} s"))
+        lines -= self._client_lines
+        self._client_lines |= lines
+        return lines
 
 
 def main():
@@ -93,39 +137,111 @@ def main():
 
 
 def run_demo(options):
-    announce("Starting four nodes on this machine, each with Corosync, libvirt and an IPMI BMC")
+    announce("Starting five nodes on this machine, each with Corosync, libvirt and an IPMI BMC")
     cluster = Cluster.up(NAME, **LAB, bin_directory=options.bin)
     cluster.wait_formed()
-    show_failover(cluster)
-    print(NEXT_STEPS if options.keep else
-          "Removing the cluster. Run the demo with --keep to explore it yourself.", flush=True)
-
-
-def show_failover(cluster):
+    set_up(cluster)
     with WitnessProcess(cluster) as witness:
-        announce(f"Booting three VMs each on n1, n2 and n3. {BACKUP} is the backup node")
-        cluster.initialize(via=VIA, workers=["n1", "n2", "n3"], backup=BACKUP, migration=MIGRATION,
-                           hardware=IMAGE_FILES)
-        wait_online(cluster)
-        wait_vms(cluster, VIA, HOMES)
-        wait_agents(cluster, HOMES)
-        show_command(cluster, "status")
-        announce(f"Cutting the power of {LOST}, which runs {', '.join(sorted(AFFECTED))}")
+        show_declaration(cluster)
+        show_failover(cluster, witness)
+        show_return(cluster)
+    show_witness(witness)
+    if options.keep:
+        offer_console(cluster)
+    else:
+        print("Removing the cluster. Run the demo with --keep to explore it and its web console.")
+
+
+def set_up(cluster):
+    """Makes a cluster without VMs from a lab that was created with LAB."""
+    generated_vms.busybox_disk(with_address=True)  # a later build would disturb the cluster
+    actions.configure(cluster.node(VIA))
+    for node in cluster.nodes.values():
+        node.release_service("clusterd")
+    cluster.initialize(via=VIA, workers=[], backup=SPARE, migration=MIGRATION,
+                       vm_capacity=dict.fromkeys(cluster.nodes, 8))
+    wait_online(cluster)
+
+
+def show_declaration(cluster):
+    """Applies a file with the VMs of HOMES, and waits until they are protected."""
+    announce(f"Declaring two VMs. {SPARE} is the spare node")
+    storage = os.path.join(cluster.topology.shared_directory, "vms")
+    os.mkdir(storage)
+    text = STORAGE.format(directory=storage)
+    for number, (name, home) in enumerate(HOMES.items()):
+        text += VM.format(name=name, home=home, memory=generated_vms.MEMORY,
+                          image=generated_vms.busybox_disk(with_address=True),
+                          bridge=network.GUEST_BRIDGE, address=Guest(name, number, "").address)
+    path = os.path.join(cluster.topology.directory, "vms.yaml")
+    write_file(path, text)
+    print(f"\n{VIA}# cat {path}\n{text}", end="", flush=True)
+    show_command(cluster, "apply", "-f", path)
+    wait_vms(cluster, VIA, HOMES, DEADLINE)
+    wait_healthy(cluster)
+    show_command(cluster, "status")
+
+
+def show_failover(cluster, witness):
+    """Cuts the power of LOST. Returns the seconds for which the client has lost AFFECTED."""
+    with Client(cluster, HOMES) as client:
+        announce(f"Cutting the power of {LOST}, which runs {AFFECTED}. Only its BMC keeps running")
         print(LEGEND, flush=True)
-        timeline = Timeline(cluster, witness)
+        timeline = Timeline(cluster, witness, client)
         cluster.node(LOST).power_cut()
 
         def recovered():
             timeline.print_new()
-            return AFFECTED <= timeline.guests_up
-        wait_until(recovered, 120.0, "the guest agents of the recovered VMs respond", 0.1)
-    summary = witness.require_ok()
-    announce(f"The VMs of {LOST} are running again")
+            return AFFECTED in timeline.outages and client.silence(AFFECTED) < PING_GAP
+        wait_until(recovered, DEADLINE, f"the client reaches {AFFECTED} again", 0.3)
+    announce(f"{AFFECTED} is running again, and the cluster could survive another failure")
+    wait_ready(cluster, set(cluster.nodes) - {LOST})
     show_command(cluster, "status")
     failover = cluster.ctl(VIA, "failover", "list", "--json")["failovers"][-1]
     show_command(cluster, "failover", "show", str(failover["id"]))
+    return timeline.outages[AFFECTED]
+
+
+def show_return(cluster):
+    """Powers LOST on, and returns its VM. Raises WaitTimeout unless `health` becomes OK."""
+    announce(f"Powering {LOST} on, and moving {AFFECTED} back without a reboot")
+    cluster.node(LOST).boot()
+    wait_online(cluster, deadline=DEADLINE)
+    wait_ready(cluster, set(cluster.nodes))
+    show_command(cluster, "vm", "migrate", AFFECTED, "--to", LOST)
+    wait_healthy(cluster)
+    show_command(cluster, "status")
+    show_command(cluster, "health")
+
+
+def show_witness(witness):
+    """Prints the result of the finished witness. Raises LabError unless it is good."""
+    summary = witness.require_ok()
     announce(f"No VM ran twice (the witness checked {summary['scans']} times, at most"
              f" {summary['longest_gap']} s apart)")
+
+
+def offer_console(cluster):
+    """Prints and returns an address of the web console, which works until the lab is removed."""
+    address = f"http://127.0.0.1:{forward(cluster.node(VIA), WEB_PORT)}/"
+    print(NEXT_STEPS.format(address=address, name=cluster.topology.prefix), flush=True)
+    return address
+
+
+def wait_ready(cluster, nodes):
+    """Waits until these nodes have verified that they can run every VM."""
+    wait_until(lambda: all(nodes <= set((vm["readiness"] or {}).get("ready", ()))
+                           for vm in vms(cluster, VIA).values()),
+               DEADLINE, f"{sorted(nodes)} are ready for all VMs", 0.5)
+
+
+def wait_healthy(cluster):
+    """Waits until every guest has passed its check and can fail over, and `health` is OK."""
+    wait_until(lambda: {vm["health"] for vm in vms(cluster, VIA).values()} == {"healthy"},
+               DEADLINE, "all guests are healthy", 1.0)
+    wait_ready(cluster, set(cluster.nodes))
+    wait_until(lambda: cluster.ctl_result(VIA, "health").returncode == 0, DEADLINE,
+               "`clusterctl health` is OK", 0.5)
 
 
 def run_disaster(options):
@@ -178,7 +294,7 @@ def announce(text):
 
 
 def show_command(cluster, *arguments):
-    output = cluster.ctl(VIA, *arguments).rstrip()
+    output = cluster.ctl(VIA, *arguments, timeout=DEADLINE).rstrip()
     print(f"\n{VIA}# clusterctl {' '.join(arguments)}\n{output}", flush=True)
 
 
