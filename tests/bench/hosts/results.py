@@ -97,14 +97,14 @@ def table(results):
 
 
 def comparison(results):
-    """Returns {first cell: the following cells} for the lines of the comparison in README.md."""
+    """Returns {first cell: the following cells} for the comparison in failure-model.md."""
     def cell(name, key="outage"):
         result = results.get(name, {})
         if key not in result:
             return "Run failed" if result else NOT_RUN.capitalize()
         return "Needs an operator" if result[key] is None else f"{result[key]:.0f} s"
-    return {"Outage after a host crashes⁴": [cell("crash"), cell("crash", "pacemaker")],
-            "Outage after its power cords are pulled⁴": [cell("cords")]}
+    return {"Outage after a host crashes": [cell("crash"), cell("crash", "pacemaker")],
+            "Outage after its power cords are pulled": [cell("cords")]}
 
 
 def _seconds(value):
