@@ -37,4 +37,6 @@ std::string_view asset(std::string_view name) {
 }  // namespace clusterd::web
 ]])
   target_sources(${target} PRIVATE ${source})
+  # A changed asset then recompiles only this small file.
+  set_source_files_properties(${source} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 endfunction()

@@ -43,6 +43,7 @@
 #include "clusterd/daemon/sensor_watch.h"
 #include "clusterd/daemon/space_watch.h"
 #include "clusterd/daemon/stopwatch.h"
+#include "clusterd/daemon/vm_data_workers.h"
 #include "clusterd/daemon/web_frontend.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/kernel/queries.h"
@@ -168,7 +169,8 @@ class Daemon {
       loop_, ControlService::kFirstWebhookClient,
       [this]() -> const ClusterState& { return driver_->controller().state(); },
       [this](Event event) { control_->relay_alert(std::move(event)); }};
-  std::unique_ptr<web::ActionApi> actions_;  // null unless web_actions is set
+  std::unique_ptr<VmDataWorkers> vm_data_;   // null unless web_actions is set
+  std::unique_ptr<web::ActionApi> actions_;  // likewise
   std::unique_ptr<WebFrontend> web_;         // null if web_listen is `none`
   std::unique_ptr<ConsoleService> consoles_;
 };
@@ -581,12 +583,17 @@ void Daemon::make_web(const std::string& name) {
     audit_->deny({"", "", "http", address}, AuditAction{"authenticate"},
                  notice::api_wrong_secret());
   };
+  options.proxy = settings_.web_proxy;
+  options.on_proxy_denial = [this](const std::string& address, const http::ProxyDenial& denial) {
+    audit_->deny({denial.user, "", "http", address}, AuditAction{"authenticate"}, denial.cause);
+  };
   if (!settings_.alert_token.empty()) {
     options.handlers.push_back(alerts_.handler(settings_.alert_token));
   }
   if (settings_.web_actions) {
+    vm_data_ = std::make_unique<VmDataWorkers>(loop_);
     actions_ = std::make_unique<web::ActionApi>(web::ActionApi::Ports{
-        loop_, control_->authenticator(), *control_, *audit_,
+        loop_, control_->authenticator(), *control_, *audit_, *vm_data_,
         [this]() -> const ClusterState& { return driver_->controller().state(); },
         watchdog::boottime, http::random_secret});
     options.handlers.push_back(actions_->handler());

@@ -25,6 +25,7 @@ CLUSTERD_NOTICE(api_wrong_secret, (),
 CLUSTERD_NOTICE(api_session_ended, (), "Your session has ended. Log in again");
 CLUSTERD_NOTICE(api_login_failed, (), "Incorrect user name or password");
 CLUSTERD_NOTICE(api_login_throttled, (), "Too many failed logins. Try again in a moment");
+CLUSTERD_NOTICE(api_too_many_logins, (), "You have logged in too often. Try again in a minute");
 CLUSTERD_NOTICE(api_password_wrong, (), "The current password is incorrect");
 CLUSTERD_NOTICE(api_password_too_soon, (), "You can change your password only once a minute");
 CLUSTERD_NOTICE(api_no_password, (),
@@ -32,6 +33,9 @@ CLUSTERD_NOTICE(api_no_password, (),
 CLUSTERD_NOTICE(proxy_not_trusted, (),
                 "The request has a header of a proxy, but Clusterd-Proxy-Secret is not the secret "
                 "in this node's web_proxy_secret_file");
+CLUSTERD_NOTICE(proxy_connection_insecure, (),
+                "The request has the secret of the proxy, but lacks TLS or the required client "
+                "certificate. Replace the secret");
 CLUSTERD_NOTICE(proxy_header_repeated, (header),
                 "The request has the header {header} more than once. The proxy must replace it");
 CLUSTERD_NOTICE(proxy_user_invalid, (most),
@@ -47,6 +51,10 @@ CLUSTERD_NOTICE(
     "The confirmation (`confirm`) must be the name of the site whose hosts are all off");
 CLUSTERD_NOTICE(api_vm_not_confirmed, (),
                 "The confirmation (`confirm`) must be the name of the VM whose disks are replaced");
+CLUSTERD_NOTICE(api_restore_disk_retargeted, (vm, point, target, now),
+                "The disk that was {target} at the point is now attached as {now}. Use `clusterctl "
+                "backup restore {vm} {point} --overwrite`, which shows such changes before it asks "
+                "for a confirmation");
 CLUSTERD_NOTICE(api_missing_parameter, (name), "Parameter {name} is required");
 CLUSTERD_NOTICE(api_vm_declared_elsewhere, (vm, plan),
                 "{vm} is declared at the site that has sent the recovery plan {plan}");

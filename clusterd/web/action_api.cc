@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/api/password.h"
+#include "clusterd/model/api/permission.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
@@ -17,6 +19,7 @@ constexpr std::string_view kLoginPath = "/api/v1/login";
 constexpr std::string_view kLogoutPath = "/api/v1/logout";
 constexpr std::string_view kWhoamiPath = "/api/v1/whoami";
 constexpr std::string_view kRenewPath = "/api/v1/renew";
+constexpr std::string_view kPasswordPath = "/api/v1/password";
 constexpr std::size_t kMaxActionBody = 4096;
 // Half of PostHandler::max_waiting. The other half remains for administrators and logins.
 constexpr std::size_t kMaxOperatorCommands = 16;
@@ -35,12 +38,24 @@ AuditAction post_action(const HttpPost& post) {
   return {"POST", sanitize_line(post.path, limits::kDetail)};
 }
 
-// A token or a user has one binding.
+// Only a user of the proxy can have several bindings. This shows one of those that permit the most.
 nlohmann::json identity_json(const Principal& principal) {
-  const auto& bindings = principal.bindings;
-  return {{"name", principal.name},
-          {"role", std::string(yaml_value(principal.role()))},
-          {"vm_selector", bindings.empty() ? LabelSelector{} : bindings.front().vm_selector}};
+  const auto widest = std::ranges::max_element(principal.bindings, {}, [](const RoleBinding& one) {
+    return std::pair(one.role, one.vm_selector.empty());
+  });
+  return {
+      {"name", principal.name},
+      {"role", std::string(yaml_value(principal.role()))},
+      {"vm_selector", widest == principal.bindings.end() ? LabelSelector{} : widest->vm_selector},
+      {"by_proxy", !principal.credential.has_value()}};
+}
+
+nlohmann::json notices_json(const std::vector<Notice>& notices) {
+  nlohmann::json list = nlohmann::json::array();
+  for (const Notice& one : notices) {
+    list.push_back({{"code", one.code()}, {"message", render(one)}});
+  }
+  return list;
 }
 
 int status_of(const ControlReply& reply) {
@@ -79,7 +94,7 @@ PostHandler ActionApi::handler() {
   PostHandler made;
   made.serves = [](const std::string& path) {
     return path == kLoginPath || path == kLogoutPath || path == kWhoamiPath || path == kRenewPath ||
-           find_action(path);
+           path == kPasswordPath || find_action(path);
   };
   made.accepts_token = [this](const std::string& token) {
     return ports_.authenticator.verify_token(token).has_value();
@@ -95,9 +110,11 @@ void ActionApi::receive(const HttpPost& post, const PostHandler::Respond& respon
   const auto principal = authenticate(post);
   if (!principal) {
     // After a 401, a browser would discard the password of basic authentication.
-    const bool ended = post.token.empty() && !post.session.empty();
+    const bool ended = post.token.empty() && (!post.session.empty() || post.proxy_user);
     const Notice cause = ended ? notice::api_session_ended() : notice::api_token_invalid();
-    ports_.audit.deny(anonymous_actor(post.address), post_action(post), cause);
+    AuditActor actor = anonymous_actor(post.address);
+    if (post.proxy_user) actor.user = post.proxy_user->name;
+    ports_.audit.deny(actor, post_action(post), cause);
     return respond(api_error(ended ? 403 : 401, cause));
   }
   // An open page sends this regularly, so it must not renew the session.
@@ -107,6 +124,7 @@ void ActionApi::receive(const HttpPost& post, const PostHandler::Respond& respon
     if (post.token.empty()) ports_.audit.record(http_actor(*principal), {"logout"}, {});
     return respond(json_response(200, nlohmann::json::object()));
   }
+  if (post.path == kPasswordPath) return change_password(*principal, post, respond);
   if (post.path == kRenewPath) {
     sessions_.renew(post.session, ports_.now());
     return respond(json_response(200, nlohmann::json::object()));
@@ -119,15 +137,26 @@ void ActionApi::receive(const HttpPost& post, const PostHandler::Respond& respon
     ports_.audit.deny(http_actor(*principal), post_action(post), *problem);
     return respond(api_error(400, *problem));
   }
-  ports_.loop.post([=, this, action = post_action(post)] {
-    if (!has_room_for(*principal)) {
+  pass_to_loop(*principal, std::get<ControlRequest>(request), target, post, respond);
+}
+
+void ActionApi::pass_to_loop(const Principal& principal, ControlRequest request,
+                             const ActionTarget& target, const HttpPost& post,
+                             const PostHandler::Respond& respond) {
+  ports_.loop.post([=, this, request = std::move(request), action = post_action(post)] {
+    if (!has_room_for(principal)) {
       const Notice cause = notice::control_too_many_commands();
-      ports_.audit.deny(http_actor(*principal), action, cause);
+      ports_.audit.deny(http_actor(principal), action, cause);
       return respond(api_error(503, cause));
     }
     const Position& position = ports_.state().position;
-    submit(*principal, std::get<ControlRequest>(request),
-           {target, respond, {position.epoch, position.index}, principal->name});
+    const Command command{target, respond, {position.epoch, position.index}, principal.name};
+    const auto* restore = std::get_if<RestoreRequest>(&request);
+    // The gateway denies a lower role, which therefore cannot keep a repository busy.
+    if (restore != nullptr && principal.role() >= classify(request).needs) {
+      return plan_restore(principal, *restore, command);
+    }
+    submit(principal, request, command);
   });
 }
 
@@ -141,6 +170,7 @@ HttpResponse ActionApi::log_in(const HttpPost& post) {
   const auto members =
       post.type.starts_with("application/json") ? parse_body(post.body) : std::nullopt;
   if (!members) return deny(400, notice::api_invalid_body());
+  if (post.proxy_user) return sign_on(*post.proxy_user, post);
   const Arguments given(*members);
   std::optional<Principal> principal;
   const bool checked = post.try_password([&] {
@@ -149,21 +179,89 @@ HttpResponse ActionApi::log_in(const HttpPost& post) {
   });
   if (!checked) return deny(429, notice::api_login_throttled());
   if (!principal) return deny(403, notice::api_login_failed());
-  principal->source = post.address;
+  return open_session(*principal, post);
+}
+
+HttpResponse ActionApi::sign_on(const ProxyUser& user, const HttpPost& post) {
+  const Instant now = ports_.now();
+  std::erase_if(sign_ons_, [&](const auto& one) { return now - one.second >= kSignOnWindow; });
+  if (sign_ons_.count(user.name) >= kMaxSignOns) {
+    const Notice cause = notice::api_too_many_logins();
+    ports_.audit.deny({user.name, "", "http", post.address}, AuditAction{"login"}, cause);
+    return api_error(429, cause);
+  }
+  sign_ons_.emplace(user.name, now);
+  return open_session({user.name, user.bindings}, post);
+}
+
+HttpResponse ActionApi::open_session(Principal principal, const HttpPost& post) {
+  principal.source = post.address;
   const std::string secret = ports_.new_secret();
-  sessions_.open(secret, principal->credential.value(), ports_.now());
-  ports_.audit.record(http_actor(*principal), {"login"}, {});
-  nlohmann::json body = identity_json(*principal);
+  sessions_.open(secret, principal, ports_.now());
+  ports_.audit.record(http_actor(principal), {"login"}, {});
+  nlohmann::json body = identity_json(principal);
   body["session"] = secret;
   return json_response(200, body);
 }
 
+void ActionApi::change_password(const Principal& principal, const HttpPost& post,
+                                const PostHandler::Respond& respond) {
+  const auto deny = [&](int status, const Notice& cause) {
+    // The trail records every failed login, whereas it only counts a flood of other denials.
+    ports_.audit.deny(http_actor(principal), AuditAction{"password change"},
+                      cause == notice::api_password_wrong ? notice::api_login_failed() : cause);
+    respond(api_error(status, cause));
+  };
+  if (post.proxy_user || !post.token.empty()) return deny(403, notice::api_no_password());
+  const auto members = parse_body(post.body);
+  if (!members) return deny(400, notice::api_invalid_body());
+  if (const auto unknown = check_parameters(*members, {"password", "new_password"})) {
+    return deny(400, *unknown);
+  }
+  const Arguments given(*members);
+  if (const auto problem = check_new_password(given.text("new_password"))) {
+    return deny(400, *problem);
+  }
+  const Instant now = ports_.now();
+  std::erase_if(password_changes_,
+                [&](const auto& change) { return now - change.second >= kPasswordInterval; });
+  const std::string user = principal.name.substr(principal.name.find(' ') + 1);
+  if (password_changes_.contains(user)) return deny(429, notice::api_password_too_soon());
+  bool correct = false;
+  const bool checked = post.try_password([&] {
+    const auto owner = ports_.authenticator.verify_password(user, given.text("password"));
+    correct = owner && owner->credential == principal.credential;
+    return correct;
+  });
+  if (!checked) return deny(429, notice::api_login_throttled());
+  if (!correct) return deny(403, notice::api_password_wrong());
+  password_changes_[user] = now;
+  const auto hash = ports_.authenticator.make_hash(given.text("new_password"));
+  if (!hash) return deny(500, notice::credential_hash_failed(hash.error().message));
+  pass_to_loop(principal, password_change(user, principal.credential.value(), hash.value()), {},
+               post, respond);
+}
+
+// A user of the proxy needs both its headers and a session. Another site can cause the former
+// through the proxy's cookie, and a copy of the latter must not work without the proxy.
 std::optional<Principal> ActionApi::authenticate(const HttpPost& post) {
+  if (post.proxy_user) {
+    auto owner = sessions_.find(post.session, ports_.now());
+    if (!owner || owner->name != post.proxy_user->name) return std::nullopt;
+    owner->bindings = post.proxy_user->bindings;
+    sessions_.rebind(post.session, owner->bindings, ports_.now());
+    owner->source = post.address;
+    owner->current_bindings = [this, session = post.session] {
+      return sessions_.find(session, ports_.now()).value_or(Principal{}).bindings;
+    };
+    return owner;
+  }
   std::optional<Principal> principal;
   if (!post.token.empty()) {
     principal = ports_.authenticator.verify_token(post.token);
-  } else if (const auto credential = sessions_.find(post.session, ports_.now())) {
-    principal = ports_.authenticator.find(*credential);
+  } else if (const auto owner = sessions_.find(post.session, ports_.now());
+             owner && owner->credential) {
+    principal = ports_.authenticator.find(*owner->credential);
   }
   if (!principal) return std::nullopt;
   principal->source = post.address;
@@ -179,6 +277,25 @@ bool ActionApi::has_room_for(const Principal& principal) const {
       commands_, [&](const auto& command) { return command.second.user == principal.name; });
   return principal.role() == Role::administrator ||
          (commands_.size() < kMaxOperatorCommands && own < kMaxCommandsPerOperator);
+}
+
+void ActionApi::plan_restore(const Principal& principal, const RestoreRequest& wanted,
+                             Command command) {
+  const AuditAction action{
+      "backup restore",
+      wanted.vm,
+      {{"repository", wanted.order->repository}, {"point", wanted.order->point}}};
+  const auto proceed = [=, this](VmData::PlannedRestore planned) mutable {
+    if (planned.reply.code != ReplyCode::done) {
+      ports_.audit.record(http_actor(principal), action, planned.reply);
+      return command.respond(api_error(status_of(planned.reply), rejection_of(planned.reply)));
+    }
+    const Position& position = ports_.state().position;
+    command.after = {position.epoch, position.index};
+    command.warnings = std::move(planned.reply.notices);
+    submit(principal, std::move(planned.request), command);
+  };
+  ports_.vm_data.plan_restore(ports_.state(), wanted, proceed);
 }
 
 void ActionApi::submit(Principal principal, ControlRequest request, Command command) {
@@ -205,11 +322,25 @@ void ActionApi::restart_timer(std::uint64_t id) {
 
 void ActionApi::on_reply(std::uint64_t id, const ControlReply& reply) {
   if (!commands_.contains(id)) return;
-  if (reply.more) return restart_timer(id);  // a failover waits until the other site is silent
+  // The final reply to a restore comes only at its end, and still reaches the audit trail.
+  const Command& open = commands_.at(id);
+  const bool restores = reply.more && open.target.action != nullptr &&
+                        open.target.action->task == TaskKind::restore &&
+                        task_of(ports_.state().tasks, open.target, open.after) > TaskId{open.after};
+  if (reply.more && !restores) return restart_timer(id);  // a failover waits for the other site
   const Command command = std::move(commands_.extract(id).mapped());
   ports_.loop.cancel_timer(command.timer);
-  if (reply.code == ReplyCode::done) return respond_with_task(command, reply, Duration(0));
-  command.respond(api_error(status_of(reply), rejection_of(reply)));
+  const auto finish = [this, command](const ControlReply& last) {
+    if (last.code == ReplyCode::done) return respond_with_task(command, last, Duration(0));
+    command.respond(api_error(status_of(last), rejection_of(last)));
+  };
+  if (reply.code == ReplyCode::done && command.target.action == nullptr) {
+    return command.respond(json_response(200, {{"notices", notices_json(reply.notices)}}));
+  }
+  if (reply.code == ReplyCode::done && command.target.action->preview == Preview::yaml) {
+    return ports_.vm_data.write_yaml(reply.payload, command.target.subject, finish);
+  }
+  finish(restores ? ControlReply{} : reply);
 }
 
 // The task of a migration is opened by a later log entry, when the coordinator has planned it.
@@ -219,6 +350,7 @@ void ActionApi::respond_with_task(const Command& command, const ControlReply& re
   const auto task = kind ? task_of(ports_.state().tasks, command.target, command.after)
                          : TaskId::parse(reply.payload);
   std::vector<Notice> notices = reply.notices;
+  notices.insert(notices.end(), command.warnings.begin(), command.warnings.end());
   if (!task && kind == TaskKind::migration) {
     if (waited < kTaskTimeout) {
       ports_.loop.add_timer(kTaskPollInterval, [=, this] {
@@ -228,13 +360,11 @@ void ActionApi::respond_with_task(const Command& command, const ControlReply& re
     }
     notices.push_back(notice::api_migration_without_task(command.target.subject));
   }
-  nlohmann::json body{{"task", nullptr}, {"result", nullptr}, {"notices", nlohmann::json::array()}};
+  nlohmann::json body{{"task", nullptr}, {"result", nullptr}, {"notices", notices_json(notices)}};
   if (task) body["task"] = task->str();
   if (command.target.action->immediate) body["result"] = yaml_value(TaskOutcome::succeeded);
   if (command.target.action->preview == Preview::screen) body["ticket"] = reply.payload;
-  for (const Notice& one : notices) {
-    body["notices"].push_back({{"code", one.code()}, {"message", render(one)}});
-  }
+  if (command.target.action->preview == Preview::yaml) body["yaml"] = reply.payload;
   command.respond(json_response(status_of(reply), body));
 }
 

@@ -20,6 +20,33 @@ ControlRequest backup_action(Arguments& given) {
   return BackupCommand{.kind = kKind, .vm = given.text("name")};
 }
 
+std::string required_text(Arguments& given, const char* key) {
+  if (given.text(key).empty()) given.reject(notice::api_missing_parameter(key));
+  return given.text(key);
+}
+
+template <SnapshotAction kAction>
+ControlRequest snapshot_action(Arguments& given) {
+  return SnapshotCommand{.action = kAction,
+                         .vm = given.text("name"),
+                         .name = required_text(given, "snapshot"),
+                         .description = given.text("description"),
+                         .wait = false};
+}
+
+// An empty repository would mean a revert, and an empty point the newest one, which may change.
+ControlRequest restore_action(Arguments& given) {
+  if (given.text("confirm") != given.text("name")) given.reject(notice::api_vm_not_confirmed());
+  return RestoreRequest{given.text("name"),
+                        RestoreOrder{.repository = required_text(given, "repository"),
+                                     .point = required_text(given, "point")}};
+}
+
+// `clusterctl get vm -o yaml` sends the same request.
+ControlRequest yaml_action(Arguments&) {
+  return ExportConfiguration{};
+}
+
 template <NodeCommandKind kKind>
 ControlRequest node_action(Arguments& given) {
   return NodeCommand{.name = given.text("name"), .kind = kKind, .reason = given.text("reason")};
@@ -56,10 +83,8 @@ Action immediate(Action action) {
   return action;
 }
 
-}  // namespace
-
-const std::vector<Action>& actions() {
-  static const std::vector<Action> kActions = {
+std::vector<Action> actions_on_vms() {
+  return {
       {{"/api/v1/vms/{name}/start", {}, vm_action<VmCommandKind::start>},
        "Start",
        "The VM is started on the best node."},
@@ -92,6 +117,38 @@ const std::vector<Action>& actions() {
       {{"/api/v1/vms/{name}/test-backup", {}, backup_action<BackupJobKind::test>},
        "Test backup",
        "The newest restore point is tested in an isolated copy of the VM."},
+      {{"/api/v1/vms/{name}/snapshot",
+        {"snapshot", "description"},
+        snapshot_action<SnapshotAction::create>},
+       "Take snapshot",
+       "The present state of the disks is kept inside their images, without the guest's memory. A "
+       "running guest continues to run.",
+       Preview::new_snapshot},
+      {{"/api/v1/vms/{name}/revert", {"snapshot"}, snapshot_action<SnapshotAction::revert>},
+       "Revert",
+       "The disks and the firmware state return to the snapshot. Everything that was written since "
+       "then is lost, and a running guest is powered off.",
+       Preview::revert},
+      {{"/api/v1/vms/{name}/delete-snapshot",
+        {"snapshot"},
+        snapshot_action<SnapshotAction::remove>},
+       "Delete snapshot",
+       "The snapshot is deleted. The present data of the VM does not change.",
+       Preview::delete_snapshot},
+      {{"/api/v1/vms/{name}/restore", {"repository", "point", "confirm"}, restore_action},
+       "Restore",
+       "The disks and the firmware state are replaced with those of the restore point. Everything "
+       "that was written since then is lost, and a running guest is powered off.",
+       Preview::restore,
+       TaskKind::restore},
+      immediate({{"/api/v1/vms/{name}/yaml", {}, yaml_action},
+                 "Show YAML",
+                 "Returns the declaration of the VM as `yaml`, and changes nothing.",
+                 Preview::yaml})};
+}
+
+std::vector<Action> actions_on_other_objects() {
+  return {
       {{"/api/v1/nodes/{name}/drain", {"reason"}, node_action<NodeCommandKind::drain>},
        "Drain",
        "The node enters maintenance mode, and its VMs move to other nodes.",
@@ -118,6 +175,16 @@ const std::vector<Action>& actions() {
        "Cancel task",
        "The task ends without completing its work.",
        Preview::task}};
+}
+
+}  // namespace
+
+const std::vector<Action>& actions() {
+  static const std::vector<Action> kActions = [] {
+    std::vector<Action> all = actions_on_vms();
+    for (const Action& action : actions_on_other_objects()) all.push_back(action);
+    return all;
+  }();
   return kActions;
 }
 

@@ -16,8 +16,23 @@ inline constexpr std::string_view kApiRoot = "/api/v1";
 inline constexpr const char* kConsoleSocketPath = "/api/v1/console";
 
 // What the page shows before it asks for a confirmation. With `none`, it does not ask.
-// With `screen`, the page of the console sends the action, and receives a ticket.
-enum class Preview { none, vm, targets, drain, death, failover, task, screen };
+// With `screen`, the page of the console sends the action, and receives a ticket. With `yaml`, the
+// page of the VM sends it, and shows the result.
+enum class Preview {
+  none,
+  vm,
+  targets,
+  drain,
+  death,
+  failover,
+  task,
+  screen,
+  yaml,
+  new_snapshot,
+  revert,
+  delete_snapshot,
+  restore
+};
 
 struct Action {
   Route route;  // its parameters are the keys of the body
@@ -42,6 +57,7 @@ struct ActionTarget {
 [[nodiscard]] std::optional<Parameters> parse_body(std::string_view body);
 
 // Returns the command, or why the body is invalid or lacks a confirmation. It checks no permission.
+// A RestoreRequest still lacks its disks (VmData::plan_restore).
 [[nodiscard]] std::variant<ControlRequest, Notice> action_request(const ActionTarget& target,
                                                                   std::string_view body);
 

@@ -1,31 +1,82 @@
 #include "clusterd/web/advice.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
-#include <cctype>
+#include <span>
+#include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/web/assets.h"
+#include "clusterd/web/format.h"
 
 namespace clusterd::web {
 namespace {
 
-constexpr std::size_t kMaxExpandedAlarms = 8;
-constexpr std::size_t kMaxListedAlarms = 200;
+constexpr std::size_t kMaxListedGroups = 50;
+constexpr std::size_t kMaxRelatedAlarms = 20;  // of one group
+constexpr std::size_t kMaxDownNames = 8;
+constexpr std::size_t kLongMessage = 320;  // bytes; the overview shows only its first lines
 
-std::string command_with(std::string command, const Json& arguments) {
-  for (std::size_t open = 0; (open = command.find('{')) != command.npos;) {
-    const std::size_t length = command.find('}') - open + 1;
-    std::string word = command.substr(open + 1, length - 2);
-    const Json value = arguments.value(word, Json());
-    if (value.is_string() && is_name(value.get_ref<const std::string&>())) {
-      word = value.get<std::string>();
-    } else {
-      for (char& letter : word) letter = static_cast<char>(std::toupper(letter));
-    }
-    command.replace(open, length, word);
+Tone alarm_tone(const Json& alarm) {
+  return alarm.at("severity") == name_of(AlarmSeverity::critical) ? Tone::bad : Tone::warn;
+}
+
+Json alarm_entry(const Json& alarm) {
+  Json advice = alarm.at("advice");
+  if (!advice.is_null()) advice["runbook"] = alarm.at("runbook");
+  return {{"code", alarm.at("code")},
+          {"message", alarm.at("message")},
+          {"severity", alarm.at("severity")},
+          {"tone", css_class(alarm_tone(alarm))},
+          {"advice", advice}};
+}
+
+// A group is as severe as its worst alarm, so that no critical one is hidden behind a warning.
+Json alarm_group_entry(const std::vector<const Json*>& alarms) {
+  const Json& first = *alarms.front();
+  Json entry = alarm_entry(first);
+  Json related = Json::array();
+  std::size_t alike = 0;
+  for (const Json* alarm : std::span(alarms).subspan(1)) {
+    if (alarm->at("code") == first.at("code")) ++alike;
+    if (related.size() < kMaxRelatedAlarms) related.push_back(alarm_entry(*alarm));
+    if (alarm_tone(*alarm) != Tone::bad) continue;
+    entry.update({{"severity", alarm->at("severity")}, {"tone", css_class(Tone::bad)}});
   }
-  return command;
+  const std::size_t others = alarms.size() - 1;
+  std::string summary = alike == 0 ? "" : fmt::format("{} more of this kind", alike);
+  if (others > alike)
+    add_to_list(summary, count_text(others - alike, "consequence", "consequences"));
+  Json::array_t down = first.at("down").get<Json::array_t>();
+  const std::size_t unnamed = down.size() - std::min(down.size(), kMaxDownNames);
+  down.resize(down.size() - unnamed);
+  entry.update(
+      {{"related_summary", summary},
+       {"related", related},
+       {"omitted_related", others == related.size() ? Json() : Json(others - related.size())},
+       {"long", text_at(first, "message").size() > kLongMessage},
+       {"has_down", !down.empty()},
+       {"down", down},
+       {"more_down", unnamed == 0 ? Json() : Json(unnamed)}});
+  return entry;
+}
+
+// Returns the one of `causes`, which are not empty, that is about the alarm's VM or node.
+const Json& cause_of(const Json& alarm, const std::vector<const Json*>& causes) {
+  for (const char* key : {"vm", "node"}) {
+    const Json object = alarm.at("args").value(key, Json());
+    for (const Json* cause : causes) {
+      if (!object.is_null() && cause->at("args").value(key, Json()) == object) return *cause;
+    }
+  }
+  return *causes.front();
+}
+
+bool is_or_contains(const Json& value, const std::string& name) {
+  return value == name ||
+         (value.is_array() && std::find(value.begin(), value.end(), name) != value.end());
 }
 
 constexpr std::string_view kLinkBegin = "<a href=\"";
@@ -56,39 +107,66 @@ std::string page_of_alert(const std::string& alert) {
 Json advice_view(std::string_view code, const Json& arguments) {
   const AlarmType* type = find_alarm_type(code);
   if (type == nullptr) return nullptr;
+  std::map<std::string, std::string> names;
+  for (const auto& [name, value] : arguments.items()) {
+    const Json& first = value.is_array() && !value.empty() ? value.front() : value;
+    if (first.is_string()) names[name] = first.get<std::string>();
+  }
+  const AlarmAdvice advice = advice_of(*type, names);
   return {{"runbook", std::string("Clusterd") + type->runbook},
-          {"when", type->when},
-          {"command", command_with(type->command, arguments)}};
+          {"when", advice.when},
+          {"command", advice.command}};
 }
 
 Json alarms_view(const Json& alarms) {
   if (alarms.empty()) return nullptr;
+  std::vector<std::vector<const Json*>> groups;
+  for (const Json& alarm : alarms) {
+    if (groups.empty() || groups.back().front()->at("group") != alarm.at("group")) {
+      groups.emplace_back();
+    }
+    groups.back().push_back(&alarm);
+  }
   Json expanded = Json::array();
   Json collapsed = Json::array();
-  const std::size_t listed = std::min(alarms.size(), kMaxListedAlarms);
+  const std::size_t listed = std::min(groups.size(), kMaxListedGroups);
   for (std::size_t i = 0; i < listed; ++i) {
-    const Json& alarm = alarms.at(i);
-    const std::string code = alarm.at("code");
-    (i < kMaxExpandedAlarms ? expanded : collapsed)
-        .push_back({{"code", code},
-                    {"message", alarm.at("message")},
-                    {"advice", advice_view(code, alarm.at("args"))}});
+    (i < kMaxExpandedGroups ? expanded : collapsed).push_back(alarm_group_entry(groups[i]));
   }
-  return {{"expanded_alarms", expanded},
-          {"collapsed_alarms", collapsed},
-          {"collapsed_count", collapsed.empty() ? Json() : Json(collapsed.size())},
-          {"omitted_alarms", listed == alarms.size() ? Json() : Json(alarms.size() - listed)}};
+  const std::size_t further = groups.size() - expanded.size();
+  return {
+      {"expanded_alarms", expanded},
+      {"collapsed_alarms", collapsed},
+      {"collapsed_text", further == 0 ? "" : count_text(further, "more problem", "more problems")},
+      {"omitted_alarms", listed == groups.size() ? Json() : Json(groups.size() - listed)}};
 }
 
 Json alarms_about(const Json& status, const std::string& key, const std::string& name) {
   Json found = Json::array();
+  std::vector<const Json*> causes;  // of the current group, until one of them has been added
+  Json group;
   for (const Json& alarm : status.at("alarms")) {
-    const Json& arguments = alarm.at("args");
+    if (std::exchange(group, alarm.at("group")) != alarm.at("group")) causes = {&alarm};
+    const bool is_cause = !causes.empty() && causes.front()->at("code") == alarm.at("code");
+    if (is_cause) causes.push_back(&alarm);
+    const auto names = [&](const std::string& argument) {
+      const auto value = alarm.at("args").find(argument);
+      return value != alarm.at("args").end() && is_or_contains(*value, name);
+    };
     // The alarm about a task calls its VM `subject`.
-    if (arguments.value(key, Json()) == name ||
-        (key == "vm" && arguments.value("subject", Json()) == name)) {
-      found.push_back(alarm);
-    }
+    if (!names(key) && !names(key + "s") && !(key == "vm" && names("subject"))) continue;
+    if (!causes.empty() && !is_cause) found.push_back(cause_of(alarm, causes));
+    causes.clear();
+    found.push_back(alarm);
+    if (!names(key + "s")) continue;
+    // The advice of the status names only the first element of a list.
+    Json arguments = alarm.at("args");
+    arguments[key + "s"] = name;
+    found.back()["advice"] = advice_view(text_at(alarm, "code"), arguments);
+  }
+  // The page of one VM does not list the others.
+  if (key == "vm") {
+    for (Json& alarm : found) alarm["down"] = Json::array();
   }
   return found;
 }

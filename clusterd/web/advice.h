@@ -13,10 +13,13 @@ namespace clusterd::web {
 // therefore safe to paste into a shell.
 [[nodiscard]] Json advice_view(std::string_view code, const Json& arguments = Json::object());
 
-// Returns the variables of assets/alarms.html for an array of notices.
+inline constexpr std::size_t kMaxExpandedGroups = 3;
+
+// Returns the variables of assets/alarms.html, with one entry for each group of `alarms`, or null
+// if there is none. The alarms of a group must be adjacent, as in the status.
 [[nodiscard]] Json alarms_view(const Json& alarms);
 
-// Returns the alarms of `status` whose argument `key`, "vm" or "node", is `name`.
+// Returns the alarms of `status` about the "vm" or the "node" `name`, each after its cause.
 [[nodiscard]] Json alarms_about(const Json& status, const std::string& key,
                                 const std::string& name);
 

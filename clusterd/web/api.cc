@@ -174,6 +174,9 @@ const std::vector<Route>& routes() {
       {"/api/v1/vms/{name}/explain",
        {},
        [](Arguments& given) -> ControlRequest { return ExplainVm{given.text("name")}; }},
+      {"/api/v1/vms/{name}/snapshots",
+       {},
+       [](Arguments& given) -> ControlRequest { return GetSnapshots{given.text("name")}; }},
       {"/api/v1/what-if", {"down", "drain"}, [](Arguments& given) -> ControlRequest {
          return WhatIf{given.texts("down"), given.texts("drain")};
        }}};

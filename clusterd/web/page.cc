@@ -26,14 +26,16 @@ namespace {
 
 using kainjow::mustache::data;
 
-constexpr std::size_t kMaxPageEvents = 40;
+constexpr std::size_t kOverviewEvents = 5;
+constexpr std::size_t kObjectEvents = 40;  // on the page of a VM or a node
+constexpr std::size_t kMaxPageEvents = 200;
 constexpr std::string_view kVmPath = "/vms/";
 constexpr std::string_view kNodePath = "/nodes/";
 constexpr std::string_view kConfirmPath = "/confirm/";
 constexpr std::string_view kConsolePath = "/console/";
 constexpr std::string_view kRunbookPath = "/runbooks/";
 
-// The user's selection, from the URL. Each form changes its own part and preserves the others.
+// The user's selection, from the URL.
 struct Selection {
   std::set<std::string> down;
   std::set<std::string> drain;
@@ -42,6 +44,7 @@ struct Selection {
   std::string history_node;
   std::string history_vm;
   std::int64_t hours = 24;  // of history to show; 0 shows all
+  bool internal = false;    // the history includes the events of the protocol
 };
 
 Selection selection_of(const HttpRequest& request) {
@@ -59,16 +62,10 @@ Selection selection_of(const HttpRequest& request) {
     if (name == "page") selection.order.page = std::strtoul(value.c_str(), nullptr, 10);
     if (name == "history_node") selection.history_node = value;
     if (name == "history_vm") selection.history_vm = value;
+    if (name == "internal") selection.internal = true;
     if (name == "hours") selection.hours = std::clamp(std::atoi(value.c_str()), 0, 24 * 365);
   }
   return selection;
-}
-
-Parameters forecast_parameters(const Selection& selection) {
-  Parameters parameters;
-  for (const std::string& node : selection.down) parameters.emplace_back("down", node);
-  for (const std::string& node : selection.drain) parameters.emplace_back("drain", node);
-  return parameters;
 }
 
 Parameters filter_parameters(const VmFilter& filter) {
@@ -80,15 +77,6 @@ Parameters filter_parameters(const VmFilter& filter) {
   return parameters;
 }
 
-Parameters event_parameters(const Selection& selection) {
-  Parameters parameters;
-  if (!selection.history_node.empty())
-    parameters.emplace_back("history_node", selection.history_node);
-  if (!selection.history_vm.empty()) parameters.emplace_back("history_vm", selection.history_vm);
-  if (selection.hours != 24) parameters.emplace_back("hours", std::to_string(selection.hours));
-  return parameters;
-}
-
 std::string url_encode(std::string_view text) {
   std::string result;
   for (const char c : text) {
@@ -97,12 +85,6 @@ std::string url_encode(std::string_view text) {
     result += plain ? std::string(1, c) : fmt::format("%{:02X}", byte);
   }
   return result;
-}
-
-Json hidden_fields(const Parameters& parameters) {
-  Json fields = Json::array();
-  for (const auto& [name, value] : parameters) fields.push_back({{"name", name}, {"value", value}});
-  return fields;
 }
 
 // Escapes a template variable, and marks the parts between backticks as code. The tags have no
@@ -182,58 +164,46 @@ Json selected_forecast(const Selection& selection, const Query& query) {
   return what_if_view(query(WhatIf{selection.down, selection.drain}));
 }
 
-Json selected_history(const Selection& selection, const std::string& now, const Query& query) {
+Json selected_history(const Selection& selection, const std::string& now, std::size_t limit,
+                      const Query& query) {
   GetHistory request;
   request.node = selection.history_node;
   request.vm = selection.history_vm;
   if (const auto time = parse_time(now); time && selection.hours > 0) {
     request.since = *time + Duration(std::chrono::hours(-selection.hours));
   }
-  request.newest = kMaxPageEvents;
+  request.newest = 2 * limit;  // some may be internal
   const ControlReply reply = query(request);
   if (reply.payload.empty()) return {{"error", rejection_view(rejection_of(reply))}};
   const Json history = Json::parse(reply.payload);
-  return {{"events", events_view(history.at("events"), kMaxPageEvents)},
-          {"empty", history.at("events").empty()},
-          {"more", history.at("more")}};
+  Json events = events_view(history.at("events"), limit + 1, selection.internal);
+  const bool more = events.size() > limit || history.at("more") == true;
+  if (events.size() > limit) events.erase(limit);
+  return {{"events", events}, {"empty", events.empty()}, {"more", more}};
 }
 
-// Each of the following functions adds the variables of one page to `view`, and returns the name of
-// its template.
+// Each of the following functions adds the variables of one section of the navigation to `view`.
 
-const char* add_overview(const Json& status, const Selection& selection, const Query& query,
-                         Json& view) {
-  const std::string now = status.at("cluster").at("time");
-  view["operations"] = operations_view(status);
-  view["has_operations"] = !view["operations"].empty();
-  view["reserve"] = reserve_view(status.at("cluster").at("reserve"));
-  view["violations"] = violations_view(status);
-  view["nodes"] = nodes_view(status);
-  view["problems"] = problems_view(status);
-  view["totals"] = filter_view(status, {}).at("totals");
-  view["unassigned"] = unassigned_view(status);
-  view["has_unassigned"] = !view["unassigned"].empty();
-  view["tasks"] = tasks_view(status);
-  view["mirrors"] = mirrors_view(status);
-  view["backups"] = backups_view(status);
-  view["disaster_recovery"] = disaster_recovery_view(status);
-  view["choices"] = node_choices(status, selection);
-  view["spans"] = span_choices(selection);
-  view["history_vm"] = selection.history_vm;
-  const Json failovers = Json::parse(query(GetFailovers{}).payload);
-  view["failovers"] = failovers_view(failovers, now);
-  const Json& detection = failovers.at("detection_ms");
-  view["detection"] = detection.is_null() ? "" : duration_text(detection);
-  view["history"] = selected_history(selection, now, query);
-  view["forecast"] = selected_forecast(selection, query);
-  view["history_fields"] = hidden_fields(event_parameters(selection));
-  view["forecast_fields"] = hidden_fields(forecast_parameters(selection));
+void add_overview(const Json& status, const Selection&, const Query& query, Json& view) {
+  const Json& alarms = view.at("summary").at("alarms");
+  std::size_t entries = alarms.is_null() ? 0 : alarms.at("expanded_alarms").size();
+  const Json problems = problems_view(status, kMaxExpandedGroups - entries);
+  if (!problems.is_null()) entries += problems.at("groups").size();
+  view["problems"] = problems;
+  view["glance"] = glance_view(status, Json::parse(query(GetStorage{}).payload));
+  const Json failovers = failovers_view(Json::parse(query(GetFailovers{}).payload),
+                                        text_at(status.at("cluster"), "time"));
+  view["last_failover"] = failovers.empty() ? Json() : failovers.front();
+  // Several problems need the room.
+  if (entries <= 1) {
+    view["history"] = selected_history({.hours = 0}, "", kOverviewEvents, query);
+    view["history"]["more"] = false;
+  }
   view["is_overview"] = true;
   view["title"] = view.at("summary").at("headline");
-  return "overview.html";
 }
 
-const char* add_vm_table(const Json& status, const Selection& selection, Json& view) {
+void add_vm_table(const Json& status, const Selection& selection, const Query&, Json& view) {
   view["filter"] = filter_view(status, selection.filter);
   view["table"] = vm_table_view(status, selection.filter, selection.order);
   std::string kept;  // the filter, which the links for sorting and paging carry along
@@ -241,9 +211,86 @@ const char* add_vm_table(const Json& status, const Selection& selection, Json& v
     kept += fmt::format("&{}={}", name, url_encode(value));
   }
   view["kept_query"] = kept;
-  view["title"] = "VMs";
-  return "vms.html";
 }
+
+void add_nodes(const Json& status, const Selection& selection, const Query& query, Json& view) {
+  view["nodes"] = nodes_view(status);
+  view["unassigned"] = unassigned_view(status);
+  view["has_unassigned"] = !view["unassigned"].empty();
+  view["reserve"] = reserve_view(status.at("cluster").at("reserve"));
+  view["violations"] = violations_view(status);
+  view["choices"] = node_choices(status, selection);
+  view["forecast"] = selected_forecast(selection, query);
+}
+
+void add_storage(const Json& status, const Selection&, const Query& query, Json& view) {
+  view["storage_page"] = storage_view(Json::parse(query(GetStorage{}).payload));
+  view["mirrors"] = mirrors_view(status);
+}
+
+void add_backups(const Json& status, const Selection&, const Query&, Json& view) {
+  view["backups"] = backups_view(status);
+}
+
+void add_sites(const Json& status, const Selection&, const Query&, Json& view) {
+  view["disaster_recovery"] = disaster_recovery_view(status);
+}
+
+void add_tasks(const Json& status, const Selection&, const Query& query, Json& view) {
+  view["operations"] = operations_view(status);
+  view["has_operations"] = !view["operations"].empty();
+  view["tasks"] = tasks_view(Json::parse(query(GetTasks{}).payload));
+}
+
+void add_events(const Json& status, const Selection& selection, const Query& query, Json& view) {
+  const std::string now = status.at("cluster").at("time");
+  view["choices"] = node_choices(status, selection);
+  view["spans"] = span_choices(selection);
+  view["history_vm"] = selection.history_vm;
+  view["internal"] = selection.internal;
+  view["history"] = selected_history(selection, now, kMaxPageEvents, query);
+  const Json failovers = Json::parse(query(GetFailovers{}).payload);
+  view["failovers"] = failovers_view(failovers, now);
+  const Json& detection = failovers.at("detection_ms");
+  view["detection"] = detection.is_null() ? "" : duration_text(detection);
+}
+
+struct Section {
+  std::string_view path;
+  const char* title;
+  const char* content;  // its template
+  void (*add)(const Json& status, const Selection& selection, const Query& query, Json& view);
+};
+constexpr Section kSections[] = {{"/", "Overview", "overview.html", add_overview},
+                                 {"/vms", "VMs", "vms.html", add_vm_table},
+                                 {"/nodes", "Nodes", "nodes.html", add_nodes},
+                                 {"/storage", "Storage", "storage.html", add_storage},
+                                 {"/backups", "Backups", "backups.html", add_backups},
+                                 {"/sites", "Sites", "sites.html", add_sites},
+                                 {"/tasks", "Tasks", "tasks.html", add_tasks},
+                                 {"/events", "Events", "history.html", add_events}};
+
+const Section* find_section(std::string_view path) {
+  const Section* found = std::ranges::find(kSections, path, &Section::path);
+  return found == std::end(kSections) ? nullptr : found;
+}
+
+// `current` is the value of aria-current: "true" marks the section of a page below it.
+Json navigation_view(const std::string& path) {
+  Json links = Json::array();
+  const auto add = [&](std::string_view href, std::string_view folder, const char* text) {
+    const char* current = path == href ? "page" : path.starts_with(folder) ? "true" : "";
+    links.push_back({{"href", href}, {"text", text}, {"current", current}});
+  };
+  for (const Section& section : kSections) {
+    add(section.path, fmt::format("{}/", section.path), section.title);
+  }
+  add("/runbooks/README", kRunbookPath, "Runbooks");
+  return links;
+}
+
+// Each of the following functions adds the variables of one page to `view`, and returns the name of
+// its template.
 
 const char* add_error(const Notice& cause, Json& view) {
   view["error"] = rejection_view(cause);
@@ -255,7 +302,11 @@ const char* add_vm(const Json& status, const std::string& name, const Query& que
   const ControlReply reply = query(ExplainVm{name});
   if (reply.payload.empty()) return add_error(rejection_of(reply), view);
   view["vm_page"] = vm_view(status, Json::parse(reply.payload));
-  view["history"] = selected_history({.history_vm = name, .hours = 0}, "", query);
+  const ControlReply listed = query(GetSnapshots{name});
+  view["vm_page"]["disk_snapshots"] =
+      listed.payload.empty() ? Json::array() : snapshots_view(status, Json::parse(listed.payload));
+  view["has_repositories"] = !status.at("backups").at("repositories").empty();
+  view["history"] = selected_history({.history_vm = name, .hours = 0}, "", kObjectEvents, query);
   view["title"] = name;
   return "vm.html";
 }
@@ -277,17 +328,25 @@ const char* add_node(const Json& status, const std::string& name, const Query& q
   if (view["node_page"].is_null()) {
     return add_error(notice::unknown_node(name, names_of_nodes(status)), view);
   }
-  view["history"] = selected_history({.history_node = name, .hours = 0}, "", query);
+  view["history"] = selected_history({.history_node = name, .hours = 0}, "", kObjectEvents, query);
   view["title"] = name;
   return "node.html";
 }
 
-// `action` is a path below the root of the API, such as "vms/web1/stop".
-const char* add_confirmation(const Json& status, const std::string& action, const Query& query,
-                             Json& view) {
+// `action` is a path below the root of the API, such as "vms/web1/stop", or is "vms" for the
+// selection in `given`.
+const char* add_confirmation(const Json& status, const std::string& action, const Arguments& given,
+                             const Query& query, Json& view) {
+  if (action == "vms" && view.at("with_actions") == true) {
+    const Json selection = selection_view(given, status);
+    if (selection.is_null()) return add_error(notice::page_nothing_to_confirm(), view);
+    view["selection"] = selection;
+    view["title"] = text_at(selection, "title") + ": " + text_at(selection, "selected");
+    return "confirm-vms.html";
+  }
   const auto target = find_action(fmt::format("{}/{}", kApiRoot, action));
   if (target && view.at("with_actions") == true) {
-    view["confirmation"] = confirmation_view(*target, status, query);
+    view["confirmation"] = confirmation_view(*target, given, status, query);
   }
   if (view["confirmation"].is_null()) return add_error(notice::page_nothing_to_confirm(), view);
   view["confirmation"]["path"] = "/" + action;
@@ -316,8 +375,8 @@ struct Page::Template {
   HttpResponse respond(const char* content, const Json& view) {
     data root = data_of(view);
     root.set("content_partial", data{std::string(asset(content))});
-    for (const std::string name : {"advice", "alarms", "backups", "buttons", "events", "forecast",
-                                   "group", "mirrors", "names", "shape", "sites"}) {
+    for (const std::string name : {"advice", "alarm", "alarms", "buttons", "events", "forecast",
+                                   "group", "mirrors", "names", "shape"}) {
       root.set(name + "_partial", data{std::string(asset(name + ".html"))});
     }
     return {view.contains("error") ? 404 : 200, "text/html; charset=utf-8", page.render(root)};
@@ -332,7 +391,7 @@ Page::Page(std::string node, bool with_actions)
 Page::~Page() = default;
 
 bool Page::shows_status(const std::string& path) {
-  return path == "/" || path == "/vms" || path.starts_with(kVmPath) ||
+  return find_section(path) != nullptr || path.starts_with(kVmPath) ||
          path.starts_with(kNodePath) || path.starts_with(kConfirmPath) ||
          path.starts_with(kConsolePath);
 }
@@ -352,26 +411,25 @@ HttpResponse Page::get(const HttpRequest& request, const Query& query) {
   view["time"] = clock_of(text_at(cluster, "time"));
   view["name"] = cluster_name.empty() ? "clusterd" : cluster_name;
   view["summary"] = summary_view(status);
-  view["has_mirrors"] = !status.at("mirrors").empty();
-  view["has_backups"] = !status.at("backups").at("repositories").empty();
-  const Json& recovery = status.at("disaster_recovery");
-  view["has_sites"] = !recovery.at("sites").empty() || !recovery.at("plans").empty();
   const std::string& path = request.path;
+  view["navigation"] = navigation_view(path);
   const char* content = nullptr;
-  if (path == "/") {
-    content = add_overview(status, selection_of(request), query, view);
+  if (const Section* section = find_section(path == kVmPath ? "/vms" : path)) {
+    view["title"] = section->title;
+    section->add(status, selection_of(request), query, view);
+    content = section->content;
   } else if (path.starts_with(kConfirmPath)) {
-    content = add_confirmation(status, path.substr(kConfirmPath.size()), query, view);
+    const Arguments given(request.query);
+    content = add_confirmation(status, path.substr(kConfirmPath.size()), given, query, view);
   } else if (path.starts_with(kConsolePath)) {
     content = add_console(status, path.substr(kConsolePath.size()), query, view);
   } else if (path.starts_with(kNodePath)) {
     content = add_node(status, path.substr(kNodePath.size()), query, view);
-  } else if (path.starts_with(kVmPath) && path != kVmPath) {
-    content = add_vm(status, path.substr(kVmPath.size()), query, view);
   } else {
-    content = add_vm_table(status, selection_of(request), view);
+    content = add_vm(status, path.substr(kVmPath.size()), query, view);
   }
   if (with_actions_) add_buttons(view);
+  link_advice(view, path, with_actions_);
   return template_->respond(content, view);
 }
 
@@ -382,6 +440,7 @@ std::optional<HttpResponse> Page::runbook(const std::string& path) {
   const std::string html = runbook_html(name);
   if (html.empty()) return std::nullopt;
   return template_->respond("runbook.html", {{"name", "clusterd"},
+                                             {"navigation", navigation_view(path)},
                                              {"title", name == "README" ? "Runbooks" : name},
                                              {"runbook_html", html}});
 }

@@ -22,7 +22,8 @@ class Page {
   Page(std::string node, bool with_actions);
   ~Page();
 
-  // Returns whether `path` is "/", "/vms", "/vms/NAME" or "/nodes/NAME", or is below "/confirm/".
+  // Returns whether `path` is a section of the navigation, such as "/" or "/nodes", or is below
+  // "/vms/", "/nodes/", "/confirm/" or "/console/".
   [[nodiscard]] static bool shows_status(const std::string& path);
   // Returns the page at such a path. The status is 404 if the VM or node does not exist, and 503 if
   // the cluster status is unavailable.

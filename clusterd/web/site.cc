@@ -23,6 +23,8 @@ struct File {
 constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/page.js", "text/javascript; charset=utf-8"},
                            {"/actions.js", "text/javascript; charset=utf-8"},
+                           {"/login.js", "text/javascript; charset=utf-8"},
+                           {"/vms.js", "text/javascript; charset=utf-8"},
                            {"/console.js", "text/javascript; charset=utf-8"},
                            {"/icon.svg", "image/svg+xml"}};
 constexpr const char* kStream = "/api/v1/events";
@@ -59,8 +61,9 @@ nlohmann::ordered_json openapi_operation(const Action& action) {
   auto& schema = operation["requestBody"]["content"]["application/json"]["schema"];
   const auto all = std::exchange(schema["properties"], nlohmann::ordered_json::object());
   for (const char* key : action.route.parameters) schema["properties"][key] = all.at(key);
-  if (schema["properties"].contains("confirm")) {
-    schema["required"].push_back("confirm");
+  for (const char* key : {"snapshot", "repository", "point", "confirm"}) {
+    if (!schema["properties"].contains(key)) continue;
+    schema["required"].push_back(key);
     operation["requestBody"]["required"] = true;
   }
   return operation;

@@ -30,6 +30,9 @@ template <class Enum>
   return format_duration(Duration(ms));
 }
 
+// Returns whether `json` is the notice `wanted` or has it among its nested values.
+[[nodiscard]] bool contains_notice(const Json& json, const Json& wanted);
+
 // Returns a list of VM names with a label, for assets/names.html, which collapses a long list.
 // Of a very long list, only the first names are kept.
 [[nodiscard]] Json vm_group(const std::string& label, Json names);
@@ -51,8 +54,8 @@ struct VmOrder {
 [[nodiscard]] Json nodes_view(const Json& status);
 // Returns the VMs that are on no node.
 [[nodiscard]] Json unassigned_view(const Json& status);
-// Returns the VMs with a problem on any node, or null if there are none or only a few VMs in all.
-[[nodiscard]] Json problems_view(const Json& status);
+// Returns at most `limit` groups of the VMs that have a problem but no alarm, or null for none.
+[[nodiscard]] Json problems_view(const Json& status, std::size_t limit);
 // Returns the number of VMs in each state and the filter's form.
 [[nodiscard]] Json filter_view(const Json& status, const VmFilter& filter);
 // Returns one page of the VMs that match the filter.
@@ -63,11 +66,18 @@ struct VmOrder {
 [[nodiscard]] Json vm_replica_view(const Json& status, const std::string& name);
 [[nodiscard]] Json violations_view(const Json& status);         // null if no rule is violated
 [[nodiscard]] Json reserve_view(const Json& reserve);           // null if `reserve` is null
-[[nodiscard]] Json tasks_view(const Json& status);              // null if there is no task
 [[nodiscard]] Json backups_view(const Json& status);            // null if no repository is declared
 [[nodiscard]] Json disaster_recovery_view(const Json& status);  // null without another site
 // Returns all mirrors or those of one VM, the worst first, or null if there are none.
 [[nodiscard]] Json mirrors_view(const Json& status, const std::string& vm = "");
+
+// These take the JSON of `task list` and of `storage list`, and return null if it is empty.
+[[nodiscard]] Json tasks_view(const Json& list);
+[[nodiscard]] Json storage_view(const Json& storage);
+// Returns the overview's summary of the other pages.
+[[nodiscard]] Json glance_view(const Json& status, const Json& storage);
+// Takes the JSON of `vm snapshot list`, and returns an array, newest first.
+[[nodiscard]] Json snapshots_view(const Json& status, const Json& list);
 
 // Returns the latest failovers. In their timeline charts, a phase that is still in progress ends
 // at `now`, an RFC 3339 time.
@@ -76,8 +86,9 @@ struct VmOrder {
 [[nodiscard]] Json forecast_view(const Json& forecast);
 // Takes the reply to WhatIf. A rejection becomes the headline.
 [[nodiscard]] Json what_if_view(const ControlReply& reply);
-// Returns at most `limit` of an array of history events, newest first.
-[[nodiscard]] Json events_view(const Json& events, std::size_t limit);
+// Returns at most `limit` of an array of history events, newest first. Those about the protocol
+// are omitted without `internal`.
+[[nodiscard]] Json events_view(const Json& events, std::size_t limit, bool internal);
 // Takes the JSON of `status` and of `explain vm`.
 [[nodiscard]] Json vm_view(const Json& status, const Json& explanation);
 

@@ -5,6 +5,7 @@
 #include <tuple>
 
 #include "clusterd/base/rfc3339.h"
+#include "clusterd/base/text.h"
 #include "clusterd/web/format.h"
 #include "clusterd/web/view.h"
 
@@ -103,10 +104,42 @@ Json vm_backup_view(const Json& status, const std::string& name) {
     const std::string next = text_at(vm, "next");
     view["repository"] = vm.at("repository");
     view["disks"] = point_disks_text(vm.at("backup").at("success"));
+    // The page lists the restore points again when this changes.
+    view["listing"] = fmt::format(
+        "{:x}",
+        std::hash<std::string>{}(vm.at("backup").at("success").dump() + vm.at("points").dump()));
     view["next"] = next.empty() ? "" : day_of(next) + " " + clock_of(next);
     return view;
   }
   return nullptr;
+}
+
+Json snapshots_view(const Json& status, const Json& list) {
+  Json views = Json::array();
+  const Json& snapshots = list.at("snapshots");
+  for (auto snapshot = snapshots.rbegin(); snapshot != snapshots.rend(); ++snapshot) {
+    const auto is = [&](SnapshotStatus state) {
+      return snapshot->at("state") == yaml_value(state);
+    };
+    const Tone tone = !list.at("synced")             ? Tone::off
+                      : is(SnapshotStatus::ready)    ? Tone::ok
+                      : is(SnapshotStatus::unusable) ? Tone::warn
+                                                     : Tone::busy;
+    const std::string time = snapshot->at("time");
+    Json view = *snapshot;
+    view.update(
+        {{"tone", css_class(tone)},
+         {"ready", is(SnapshotStatus::ready)},
+         {"busy", is(SnapshotStatus::creating) || is(SnapshotStatus::deleting)},
+         {"date", day_of(time) + " " + clock_of(time)},
+         {"age", age_text(*snapshot, time_of_status(status), "time")},
+         {"unfrozen", snapshot->at("running") == true && snapshot->at("quiesced") == false}});
+    for (const char* key : {"disks", "later_disks"}) {
+      view[key] = joined(snapshot->at(key).get<std::vector<std::string>>());
+    }
+    views.push_back(std::move(view));
+  }
+  return views;
 }
 
 Json backups_view(const Json& status) {

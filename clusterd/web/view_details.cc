@@ -142,10 +142,11 @@ Json what_if_view(const ControlReply& reply) {
   return {{"tone", css_class(Tone::warn)}, {"code", cause.code()}, {"headline", render(cause)}};
 }
 
-Json events_view(const Json& events, std::size_t limit) {
+Json events_view(const Json& events, std::size_t limit, bool internal) {
   Json views = Json::array();
   std::string previous_day;
   for (auto event = events.rbegin(); event != events.rend() && views.size() < limit; ++event) {
+    if (!internal && enum_at<EventKind>(*event, "kind") == EventKind::view_installed) continue;
     const std::string at = event->at("at");
     const std::string day = day_of(at);
     Json view = *event;

@@ -107,7 +107,9 @@ Json disaster_recovery_view(const Json& status) {
     site["tone"] = css_class(reachable                     ? Tone::ok
                              : site.at("reason").is_null() ? Tone::warn
                                                            : Tone::bad);
-    site["label"] = reachable ? "is reachable" : "has an unknown state";
+    site["label"] = reachable                     ? "is reachable"
+                    : site.at("reason").is_null() ? "has an unknown state"
+                                                  : "is not reachable";
   }
   Json plans = Json::array();
   for (const Json& plan : recovery.at("plans")) plans.push_back(recovery_plan_view(plan));

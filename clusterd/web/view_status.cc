@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <tuple>
 
 #include "clusterd/base/text.h"
@@ -96,14 +97,6 @@ std::map<std::string, VmGroups> groups_by_node(const Json& status) {
   return groups;
 }
 
-// Returns whether `json` is the notice `wanted` or has it among its nested values.
-bool contains_notice(const Json& json, const Json& wanted) {
-  if (!json.is_structured()) return false;
-  return json == wanted || std::any_of(json.begin(), json.end(), [&](const Json& part) {
-           return contains_notice(part, wanted);
-         });
-}
-
 // Returns "a", "a and b" or "a, b and c". A long list ends with "and 5 more".
 std::string prose_list(Names names) {
   if (const std::size_t count = names.size(); count > kMaxProseNames) {
@@ -170,6 +163,29 @@ Headline headline_about(const Names& names, Tone tone, const char* code, const c
   return {tone, code, fmt::format("{} {} {}", prose_list(names), verb, condition), names};
 }
 
+Headline alarms_headline(const Json& alarms) {
+  std::set<std::int64_t> groups;
+  Tone tone = Tone::warn;
+  for (const Json& alarm : alarms) {
+    groups.insert(alarm.at("group").get<std::int64_t>());
+    if (alarm.at("severity") == "critical") tone = Tone::bad;
+  }
+  return {tone, "alarms",
+          count_text(groups.size(), "problem needs", "problems need") + " attention"};
+}
+
+// Returns null if an alarm already leads to the same runbook.
+Json headline_advice(const Headline& headline, const Json& alarms) {
+  // Only a headline about a single node or VM can name it in the command.
+  const Json subject = headline.subjects.size() == 1 ? Json(headline.subjects.front()) : Json();
+  const Json advice = advice_view(headline.code, {{"vm", subject}, {"node", subject}});
+  const bool repeats =
+      !advice.is_null() && std::any_of(alarms.begin(), alarms.end(), [&](const Json& alarm) {
+        return alarm.at("runbook") == advice.at("runbook");
+      });
+  return repeats ? Json() : advice;
+}
+
 // Returns the most urgent condition.
 Headline cluster_headline(const Json& status, const Totals& totals) {
   using enum Tone;
@@ -208,9 +224,7 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
   if (!totals.dead_nodes.empty()) {
     return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
   }
-  if (const std::size_t alarms = status.at("alarms").size(); alarms > 0) {
-    return {warn, "alarms", count_text(alarms, "alarm needs", "alarms need") + " attention"};
-  }
+  if (!status.at("alarms").empty()) return alarms_headline(status.at("alarms"));
   if (const std::size_t violated = status.at("violations").size(); violated > 0) {
     return {warn, "rules_violated",
             count_text(violated, "violation of a placement rule is",
@@ -249,6 +263,17 @@ std::string operation_label(const Json& operation) {
 }
 
 }  // namespace
+
+bool contains_notice(const Json& json, const Json& wanted) {
+  if (!json.is_structured() || wanted.is_null()) return false;
+  // An alarm has more keys than other notices.
+  const auto same = [&](const char* key) {
+    return json.contains(key) && json.at(key) == wanted.at(key);
+  };
+  return (same("code") && same("args")) ||
+         std::any_of(json.begin(), json.end(),
+                     [&](const Json& part) { return contains_notice(part, wanted); });
+}
 
 std::string vm_label(VmStatus state, Health health) {
   if (health == Health::none || health == Health::healthy || health == Health::unchecked)
@@ -293,16 +318,16 @@ Json summary_view(const Json& status) {
           fmt::format(" {} should be running.", count_text(totals.down_vms, "more VM", "more VMs"));
     }
   }
-  // Only a headline about a single node or VM can name it in the command.
-  const Json subject = headline.subjects.size() == 1 ? Json(headline.subjects.front()) : Json();
+  const Json& alarms = status.at("alarms");
+  const Json& blocker = cluster.at("blocked_by");
   return {{"tone", css_class(headline.tone)},
           {"code", headline.code},
           {"subjects", joined(headline.subjects, " ")},
           {"headline", headline.text},
-          {"blocked_by", cluster.at("blocked_by")},
+          {"blocked_by", contains_notice(alarms, blocker) ? Json() : blocker},
           {"detail", detail},
-          {"advice", advice_view(headline.code, {{"vm", subject}, {"node", subject}})},
-          {"alarms", alarms_view(status.at("alarms"))}};
+          {"advice", headline_advice(headline, alarms)},
+          {"alarms", alarms_view(alarms)}};
 }
 
 Json operations_view(const Json& status) {
@@ -341,7 +366,8 @@ Json nodes_view(const Json& status) {
     std::string label(name_of(state));
     std::replace(label.begin(), label.end(), '_', ' ');
     const auto role = enum_at<NodeRole>(node, "role");
-    node["label"] = role == NodeRole::worker ? label : fmt::format("{}, {}", label, name_of(role));
+    if (role != NodeRole::worker) add_to_list(label, role == NodeRole::backup ? "spare" : "quorum");
+    node["label"] = label;
     node["memory_percent"] = total == 0 ? 0 : std::min<std::uint64_t>(100, used * 100 / total);
     node["memory_text"] = role == NodeRole::quorum ? "runs no VMs"
                           : total == 0
@@ -371,14 +397,24 @@ Json unassigned_view(const Json& status) {
   return groups_by_node(status)[""].view();
 }
 
-// The list of the nodes shows a few VMs at a glance, so they need no second list.
-Json problems_view(const Json& status) {
-  if (status.at("vms").size() <= kMaxExpandedNames) return nullptr;
+Json problems_view(const Json& status, std::size_t limit) {
+  std::set<std::string> alarmed;
+  for (const Json& alarm : status.at("alarms")) {
+    const Json vm = alarm.at("args").value("vm", Json());
+    const bool explains = alarm.at("severity") == "critical" ||
+                          alarm.at("code") == "alarm_vm_stuck" ||
+                          alarm.at("code") == "alarm_vm_shut_down";
+    if (vm.is_string() && explains) alarmed.insert(vm.get<std::string>());
+  }
   VmGroups problems;
   for (const Json& vm : status.at("vms")) {
-    if (has_problem(row_of(vm))) problems.add(vm);
+    // A running VM has an alarm about its health as soon as that is certain.
+    const VmRow row = row_of(vm);
+    const bool runs = row.state == VmStatus::running || row.state == VmStatus::migrating;
+    if (has_problem(row) && !runs && !alarmed.contains(text_at(vm, "name"))) problems.add(vm);
   }
-  const Json groups = problems.view();
+  Json::array_t groups = problems.view().get<Json::array_t>();
+  groups.resize(std::min(groups.size(), limit));
   return groups.empty() ? Json() : Json{{"groups", groups}};
 }
 
@@ -412,8 +448,8 @@ Json reserve_view(const Json& reserve) {
     return (result.at("at_least") ? "at least " : "") +
            count_text(result.at("tolerated"), "host failure", "host failures");
   };
-  std::string text =
-      fmt::format("The cluster tolerates {} ({} required).", failures(reserve), required);
+  const std::string brief = fmt::format("{} ({}\u00a0required)", failures(reserve), required);
+  std::string text = fmt::format("The cluster tolerates {}.", brief);
   if (!reserve.at("ok") && enum_at<Proof>(reserve, "proof") != Proof::exact) {
     text += " The search for a failover plan reached its work limit.";
   }
@@ -446,6 +482,9 @@ Json reserve_view(const Json& reserve) {
   }
   return {
       {"text", text},
+      {"brief", brief},
+      {"sufficient", reserve.at("ok")},
+      {"needs_power", tolerated > 0 && !reserve.at("power_loss").empty()},
       {"pips", pips},
       {"limit", limit},
       // The reason includes advice, and every cluster has some limit.

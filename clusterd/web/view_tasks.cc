@@ -7,7 +7,7 @@
 namespace clusterd::web {
 namespace {
 
-constexpr std::size_t kMaxTaskRows = 25;
+constexpr std::size_t kMaxTaskRows = 100;
 
 Tone task_tone(const Json& task) {
   if (task.at("overdue") == true) return Tone::bad;
@@ -26,19 +26,19 @@ Json task_row(const Json& task) {
   const Json& results = task.at("notices");
   std::string kind = task.at("kind");
   std::replace(kind.begin(), kind.end(), '_', ' ');
-  Json row{
-      {"id", task.at("id")},
-      {"cancellable",
-       !ended && kind != "start" && kind != "stop" && kind != "restart" && kind != "resync"},
-      {"kind", kind},
-      {"subject", task.at("subject")},
-      {"state", task.at(ended ? "result" : "state")},
-      {"phase", task.at("phase")},
-      {"node", task.at("node")},
-      {"tone", css_class(task_tone(task))},
-      {"time", (ended ? "at " : "since ") + clock_of(text_at(task, ended ? "ended" : "since"))},
-      {"total", nullptr},
-      {"reason", results.empty() ? task.at("detail") : results.front()}};
+  const std::string time = text_at(task, ended ? "ended" : "since");
+  Json row{{"id", task.at("id")},
+           {"cancellable",
+            !ended && kind != "start" && kind != "stop" && kind != "restart" && kind != "resync"},
+           {"kind", kind},
+           {"subject", task.at("subject")},
+           {"state", task.at(ended ? "result" : "state")},
+           {"phase", task.at("phase")},
+           {"node", task.at("node")},
+           {"tone", css_class(task_tone(task))},
+           {"time", (ended ? "at " : "since ") + day_of(time) + " " + clock_of(time)},
+           {"total", nullptr},
+           {"reason", results.empty() ? task.at("detail") : results.front()}};
   if (task_tone(task) == Tone::ok) row["reason"] = nullptr;
   if (total == 0) return row;
   const bool vms = progress.at("unit") == "vms";
@@ -52,8 +52,8 @@ Json task_row(const Json& task) {
 
 }  // namespace
 
-Json tasks_view(const Json& status) {
-  const Json& tasks = status.at("tasks");
+Json tasks_view(const Json& list) {
+  const Json& tasks = list.at("tasks");
   if (tasks.empty()) return nullptr;
   // A long queue must not hide the tasks that run.
   std::vector<const Json*> sorted;

@@ -117,6 +117,15 @@ Json unalarmed_advice(const Json& vm) {
   return advice_view("alarm_vm_unhealthy", arguments);
 }
 
+// Returns the `reasons` that none of the `alarms` quotes.
+Json unalarmed_reasons(const Json& reasons, const Json& alarms) {
+  Json left = Json::array();
+  for (const Json& reason : reasons) {
+    if (!reason.is_null() && !contains_notice(alarms, reason)) left.push_back(reason);
+  }
+  return left;
+}
+
 // The results and the declaration list the declared checks in the same order.
 Json check_results_view(const Json& explanation) {
   Json checks = explanation.at("checks");
@@ -217,6 +226,7 @@ Json vm_view(const Json& status, const Json& explanation) {
   view["readiness_problems"] =
       vm.at("readiness").is_null() ? Json() : vm.at("readiness").at("problems");
   view["reasons"] = explanation.at("reasons");
+  view["further_reasons"] = unalarmed_reasons(explanation.at("reasons"), alarms);
   view["nodes"] = explanation.at("nodes");
   view["declaration"] = declaration_view(explanation.at("declaration"));
   view["address_list"] = joined(vm.at("addresses").get<std::vector<std::string>>());
@@ -237,6 +247,7 @@ Json node_view(const Json& status, const std::string& name) {
     for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
     const Json alarms = alarms_about(status, "node", name);
     node["alarms"] = alarms_view(alarms);
+    node["further_reasons"] = unalarmed_reasons(Json::array({node.at("reason")}), alarms);
     node["has_storages"] = !node.at("storages").empty();
     node["has_conditions"] = !node.at("conditions").empty();
     return std::move(node);

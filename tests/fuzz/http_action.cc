@@ -1,5 +1,5 @@
 // A POST request: its path, a line break and its body. The result must be an error, a command for
-// operators, or one of the two commands that need a typed name.
+// operators, a command that needs a typed name, or the export of the configuration.
 // runs: 20000
 #include "clusterd/adapters/http/request_line.h"
 #include "clusterd/base/assert.h"
@@ -24,5 +24,7 @@ void fuzz_one(std::string_view input) {
   const Role needs = classify(std::get<ControlRequest>(result)).needs;
   CLUSTERD_ASSERT(needs == web::role_for(*target->action));
   const web::Arguments given(web::parse_body(body).value());
-  CLUSTERD_ASSERT(needs == (given.text("confirm").empty() ? Role::operator_ : Role::administrator));
+  const bool exports = target->action->preview == web::Preview::yaml;
+  const bool is_typed = !given.text("confirm").empty();
+  CLUSTERD_ASSERT(needs == (exports || is_typed ? Role::administrator : Role::operator_));
 }

@@ -89,6 +89,8 @@ LAYERS = {
     "clusterd/audit": Layer(EDGE + ["clusterd/codec", "clusterd/config", "clusterd/domain",
                                     "clusterd/os", "clusterd/adapters/history"], ["nlohmann/"]),
     "clusterd/daemon": Layer(CORE + ["clusterd/config", "clusterd/adapters", "clusterd/web",
+                                     "clusterd/domain/domain.h",
+                                     "clusterd/domain/running_devices.h",
                                      "clusterd/audit", "clusterd/os", "resource-agents", "fencing"],
                              ["qb/"], system=True),
     "clusterd/ctl": Layer(PURE + HEADER_ONLY +

@@ -3,34 +3,11 @@
 // Acts in the page of a real cluster, for tests/lab/scenarios/web_actions.py. It prints a line when
 // that script must take the next step.
 import assert from "node:assert/strict";
-import { checkLayout, openBrowser, openPage, picture } from "./browser.mjs";
+import { inspect, logIn, openBrowser, openPage } from "./browser.mjs";
 
 const origin = process.argv[2];
 const PASSWORD = "correct horse battery";
 const report = (result) => console.log(JSON.stringify(result));
-
-async function inspect(page, name) {
-  const desktop = page.viewportSize();
-  for (const [suffix, size] of [["-narrow", { width: 390, height: 844 }], ["", desktop]]) {
-    await page.setViewportSize(size);
-    await checkLayout(page, name + suffix);
-    await picture(page, name + suffix);
-  }
-}
-
-// Returns the status of the first attempt that is not throttled.
-async function logIn(page, user, password) {
-  if (!await page.locator("#login").isVisible()) await page.locator("#log-in").click();
-  await page.locator("#login [name=user]").fill(user);
-  await page.locator("#login [name=password]").fill(password);
-  for (let attempt = 0; attempt < 100; attempt += 1) {
-    const [response] = await Promise.all(
-      [page.waitForResponse(/login$/), page.keyboard.press("Enter")]);
-    if (response.status() !== 429) return response.status();
-    await page.waitForTimeout(1000 * response.headers()["retry-after"]);
-  }
-  return 429;
-}
 
 // Waits until the bottom of the guest's screen has the colour.
 async function seeColour(page, colour) {

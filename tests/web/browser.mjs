@@ -76,9 +76,35 @@ export async function checkLayout(page, label) {
 }
 
 // Saves a screenshot for the documentation if CLUSTERD_PICTURES names a folder.
-export async function picture(page, name) {
+export async function picture(page, name, options = {}) {
   const folder = process.env.CLUSTERD_PICTURES;
-  if (folder) await page.screenshot({ path: path.join(folder, `${name}.png`) });
+  if (folder) await page.screenshot({ path: path.join(folder, `${name}.png`), ...options });
+}
+
+export const PHONE = { width: 390, height: 844 };
+
+// Checks the layout and saves a picture, at the width of a phone and at the present one.
+export async function inspect(page, name) {
+  const desktop = page.viewportSize();
+  for (const [suffix, size] of [["-narrow", PHONE], ["", desktop]]) {
+    await page.setViewportSize(size);
+    await checkLayout(page, name + suffix);
+    await picture(page, name + suffix, { fullPage: !name.startsWith("web-") });
+  }
+}
+
+// Logs in, and returns the status of the first attempt that is not throttled.
+export async function logIn(page, user, password) {
+  if (!await page.locator("#login").isVisible()) await page.locator("#log-in").click();
+  await page.locator("#login [name=user]").fill(user);
+  await page.locator("#login [name=password]").fill(password);
+  for (let attempt = 0; attempt < 100; attempt += 1) {
+    const [response] = await Promise.all(
+      [page.waitForResponse(/login$/), page.keyboard.press("Enter")]);
+    if (response.status() !== 429) return response.status();
+    await page.waitForTimeout(1000 * response.headers()["retry-after"]);
+  }
+  return 429;
 }
 
 // Returns the what-if checkbox of a node. `kind` is "down" or "drain".

@@ -10,6 +10,7 @@ const report = (result) => console.log(JSON.stringify(result));
 
 // Returns the node on which each VM would restart, according to the page.
 async function whatIf(page) {
+  await page.locator("header a[href='/nodes']").click();
   await whatIfCheckbox(page, "down", lost).check();
   await page.locator("#what-if button").click();
   const steps = page.locator("#forecast .groups > li");
@@ -22,6 +23,8 @@ async function whatIf(page) {
   }
   await page.goBack();
   await page.locator("#forecast").waitFor({ state: "detached" });
+  await page.locator("header nav a[href='/']").click();
+  await page.locator("#summary").waitFor();
   return found;
 }
 
@@ -31,7 +34,7 @@ async function watch(page) {
   // A fast fence may finish before the page is refreshed.
   await summary("node_lost").or(summary("node_dead")).waitFor();
   const noticed = Date.now() - begin;
-  const failover = page.locator("#failovers [data-code=recovered] h3");
+  const failover = page.locator("#glance-failover[data-code=recovered] dd");
   await failover.waitFor();
   const recovered = Date.now() - begin;
   await summary("node_dead").waitFor();
@@ -54,14 +57,18 @@ try {
   }
   await picture(page, "web-healthy");
   page.setDefaultTimeout(60_000);
-  await page.evaluate(() => { globalThis.notReloaded = true; });
   report({ whatIf: await whatIf(page) });
+  await page.evaluate(() => { globalThis.notReloaded = true; });
   await page.locator("#live.on").waitFor({ state: "attached" });
   report({ ready: true });
   report(await watch(page));
   assert.deepEqual(await violations(page), []);
-  await page.setViewportSize({ width: 1280, height: 1080 }); // includes the timeline
+  await page.setViewportSize({ width: 1280, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollHeight), 800);
+  await page.setViewportSize({ width: 1280, height: 640 });
   await picture(page, "web-failover");
+  await page.locator("#glance-failover a").click();
+  await page.locator("#failovers [data-code=recovered] .gantt").waitFor();
   await orphan.locator("#offline a").first().waitFor();
   const offered = await orphan.locator("#offline a").allInnerTexts();
   assert.equal(offered.length, origins.length - 1);

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import {
-  checkLayout, openBrowser, openPage, picture, violations, whatIfCheckbox,
+  PHONE, checkLayout, inspect, openBrowser, openPage, picture, violations, whatIfCheckbox,
 } from "./browser.mjs";
 
 // Serves one state while `work(origin, server)` runs.
@@ -21,33 +21,116 @@ async function serving(state, work) {
   }
 }
 
-const displays = {
-  light: {},
-  dark: { colorScheme: "dark" },
-  narrow: { viewport: { width: 390, height: 844 } },
-};
+const SECTIONS = ["/", "/vms", "/nodes", "/storage", "/backups", "/sites", "/tasks", "/events"];
 
-async function checkAllDisplays(browser, state, code, subjects, firstAlarm) {
+// web-states has no logins, so this gives the page a session and confirms it.
+async function pretendLogin(page, role) {
+  const login = { name: "user ada", user: "ada", role, vm_selector: {}, session: "s" };
+  await page.route("**/api/v1/whoami", (route) => route.fulfill({ json: login }));
+  await page.evaluate((text) => localStorage.setItem("login", text), JSON.stringify(login));
+  await page.reload();
+}
+
+// The overview must name the worst problem first, and fit on one screen.
+async function checkOverview(browser, state, code, subjects, firstAlarm) {
   await serving(state, async (origin) => {
-    for (const [display, options] of Object.entries(displays)) {
-      const page = await openPage(browser, origin, "/?down=n2", options);
-      const summary = await page.locator("#summary").evaluate((section) => ({
-        ...section.dataset,
-        firstAlarm: section.querySelector(".alarms li")?.dataset.code ?? null,
-      }));
-      assert.deepEqual(summary, { code, subjects, firstAlarm });
-      assert.equal(await page.locator(".alarms li:not(:has(.advice code))").count(), 0);
-      await checkLayout(page, `${state}, ${display}`);
-      await picture(page, `${state}-${display}`);
-      await page.finish();
+    const page = await openPage(browser, origin, "/", { viewport: { width: 1280, height: 800 } });
+    await pretendLogin(page, "administrator");
+    const summary = await page.locator("#summary").evaluate((section) => ({
+      ...section.dataset,
+      firstAlarm: section.querySelector(".alarms li")?.dataset.code ?? null,
+    }));
+    await picture(page, state === "outage" ? "web-overview" : `${state}-overview`);
+    assert.deepEqual(summary, { code, subjects, firstAlarm });
+    assert.ok(await page.locator(".alarms > li:visible, #problems > li").count() <= 3, state);
+    assert.equal(await page.locator(".alarms li[data-code]:not(:has(.advice))").count(), 0);
+    const height = await page.evaluate(() => document.documentElement.scrollHeight);
+    assert.ok(height <= 800, `${state}: the overview is ${height} pixels high`);
+    await checkLayout(page, state);
+    await page.finish();
+    console.log(`${state}: the overview fits on one screen`);
+  });
+}
+
+// Follows the navigation to each section, and then opens `others`.
+async function checkEveryPage(browser, state, others) {
+  await serving(state, async (origin) => {
+    const page = await openPage(browser, origin);
+    await pretendLogin(page, "administrator");
+    for (const path of [...SECTIONS, ...others]) {
+      if (SECTIONS.includes(path)) {
+        await page.locator(`header nav a[href='${path}']`).click();
+        await page.locator(`header nav a[href='${path}'][aria-current=page]`).waitFor();
+      } else {
+        assert.equal((await page.goto(origin + path)).status(), 200, path);
+      }
+      await page.waitForFunction(
+        () => !document.querySelector("#point-list > .quiet, #decision :disabled"));
+      assert.doesNotMatch(await page.locator("main").innerText(), /epoch|coordinator/i, path);
+      await inspect(page, state + path.replace(/\?.*/, "").replaceAll("/", "-"));
     }
-    console.log(`${state}: no accessibility violations in ${Object.keys(displays).join(", ")}`);
+    await page.emulateMedia({ colorScheme: "dark" });
+    await page.goto(origin);
+    await checkLayout(page, `${state}, dark`);
+    await picture(page, `${state}-dark`);
+    await page.finish();
+    console.log(`${state}: every page is accessible, at desktop and phone width`);
+  });
+}
+
+async function alarmGroups(browser) {
+  await serving("outage", async (origin) => {
+    const { alarms } = await (await fetch(`${origin}/api/v1/status`)).json();
+    const page = await openPage(browser, origin);
+    const entries = await page.locator(".alarms > li").evaluateAll((all) => all.map((entry) => ({
+      code: entry.dataset.code,
+      severity: entry.dataset.severity,
+      red: entry.className === "bad",
+      down: [...entry.querySelectorAll(".down a")].map(({ textContent }) => textContent),
+      size: 1 + entry.querySelectorAll(".related > li").length,
+    })));
+    const expected = [...new Set(alarms.map(({ group }) => group))].map((number) => {
+      const members = alarms.filter(({ group }) => group === number);
+      const red = members.some(({ severity }) => severity === "critical");
+      const { code, down } = members[0];
+      return { code, severity: red ? "critical" : "warning", red, down, size: members.length };
+    });
+    assert.deepEqual(entries, expected);
+    assert.ok(entries.some(({ red }) => !red) && entries.some(({ size }) => size > 1));
+    assert.equal(await page.locator(".alarms > li:visible").count(), 3);
+    assert.equal(await page.locator(".related > li:visible").count(), 0);
+    const button = page.locator(".alarms > [data-code=alarm_node_fencing] > .advice .button");
+    await pretendLogin(page, "operator");
+    assert.ok(!await button.isVisible(), "an operator is offered confirm-dead");
+    await pretendLogin(page, "administrator");
+    await button.click();
+    await page.locator("[data-post='/nodes/n1/confirm-dead'] [name=confirm][required]").waitFor();
+    await page.finish();
+    console.log("outage: each group has one entry, and confirm-dead keeps its confirmation");
+  });
+}
+
+async function causeOfFailedVm(browser) {
+  await serving("failed", async (origin) => {
+    const { vm } = await (await fetch(`${origin}/api/v1/vms/mail/explain`)).json();
+    const page = await openPage(browser, origin);
+    assert.equal(await page.locator("#summary > .advice, #problems").count(), 0,
+      "a banner repeats the alarm");
+    const height = async () => (await page.locator("#summary .alarms").boundingBox()).height;
+    const shortened = await height();
+    await page.locator(".whole summary").click();
+    assert.ok(await height() > shortened, "a long alarm is not shortened");
+    await page.locator("#summary .down a").click();
+    await page.locator("#vm [data-state=failed]").waitFor();
+    assert.equal(await page.locator("#vm").getByText(vm.reason.message).count(), 1);
+    await page.finish();
+    console.log("failed: the cause of a failed VM is one click away from the overview");
   });
 }
 
 async function byKeyboard(browser) {
   await serving("healthy", async (origin) => {
-    const page = await openPage(browser, origin);
+    const page = await openPage(browser, origin, "/nodes");
     await page.evaluate(() => { globalThis.notReloaded = true; });
     await whatIfCheckbox(page, "down", "n3").focus();
     await page.keyboard.press("Space");
@@ -75,7 +158,7 @@ async function withoutScripts(browser) {
     const page = await openPage(browser, origin, "/", { javaScriptEnabled: false });
     await page.getByRole("link", { name: "app1", exact: true }).click();
     await page.getByRole("heading", { name: "app1" }).waitFor();
-    await page.locator("#cluster a").click();
+    await page.locator("header a[href='/nodes']").click();
     await whatIfCheckbox(page, "down", "n4").check();
     await page.locator("#what-if button").click();
     await page.locator("#forecast").waitFor();
@@ -86,16 +169,16 @@ async function withoutScripts(browser) {
 
 async function withoutQuorum(browser) {
   await serving("alone", async (origin) => {
-    const page = await openPage(browser, origin, "/?down=n3");
+    const page = await openPage(browser, origin, "/nodes?down=n3");
     assert.equal(await page.locator("main .ok").count(), 0, "an element is shown as healthy");
     assert.equal(await page.locator("#node-n1").getAttribute("data-state"), "unknown");
     assert.equal(await page.locator("#reserve .pip.have").count(), 0);
     assert.equal(await page.locator("#reserve [data-limit=quorum]").count(), 1);
     assert.deepEqual(await violations(page), []);
     await picture(page, "alone-light");
-    for (const path of ["/vms", "/nodes/n1", "/nodes/n2", "/vms/web1"]) {
+    for (const path of ["/", "/vms", "/storage", "/nodes/n1", "/nodes/n2", "/vms/db2"]) {
       await page.goto(origin + path);
-      assert.equal(await page.locator("#cluster").getAttribute("data-code"), "no_quorum");
+      assert.equal(await page.locator("#cluster, #summary").getAttribute("data-code"), "no_quorum");
       assert.equal(await page.locator("main .ok").count(), 0, `${path} shows a healthy part`);
     }
     assert.equal(await page.locator("#vm .state").getAttribute("data-state"), "unknown");
@@ -106,7 +189,7 @@ async function withoutQuorum(browser) {
 
 async function backups(browser) {
   await serving("backups", async (origin) => {
-    const page = await openPage(browser, origin, "/#backups");
+    const page = await openPage(browser, origin, "/backups");
     const cell = (vm, kind) => page.locator(`#backup-${vm} [data-kind=${kind}]`);
     const rows = await page.locator("[id^=backup-]").evaluateAll((all) => all.map(({ id }) => id));
     assert.deepEqual(rows.slice(0, 2), ["backup-db1", "backup-web2"], "worst first");
@@ -116,8 +199,9 @@ async function backups(browser) {
     assert.equal(await cell("app2", "backup").getAttribute("class"), "warn");
     assert.equal(await cell("app1", "test").getAttribute("class"), "warn");
     assert.equal(await page.locator("#backups [data-code=no_policy] a").count(), 3);
-    assert.equal(await page.locator("#tasks [data-task] rect[width='37%']").count(), 1);
     await picture(page, "web-backups");
+    await page.goto(`${origin}/tasks`);
+    assert.equal(await page.locator("#tasks [data-task] rect[width='37%']").count(), 1);
     await page.finish();
     console.log("backups: late backups come first, and an incomplete test is not a pass");
   });
@@ -125,7 +209,7 @@ async function backups(browser) {
 
 async function standby(browser) {
   await serving("standby", async (origin) => {
-    const page = await openPage(browser, origin, "/#sites");
+    const page = await openPage(browser, origin, "/sites");
     const rows = await page.locator("[id^=replica-]").evaluateAll((all) => all.map(({ id }) => id));
     assert.deepEqual(rows, ["replica-shop2", "replica-orders", "replica-shop1"], "worst first");
     assert.equal(await page.locator("#plan-shop").getAttribute("data-state"), "late");
@@ -139,7 +223,7 @@ async function standby(browser) {
 
 async function quorumLimit(browser) {
   await serving("healthy", async (origin) => {
-    const page = await openPage(browser, origin, "/?down=n1&down=n4");
+    const page = await openPage(browser, origin, "/nodes?down=n1&down=n4");
     assert.equal(await page.locator("#forecast h3 .shape.bad").count(), 1);
     assert.equal(await page.locator("#forecast [data-limit=quorum]").count(), 1);
     await page.finish();
@@ -149,11 +233,11 @@ async function quorumLimit(browser) {
 
 async function detectionTime(browser) {
   await serving("large", async (origin) => {
-    const page = await openPage(browser, origin);
+    const page = await openPage(browser, origin, "/events");
     const headline = await page.locator("#failovers h3").innerText();
     // states.cc: detection takes 2.2 s, and the last VM runs 5.3 s after the new ring.
     assert.deepEqual(headline.match(/[\d.]+(?= s\b)/g).map(Number), [7.5, 2.2], headline);
-    await page.setViewportSize(displays.narrow.viewport);
+    await page.setViewportSize(PHONE);
     await checkLayout(page, "large, narrow");
     await page.finish();
     console.log("large: the failover headline includes the detection time");
@@ -163,15 +247,12 @@ async function detectionTime(browser) {
 // Opens `path` at desktop and phone width, and expects each of `selectors` once.
 async function checkDetails(browser, state, path, selectors) {
   await serving(state, async (origin) => {
-    for (const display of ["light", "narrow"]) {
-      const page = await openPage(browser, origin, path, displays[display]);
-      for (const selector of selectors) {
-        assert.equal(await page.locator(selector).count(), 1, selector);
-      }
-      await checkLayout(page, `${state}, ${path}, ${display}`);
-      await picture(page, `${state}${path.replaceAll("/", "-")}-${display}`);
-      await page.finish();
+    const page = await openPage(browser, origin, path);
+    for (const selector of selectors) {
+      await page.locator(selector).waitFor({ state: "attached" }); // fails for several
     }
+    await inspect(page, state + path.replace(/\?.*/, "").replaceAll("/", "-"));
+    await page.finish();
     console.log(`${state}: ${path} is complete and accessible`);
   });
 }
@@ -179,6 +260,8 @@ async function checkDetails(browser, state, path, selectors) {
 async function vmTable(browser) {
   await serving("large", async (origin) => {
     const page = await openPage(browser, origin, "/vms");
+    assert.ok(!await page.locator("#select-all").isVisible(), "a selection needs no login");
+    await pretendLogin(page, "operator");
     await page.evaluate(() => { globalThis.notReloaded = true; });
     const first = (selector) => page.locator(`#vms tbody tr:first-child${selector}`).waitFor();
     await first(".bad");
@@ -196,17 +279,28 @@ async function vmTable(browser) {
     await page.locator("th.name a").click();
     await first("#vm-db3333");
     assert.ok(await page.evaluate(() => globalThis.notReloaded), "the page was reloaded");
+
+    await page.goto(`${origin}/vms?sort=name&page=100`);
+    assert.ok(await page.locator("#selection [value=stop]").isDisabled());
+    await page.locator("#select-all").check();
+    await page.locator("#vm-web3334 input").uncheck();
+    await page.evaluate(() => refresh()); // a live update keeps the selection
+    await page.locator("#selection [value=stop]").click();
+    await page.locator("#batch").waitFor();
+    const paths = await page.locator("#batch [data-code=planned]")
+      .evaluateAll((all) => all.map(({ dataset }) => dataset.path));
+    assert.deepEqual(paths, Array.from({ length: 99 }, (_, i) => `/vms/web${3235 + i}/stop`));
     await page.finish();
-    console.log("large: the table of 10,000 VMs can be sorted, paged and filtered");
+    console.log("large: the table of 10,000 VMs can be sorted, paged, filtered and selected");
   });
 }
 
 async function runbookLink(browser) {
   await serving("lost", async (origin) => {
     const page = await openPage(browser, origin);
-    const advice = page.locator("[data-code=alarm_node_fencing] .advice");
+    const advice = page.locator("[data-code=alarm_node_fencing] > .advice");
     assert.equal(await advice.locator("code").innerText(), "clusterctl node confirm-dead n1");
-    await advice.locator("a").click();
+    await advice.locator("a[href^='/runbooks/']").click();
     await page.locator("h2#clusterdfencingstalled:focus").waitFor();
     await page.finish();
     console.log("lost: the alarm shows its command, and the node serves its runbook");
@@ -217,7 +311,7 @@ async function runbookLink(browser) {
 async function silentNode(browser) {
   await serving("healthy", async (origin, server) => {
     const named = origin.replace("127.0.0.1", "n2");
-    const context = await browser.newContext(displays.narrow);
+    const context = await browser.newContext({ viewport: PHONE });
     const tunnel = await context.newPage();
     await tunnel.goto(`${origin}/vms`);
     const direct = await context.newPage();
@@ -286,15 +380,32 @@ try {
   await checkDetails(browser, "healthy", "/confirm/nodes/n1/drain", ["#forecast"]);
   await checkDetails(browser, "standby", "/confirm/plans/shop/failover",
     ["#points div:has-text('shop2')", "[name=confirm]", "#confirm [data-needs=administrator]"]);
+  await checkDetails(browser, "healthy", "/confirm/vms/db2/revert?snapshot=before-upgrade",
+    ["#outcome [data-code=powered_off]", "#outcome [data-code=data_lost]",
+      "[name=snapshot][value=before-upgrade]"]);
+  await checkDetails(browser, "outage", "/confirm/vms/db2/restore?repository=vault&point=p0",
+    ["#outcome [data-code=data_lost]", "#outcome [data-code=incomplete]",
+      "#outcome [data-code=snapshots_lost]"]);
+  await checkDetails(browser, "outage", "/storage",
+    ["#storage-shared[data-percent='42'] [data-problem=n3]", "#unused li", "#mirror-db3-vdb"]);
+  await checkDetails(browser, "outage", "/confirm/vms?action=restart&vm=db2&vm=mail&vm=unknown",
+    ["#batch [data-code=planned]", "#vm-mail [data-code=skipped]"]);
   await runbookLink(browser);
   await silentNode(browser);
   await vmTable(browser);
-  await checkAllDisplays(browser, "healthy", "healthy", "", null);
-  await checkAllDisplays(browser, "lost", "node_lost", "n1", "alarm_node_fencing");
-  await checkAllDisplays(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");
-  await checkAllDisplays(browser, "backups", "alarms", "", "backup_never_succeeded");
+  await checkOverview(browser, "healthy", "healthy", "", null);
+  await checkOverview(browser, "lost", "node_lost", "n1", "alarm_node_fencing");
+  await checkOverview(browser, "failed", "vms_down", "", "alarm_vm_failed");
+  await checkOverview(browser, "outage", "node_lost", "n1", "alarm_node_fencing");
+  await checkOverview(browser, "duplicate", "vm_duplicate", "db2", "alarm_vm_duplicate");
+  await checkOverview(browser, "backups", "alarms", "", "backup_never_succeeded");
+  await checkOverview(browser, "standby", "alarms", "", "alarm_replica_late");
+  await checkOverview(browser, "large", "node_dead", "n1", "alarm_node_dead");
+  await checkEveryPage(browser, "healthy", ["/nodes/n1", "/confirm/vms/db2/snapshot"]);
+  await checkEveryPage(browser, "outage", ["/vms/db2", "/vms/mail"]);
+  await alarmGroups(browser);
+  await causeOfFailedVm(browser);
   await backups(browser);
-  await checkAllDisplays(browser, "standby", "alarms", "", "alarm_replica_late");
   await standby(browser);
   await byKeyboard(browser);
   await withoutScripts(browser);

@@ -10,6 +10,7 @@
 
 #include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/codec/json_points.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
@@ -69,10 +70,46 @@ ClusterBuilder cluster_of(int workers, int vms) {
   return cluster;
 }
 
+// Adds a storage with an unused volume, and a disk of db2 that has two snapshots.
+void add_storage(ClusterBuilder& cluster) {
+  ClusterState& state = cluster.state();
+  state.config.storage["shared"].directory = "/srv/vms";
+  for (const auto& [id, node] : state.nodes) {
+    PoolAccess& access = state.volumes.access[id]["shared"];
+    access.size = gib(2000);
+    access.free = gib(1160);
+  }
+  state.volumes.records[{"shared", "old1-vda"}] = {"/srv/vms/old1-vda.qcow2", "old1", gib(40)};
+  const std::string disk = "rbd:vms/db2 at mon1.example.org,mon2.example.org";
+  cluster.declaration("db2").domain.devices["disk/vda"].writes = disk;
+  DiskSnapshot snapshot{"a1", "before-upgrade", "PostgreSQL 15 <b>", "user alice"};
+  snapshot.date = ClusterTime{kNow - 3'600'000};
+  snapshot.complete = snapshot.running = true;
+  snapshot.disks["vda"] = {disk, gib(40)};
+  const DiskSnapshot interrupted{"a2", "nightly", "", "root", ClusterTime{kNow - 600'000}};
+  state.backups.snapshots.insert_or_assign(cluster.vm_id("db2"),
+                                           std::vector{snapshot, interrupted});
+}
+
+// Every VM has the same ten points. The oldest one lacks a disk.
+std::string synthetic_points() {
+  RestorePointList list;
+  for (int i = 0; i < 10; ++i) {
+    list.points.push_back({.repository = "vault",
+                           .id = "p" + std::to_string(i),
+                           .time = ClusterTime{kNow - (10 - i) * 14'400'000LL},
+                           .consistency = "quiesced",
+                           .disks = {{.target = "vda"}}});
+  }
+  list.points.front().disks.push_back({.target = "vdb", .state = PointDiskState::missing});
+  return points_json(list);
+}
+
 ClusterState healthy() {
   ClusterBuilder cluster = cluster_of(3, 3);
+  add_storage(cluster);
+  add_event(cluster.state(), 600'000, EventKind::vm_running, notice::vm_running("db2", "n2"));
   VmDeclaration& vm = cluster.declaration("db2");
-  vm.domain.devices["disk/vda"].writes = "rbd:vms/db2 at mon1.example.org,mon2.example.org";
   vm.domain.devices["disk/sda"].reads = {"/srv/images/tools.iso"};
   vm.domain.devices["interface/52:54:00:12:34:56"] = {};
   HealthPolicy& health = vm.policy.health.emplace();
@@ -100,8 +137,8 @@ ClusterState with_guest(ClusterState state, LocalView& local) {
   return state;
 }
 
-ClusterState lost() {
-  ClusterBuilder cluster = cluster_of(3, 3);
+// n1 was lost a moment ago, and is being fenced.
+void begin_fence(ClusterBuilder& cluster) {
   cluster.lose("n1");
   ClusterState& state = cluster.state();
   add_event(state, 1200, EventKind::node_lost, notice::node_lost("n1"));
@@ -118,6 +155,39 @@ ClusterState lost() {
   record.ring = ClusterTime{kNow - 1200};
   record.view_installed = record.ring + Duration(12);
   record.fenced[cluster.node_id("n1")] = std::nullopt;
+}
+
+ClusterState lost() {
+  ClusterBuilder cluster = cluster_of(3, 3);
+  begin_fence(cluster);
+  return cluster.build();
+}
+
+// The VM mail has failed, because it fits on no node.
+void add_failed_vm(ClusterBuilder& cluster) {
+  cluster.vm("mail", {.memory = gib(500)});
+  cluster.vm_state("mail").failures.given_up = true;
+}
+
+// The reason names every node, so it is long.
+ClusterState failed() {
+  ClusterBuilder cluster = cluster_of(12, 3);
+  add_failed_vm(cluster);
+  return cluster.build();
+}
+
+// Many independent problems at once, in a cluster that uses every feature.
+ClusterState outage(LocalView& local) {
+  ClusterBuilder cluster = cluster_of(3, 3);
+  add_storage(cluster);
+  cluster.state().volumes.access[NodeId(3)]["shared"].problem = "/srv/vms is not mounted";
+  add_mixed_backups(cluster);
+  make_stale(add_mirror(cluster, "db3-vdb", "n3", "n4", "db3"), NodeId(4),
+             ClusterTime{kNow - 90'000});
+  cluster.vm("shop1");
+  local.replication = add_standby_plan(cluster, {{"shop1", Duration(95'000)}}).replication;
+  add_failed_vm(cluster);
+  begin_fence(cluster);
   return cluster.build();
 }
 
@@ -202,6 +272,11 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   http::HttpServerOptions options;
   options.listen = "127.0.0.1:" + port;
   options.names = {"n1", "n2"};
+  options.get_later = [](const HttpRequest& request, const PostHandler::Respond& respond) {
+    if (request.path != "/api/v1/restore-points") return false;
+    respond({200, "application/json", synthetic_points()});
+    return true;
+  };
   options.log = [](const std::string& line) { std::fprintf(stderr, "%s\n", line.c_str()); };
   const auto server = http::HttpServer::open(site, std::move(options));
   if (!server) {
@@ -223,6 +298,8 @@ int main(int count, char** arguments) {
   const std::map<std::string, std::function<ClusterState()>> states = {
       {"healthy", healthy},
       {"lost", lost},
+      {"failed", failed},
+      {"outage", [&] { return outage(local); }},
       {"duplicate", duplicate},
       {"backups", backups},
       {"mirrors", mirrors},
@@ -232,9 +309,9 @@ int main(int count, char** arguments) {
       {"standby", [&] { return standby(local); }}};
   const auto wanted = states.find(count > 1 ? arguments[1] : "");
   if (wanted == states.end()) {
-    std::fputs(
-        "usage: web-states healthy|lost|duplicate|backups|mirrors|standby|large|alone [PORT]\n",
-        stderr);
+    std::fputs("usage: web-states STATE [PORT]\nThe states are:", stderr);
+    for (const auto& state : states) std::fprintf(stderr, " %s", state.first.c_str());
+    std::fputs("\n", stderr);
     return 2;
   }
   ClusterState state = wanted->second();

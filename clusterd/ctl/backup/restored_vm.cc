@@ -7,6 +7,7 @@
 #include "clusterd/model/config/labels.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/restore.h"
+#include "resource-agents/backup/protocol/listed_point.h"
 
 namespace clusterd::ctl {
 namespace {
@@ -196,18 +197,7 @@ std::optional<Notice> choose_destinations(const Configuration& config, const Poi
 }  // namespace
 
 SavedDisks saved_disks(const mover::Manifest& manifest, const PointDisks& listed) {
-  SavedDisks saved;
-  std::map<std::string, DiskId> ids;
-  for (const PointDisk& disk : listed) {
-    if (disk.state == PointDiskState::stored) {
-      ids[disk.target] = disk.id;
-    } else if (disk.state == PointDiskState::missing || !manifest.find_disk(disk.target)) {
-      saved.disks.push_back(disk);
-    }
-  }
-  for (const mover::ManifestDisk& disk : manifest.disks) {
-    saved.disks.push_back({ids[disk.target], disk.target, disk.size});
-  }
+  SavedDisks saved{mover::disks_in(manifest, listed), {}};
   if (const auto xml = manifest.files.find(mover::kDomainFile); xml != manifest.files.end()) {
     saved.devices = domain::read(xml->second).facts.signatures;
   }

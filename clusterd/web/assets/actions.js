@@ -1,13 +1,12 @@
-// The login and the actions; it runs after page.js. The session is sent in a header and never in a
-// cookie, so neither another site nor another port of this host can use it (decision 0107).
+// The actions; it runs after page.js. login.js manages the session that they send.
 "use strict";
 
-const SESSION_CHECK_MS = 15_000;
 const TASK_POLL_MS = 1000;
 
 const byId = (id) => document.getElementById(id);
-const stored = (key) => JSON.parse(sessionStorage.getItem(key));
-const store = (key, value) => sessionStorage.setItem(key, JSON.stringify(value));
+const storageOf = (key) => (key === "login" ? localStorage : sessionStorage); // tabs share the login
+const stored = (key) => JSON.parse(storageOf(key).getItem(key));
+const store = (key, value) => storageOf(key).setItem(key, JSON.stringify(value));
 
 // Returns the members of the JSON response and its `status`, which is 0 if there was no response.
 async function post(path, body = {}) {
@@ -21,21 +20,8 @@ async function post(path, body = {}) {
   } catch (error) {
     return { status: 0, error: "The node did not respond. Check the status before you try again." };
   }
-  if (reply.code === "api_session_ended" && session === stored("login")?.session) {
-    setLogin(null);
-    showResult({ tone: "warn", code: reply.code, title: reply.error });
-  }
+  if (reply.code === "api_session_ended" && session === stored("login")?.session) onSessionEnded(reply);
   return reply;
-}
-
-// This only selects the visible buttons. The server checks every action.
-function setLogin(login) {
-  store("login", login);
-  const labels = Object.entries(login?.vm_selector ?? {}).map(([key, values]) => `${key}=${values.join("|")}`);
-  const scope = labels.length ? ` for ${labels.join(", ")}` : "";
-  document.documentElement.dataset.role = login?.role ?? "";
-  document.documentElement.toggleAttribute("data-limited", labels.length > 0);
-  byId("identity").textContent = login ? `${login.user} (${login.role}${scope})` : "";
 }
 
 function paragraph(text) {
@@ -57,6 +43,8 @@ function showResult(result) {
   if (result.task) follow(result);
 }
 
+const toneOfTask = (task) => ({ succeeded: "ok", failed: "bad" })[task.result] ?? "warn";
+
 async function follow(result) {
   const progress = byId("result").firstChild.appendChild(element("p", { className: "quiet" }));
   while (shownResult === result) {
@@ -65,7 +53,7 @@ async function follow(result) {
       .then(({ tasks, synced }) => (synced ? tasks[0] : null))
       .catch(() => null);
     if (task?.ended && shownResult === result) {
-      const tone = { succeeded: "ok", failed: "bad" }[task.result] ?? "warn";
+      const tone = toneOfTask(task);
       const lines = [`Task ${task.id}: ${task.result}`, ...task.notices.map(({ message }) => message), ...result.lines];
       return showResult({ tone, code: task.result, title: result.title, lines });
     }
@@ -76,21 +64,30 @@ async function follow(result) {
 
 let acting = false;
 
+// Returns whether an action may be sent now, and otherwise shows what prevents it.
+function mayAct(title) {
+  const outdated = live().className === "lost";
+  if (!stored("login")) openLogin();
+  else if (outdated) showResult({ tone: "bad", code: "disconnected", title, lines: ["Not sent, because this page is outdated."] });
+  return Boolean(stored("login")) && !outdated;
+}
+
+// Describes the reply to an action that was not accepted.
+function failureOf({ status, error }) {
+  const rejected = (status >= 400 && status < 500) || status === 503;
+  return { tone: rejected ? "bad" : "warn", line: `${rejected ? "Rejected" : "The result is unknown"}: ${error}` };
+}
+
 // Sends the action that the data attributes of a button or a form describe.
 async function act({ post: path, title, back }, body) {
-  if (acting) return;
-  if (!stored("login")) return openLogin();
-  if (live().className === "lost") {
-    return showResult({ tone: "bad", code: "disconnected", title, lines: ["Not sent, because this page is outdated."] });
-  }
+  if (acting || !mayAct(title)) return;
   acting = true;
   showResult({ tone: "busy", title, lines: ["Waiting for the cluster."] });
   const reply = await post(path, body);
   acting = false;
   if (reply.status !== 202) {
-    const rejected = (reply.status >= 400 && reply.status < 500) || reply.status === 503;
-    const lines = [`${rejected ? "Rejected" : "The result is unknown"}: ${reply.error}`];
-    return showResult({ tone: rejected ? "bad" : "warn", code: reply.code, title, lines });
+    const { tone, line } = failureOf(reply);
+    return showResult({ tone, code: reply.code, title, lines: [line] });
   }
   const lines = reply.notices.filter(({ code }) => !code.startsWith("task_")).map(({ message }) => message);
   if (!reply.task) lines.unshift("The cluster has accepted the command.");
@@ -99,44 +96,6 @@ async function act({ post: path, title, back }, body) {
   store("result", result);
   location.replace(back);
 }
-
-function openLogin() {
-  // The server would reject the password, but only after it has crossed the network.
-  if (!isSecureContext) {
-    const lines = ["Set `web_config` in clusterd.yaml, or use an SSH tunnel."];
-    return showResult({ tone: "bad", code: "clear_text", title: "A login requires TLS", lines });
-  }
-  byId("login-error").textContent = "";
-  byId("login").showModal();
-}
-
-async function logIn(fields) {
-  byId("login-error").textContent = "";
-  const reply = await post("/login", fields);
-  if (reply.status !== 200) {
-    byId("login-error").textContent = reply.error;
-    return;
-  }
-  setLogin({ ...reply, user: fields.user });
-  showResult(null);
-  byId("login").close();
-}
-
-async function logOut() {
-  await post("/logout");
-  setLogin(null);
-  showResult(null);
-}
-
-function checkSession() {
-  setLogin(stored("login"));
-  if (stored("login") && !document.hidden) post("/whoami");
-}
-
-byId("log-in").addEventListener("click", openLogin);
-byId("log-out").addEventListener("click", logOut);
-byId("login-close").addEventListener("click", () => byId("login").close());
-byId("login").addEventListener("close", () => byId("login").firstElementChild.reset());
 
 document.addEventListener("click", (event) => {
   const button = event.target.closest("button[data-post]");
@@ -149,11 +108,7 @@ document.addEventListener("submit", (event) => {
   event.preventDefault();
   const fields = Object.fromEntries(new FormData(form));
   if (form.dataset.post) act(form.dataset, fields);
-  else logIn(fields);
 });
 
 showResult(stored("result"));
 store("result", null);
-checkSession();
-document.addEventListener("visibilitychange", checkSession);
-setInterval(checkSession, SESSION_CHECK_MS);

@@ -58,6 +58,7 @@ async function refresh() {
       if (!next.getElementById("source")) throw new Error("The response is not a page of clusterd");
       document.title = next.title;
       patch(document.body, next.body);
+      document.dispatchEvent(new Event("refreshed"));
       if (stream?.readyState === EventSource.OPEN) markConnected();
     }
   } catch (error) {
@@ -71,6 +72,7 @@ async function refresh() {
 async function show() {
   await refresh();
   for (const form of document.forms) form.reset();
+  document.dispatchEvent(new Event("refreshed"));
 }
 
 async function visit(address) {
@@ -92,8 +94,10 @@ document.addEventListener("click", (event) => {
 
 document.addEventListener("submit", (event) => {
   if (event.target.method !== "get") return; // see actions.js
+  // A field named "action" hides the property of that name.
+  const address = new URL(event.target.getAttribute("action"), location.href);
+  if (address.pathname !== location.pathname) return;
   event.preventDefault();
-  const address = new URL(event.target.action);
   address.search = new URLSearchParams([...new FormData(event.target)].filter(([, value]) => value));
   visit(address);
 });
@@ -111,8 +115,10 @@ function element(name, properties, ...children) {
 function otherNodes(names) {
   if (/^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname)) {
     const port = location.port || (location.protocol === "https:" ? 443 : 80);
-    const command = element("code", {}, `ssh -L ${port}:127.0.0.1:9466 ${names[0]}`);
-    return element("p", {}, `Open the tunnel to another node (${names.join(", ")}), and this page reconnects: `, command);
+    // Any user of that node can bind the default port if `web_listen` has another one.
+    const command = element("code", {}, `ssh -L ${port}:127.0.0.1:PORT ${names[0]}`);
+    return element("p", {}, `Open the tunnel to another node (${names.join(", ")}), and this page reconnects: `, command,
+      ". PORT is the port of web_listen on that node.");
   }
   const links = names.map((name) => {
     const address = new URL(location.href);

@@ -174,6 +174,7 @@ def api_equals_clusterctl(scenario, cluster):
         "/api/v1/history": ("?vm=vm1", ["history", "--vm", "vm1"]),
         "/api/v1/failovers": ("", ["failover", "list"]),
         "/api/v1/vms/{name}/explain": ("", ["explain", "vm", "vm1"]),
+        "/api/v1/vms/{name}/snapshots": ("", ["vm", "snapshot", "list", "vm1"]),
         "/api/v1/what-if": ("?down=n3", ["what-if", "--down", "n3"]),
         "/api/v1/tasks": ("", ["task", "list"]),
         "/api/v1/tasks/{task}": ("", ["task", "show", task]),

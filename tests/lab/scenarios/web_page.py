@@ -86,13 +86,15 @@ def memory_mib(pid):
 @contextlib.contextmanager
 def browser(cluster, name, *arguments):
     """Runs a script of tests/web in the lab's network. Yields a function that reads its next
-    report."""
+    report. With `resume`, that function first sends the line for which the script waits."""
     script = subprocess.Popen(
         [*network.enter(cluster.topology.switch_namespace),
          "node", os.path.join(REPOSITORY, "tests/web", name), *arguments],
-        stdout=subprocess.PIPE, text=True)
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-    def next_report():
+    def next_report(resume=False):
+        if resume:
+            print(file=script.stdin, flush=True)
         line = script.stdout.readline()
         expect(line, "the browser script is running (see its errors above)")
         return json.loads(line)

@@ -12,7 +12,9 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/base/overloaded.h"
 #include "clusterd/base/serialize.h"
+#include "clusterd/daemon/vm_data_workers.h"
 #include "clusterd/engine/admin/commands/authorize.h"
+#include "clusterd/notices/web.h"
 #include "clusterd/runtime/state_cache.h"
 #include "clusterd/web/site.h"
 #include "tests/support/access_table.h"
@@ -33,14 +35,20 @@ std::string bearer(const std::string& name) {
   return "Authorization: Bearer token-of-" + name + "\r\n";
 }
 
+const std::string kProxySecret = "Clusterd-Proxy-Secret: the-secret\r\n";
+
+std::string proxied(const std::string& user, const std::string& groups) {
+  return kProxySecret + "Clusterd-User: " + user + "\r\nClusterd-Groups: " + groups + "\r\n";
+}
+
 std::string login_body(const std::string& user, const std::string& password = "secret") {
   return Json{{"user", user}, {"password", password}}.dump();
 }
 
 // Each of access_principals() has a token, and a user with the password "secret".
-class Console final : public RequestGateway, public Audit {
+class Console final : public RequestGateway, public Audit, public web::VmData {
  public:
-  explicit Console(bool basic_authentication = false) {
+  explicit Console(bool basic_authentication = false, bool with_proxy = false) {
     const std::string password = credentials::hash_password("secret").value();
     for (const auto& [who, principal] : access_principals()) {
       const auto add = [&, binding = principal.bindings.front()](
@@ -58,6 +66,10 @@ class Console final : public RequestGateway, public Audit {
     options.listen = "127.0.0.1:0";
     options.handlers = {api_.handler()};
     options.cache_lifetime = Duration(0);
+    if (with_proxy) {
+      options.proxy = {"the-secret", {{"ops", {Role::operator_}}, {"staff", {Role::reader}}}};
+    }
+    options.on_proxy_denial = [this](const std::string&, const http::ProxyDenial&) { ++denials; };
     if (basic_authentication) options.access.users["alice"] = password;
     server_ = http::HttpServer::open(site_, std::move(options)).value();
     thread_ = std::thread([this] { loop_->run(); });
@@ -125,6 +137,17 @@ class Console final : public RequestGateway, public Audit {
     return {};
   }
   void abandon(ClientId) override {}
+  // Only the point "p" exists.
+  void plan_restore(const ClusterState&, const RestoreRequest& wanted,
+                    std::function<void(PlannedRestore)> done) override {
+    ++planned_restores;
+    if (wanted.order->point == "p") return done({{}, wanted});
+    done({{ReplyCode::rejected, {notice::api_unknown_point(wanted.order->point)}}});
+  }
+  void write_yaml(std::string, const std::string& vm,
+                  std::function<void(ControlReply)> done) override {
+    done({ReplyCode::done, {}, "the YAML of " + vm});
+  }
   void record(AuditActor, AuditAction, const ControlReply&) override {}
   void deny(AuditActor, AuditAction, const Notice&) override { ++denials; }
 
@@ -133,6 +156,7 @@ class Console final : public RequestGateway, public Audit {
   credentials::AccessDirectory directory;
   std::atomic<int> minutes = 0;
   std::atomic<int> denials = 0;
+  std::atomic<int> planned_restores = 0;
   std::string ignored_user;  // whose requests get no reply; set it before the first request
   std::atomic<int> ignored = 0;
   std::atomic<ReplyCode> outcome = ReplyCode::done;
@@ -149,7 +173,7 @@ class Console final : public RequestGateway, public Audit {
                     Duration(60'000)};
   web::Site site_{"n1", [this] { return cache_.responder(); }, true};
   web::ActionApi api_{
-      {*loop_, directory, *this, *this, [this]() -> const ClusterState& { return state_; },
+      {*loop_, directory, *this, *this, *this, [this]() -> const ClusterState& { return state_; },
        [this] { return Instant{} + Duration(60'000 * minutes); }, http::random_secret}};
   std::unique_ptr<http::HttpServer> server_;
   std::thread thread_;
@@ -212,6 +236,22 @@ HttpForm to_http(ControlRequest& request) {
             cancel.wait = false;
             return {"/tasks/" + cancel.id.str() + "/cancel"};
           },
+          [](SnapshotCommand& snapshot) -> HttpForm {
+            using enum SnapshotAction;
+            snapshot.wait = false;
+            HttpForm form = form_for("/vms/" + snapshot.vm, snapshot.action,
+                                     {{create, "snapshot"},
+                                      {revert, "revert"},
+                                      {SnapshotAction::remove, "delete-snapshot"}});
+            form.body["snapshot"] = snapshot.name;
+            return form;
+          },
+          [](RestoreRequest& restore) -> HttpForm {
+            restore.order = RestoreOrder{.repository = "vault", .point = "p"};
+            return {"/vms/" + restore.vm + "/restore",
+                    {{"repository", "vault"}, {"point", "p"}, {"confirm", restore.vm}}};
+          },
+          [](ExportConfiguration&) -> HttpForm { return {"/vms/own/yaml"}; },
           [](OpenConsole& screen) -> HttpForm { return {"/vms/" + screen.vm + "/console"}; },
           [](auto&) { return HttpForm{}; }},
       request);
@@ -253,6 +293,10 @@ TEST_CASE("actions: not even an administrator can add an option or omit a confir
       {"/vms/own/migrate", R"({"to": 2})"},
       {"/vms/own/migrate", "to=n2"},
       {"/vms/own/migrate", std::string(2000, '[') + std::string(2000, ']')},
+      {"/vms/own/revert", ""},
+      {"/vms/own/restore", R"({"repository": "vault", "point": "p", "confirm": "other"})"},
+      {"/vms/own/restore", R"({"repository": "vault", "confirm": "own"})"},
+      {"/vms/own/restore", R"({"point": "p", "confirm": "own"})"},
       {"/nodes/n1/drain", R"({"force": "true"})"},
       {"/nodes/n1/drain", R"({"reason": "\u001b"})"},
       {"/nodes/n1/confirm-dead", ""},
@@ -266,6 +310,20 @@ TEST_CASE("actions: not even an administrator can add an option or omit a confir
   CHECK(std::cmp_equal(console.denials.load(), invalid.size()));
   CHECK(console.post("/nodes/n1/fence", bearer("administrator")).status == 405);
   CHECK(console.take_executed().empty());
+}
+
+TEST_CASE("actions: only an administrator can have a point read, or receive the YAML of a VM") {
+  Console console;
+  const std::string body = R"({"repository": "vault", "point": "missing", "confirm": "own"})";
+  CHECK(console.post("/vms/own/restore", bearer("operator"), body).status == 403);
+  CHECK(console.planned_restores == 0);
+  CHECK(console.post("/vms/own/restore", bearer("administrator"), body).status == 409);
+  CHECK(console.take_executed().empty());
+  const auto yaml = [&](const char* user) {
+    return Json::parse(console.post("/vms/own/yaml", bearer(user)).body).value("yaml", "");
+  };
+  CHECK(yaml("operator").empty());
+  CHECK(yaml("administrator") == "the YAML of own");
 }
 
 TEST_CASE("actions: the response names the new task, and an unknown result is no rejection") {
@@ -385,6 +443,129 @@ TEST_CASE("actions: basic authentication gives no role, and only a token replace
       CHECK(console.get(path, bearer(one.principal.name)).status == 200);
     }
   }
+}
+
+TEST_CASE("actions: a change of the password needs the old one, and its rate is limited") {
+  Console console;
+  const std::string session = console.log_in("reader");
+  const auto change = [&](const std::string& headers, const char* old, const char* next) {
+    const Json body{{"password", old}, {"new_password", next}};
+    return Json::parse(console.post("/password", headers, body.dump()).body).value("code", "");
+  };
+  CHECK(change(bearer("reader"), "secret", "a long password") == "api_no_password");
+  CHECK(change(session, "secret", "short") == "credential_password_invalid");
+  CHECK(console.take_executed().empty());
+  CHECK(change(session, "secret", "a long password") == "");
+  CHECK_FALSE(console.take_executed().empty());
+  CHECK(change(session, "secret", "a long password") == "api_password_too_soon");
+  console.minutes = 1;
+  bool throttled = false;
+  for (int i = 0; i < 20 && !throttled; ++i) {
+    const std::string code = change(session, "guess", "a long password");
+    throttled = code == "api_login_throttled";
+    CHECK((throttled || code == "api_password_wrong"));
+  }
+  CHECK(throttled);
+  CHECK(console.take_executed().empty());
+}
+
+TEST_CASE("actions: a restore is rejected if its forecast has named a disk by another target") {
+  const std::string uuid = "00000000-0000-4000-8000-000000000001";
+  // The three targets are those of the disks /a, /b and /c.
+  const auto xml = [&](const std::vector<std::string>& targets) {
+    std::string text = "<domain type='kvm'><name>web</name><uuid>" + uuid +
+                       "</uuid><memory>65536</memory><os><type>hvm</type></os><devices>";
+    char file = 'a';
+    for (const std::string& target : targets) {
+      text += std::string("<disk type='file' device='disk'><driver name='qemu' type='raw'/>") +
+              "<source file='/" + file++ + "'/><target dev='" + target + "' bus='virtio'/></disk>";
+    }
+    return text + "</devices></domain>";
+  };
+  mover::PointContent content;
+  content.point.vm = uuid;
+  content.point.disks = {{DiskId(1), "vda", 512},
+                         {DiskId(2), "vdb", 0, PointDiskState::excluded},
+                         {DiskId(3), "vdc", 0, PointDiskState::excluded}};
+  content.manifest.disks.emplace_back().target = "vda";
+  content.manifest.files[mover::kDomainFile] = xml({"vda", "vdb", "vdc"});
+  const auto reply_for = [&](const std::vector<std::string>& targets) {
+    return node_daemon::plan_from_point({"web", RestoreOrder{}}, {xml(targets), {}}, content).reply;
+  };
+  CHECK(reply_for({"vda", "vdb", "vdc"}).code == ReplyCode::done);
+  CHECK(rejection_of(reply_for({"vdb", "vda", "vdc"})) == notice::api_restore_disk_retargeted);
+  CHECK(rejection_of(reply_for({"vda", "vdc", "vdb"})) == notice::api_restore_disk_retargeted);
+}
+
+TEST_CASE("single sign-on: forged, repeated and incomplete headers are rejected and audited") {
+  Console console(false, true);
+  const std::string user = "Clusterd-User: ann\r\n";
+  const std::string groups = "Clusterd-Groups: ops\r\n";
+  const std::vector<std::string> invalid{user,
+                                         groups,
+                                         user + groups,
+                                         user + groups + "Clusterd-Proxy-Secret: the-secreT\r\n",
+                                         kProxySecret + user,
+                                         kProxySecret + groups,
+                                         "X-Forwarded-For: 192.0.2.1\r\n",
+                                         proxied("ann", "ops") + "clusterd-user: ann\r\n",
+                                         proxied("ann", "staff") + groups,
+                                         proxied("ann", "ops") + kProxySecret,
+                                         proxied("ann, bob", "ops"),
+                                         proxied("root (ann)", "ops"),
+                                         proxied("ann", "clusterd,Ops"),
+                                         proxied("ann", "x\\,ops")};
+  for (const std::string& headers : invalid) {
+    INFO(headers);
+    CHECK(console.get("/status", headers).status == 403);
+    CHECK(console.get("/console?ticket=0", headers).status == 403);
+    CHECK(console.post("/vms/own/stop", headers + bearer("operator")).status == 403);
+  }
+  CHECK(std::cmp_equal(console.denials.load(), 3 * invalid.size()));
+  CHECK(console.get("/status", proxied("ann", "other, staff")).status == 200);
+  CHECK(console.get("/status", "").status == 200);
+}
+
+TEST_CASE("single sign-on: the rate of logins is limited for each user") {
+  Console console(false, true);
+  const auto status_for = [&](const std::string& user) {
+    return console.post("/login", kJson + proxied(user, "staff"), "{}").status;
+  };
+  for (std::size_t i = 0; i < web::ActionApi::kMaxSignOns; ++i) REQUIRE(status_for("ann") == 200);
+  CHECK(status_for("ann") == 429);
+  CHECK(console.denials == 1);
+  CHECK(status_for("bob") == 200);
+  console.minutes = 1;
+  CHECK(status_for("ann") == 200);
+}
+
+TEST_CASE("single sign-on: it is disabled by default") {
+  Console console;
+  CHECK(console.get("/status", proxied("ann", "ops")).status == 403);
+  CHECK(console.get("/status", "X-Forwarded-For: 192.0.2.1\r\n").status == 200);
+}
+
+TEST_CASE("single sign-on: an action needs the proxy and a session of the same user") {
+  Console console(GENERATE(false, true), true);
+  const std::string ann = proxied("ann", "staff,ops");
+  CHECK(console.post("/login", ann + "Content-Type: text/plain\r\n").status == 400);
+  const std::string session = console.log_in("administrator", ann);
+  for (const std::string& headers :
+       {ann, session, ann + bearer("operator"), proxied("bob", "ops") + session,
+        ann + session + "Sec-Fetch-Site: same-site\r\n"}) {
+    INFO(headers);
+    CHECK(console.post("/vms/own/stop", headers).status / 100 == 4);
+  }
+  CHECK(console.take_executed().empty());
+  CHECK(Json::parse(console.post("/whoami", ann + session).body).at("role") == "operator");
+  CHECK(Json::parse(console.post("/password", ann + session).body).at("code") == "api_no_password");
+  REQUIRE(console.post("/vms/own/stop", ann + session).status == 202);
+  CHECK(console.sender.name == "sso ann");
+  CHECK(console.sender.current_bindings().size() == 2);
+  CHECK(console.post("/vms/own/stop", proxied("ann", "staff") + session).status == 403);
+  CHECK(console.sender.current_bindings().size() == 1);
+  CHECK(console.post("/logout", ann + session).status == 200);
+  CHECK(console.sender.current_bindings().empty());
 }
 
 }  // namespace action_api_test

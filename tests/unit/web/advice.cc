@@ -8,6 +8,7 @@
 
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/web/view_actions.h"
 #include "tests/support/catch.h"
 #include "tests/support/source_file.h"
 
@@ -51,8 +52,18 @@ std::set<std::string> alarm_codes() {
   return codes;
 }
 
-Json alarm(const std::string& code, Json arguments) {
-  return {{"code", code}, {"args", std::move(arguments)}, {"message", "text"}};
+Json alarm(const std::string& code, Json arguments, int group = 0,
+           const char* severity = "warning") {
+  return {{"code", code},     {"args", std::move(arguments)}, {"message", "text"},
+          {"group", group},   {"severity", severity},         {"down", Json::array()},
+          {"advice", nullptr}};
+}
+
+// Returns the advice for this command, as the page of the VM "here" would show it.
+Json linked(const std::string& command, bool with_actions = true) {
+  Json view{{"advice", {{"runbook", "r"}, {"command", command}}}};
+  link_advice(view, "/vms/here", with_actions);
+  return view.at("advice");
 }
 
 }  // namespace
@@ -114,19 +125,54 @@ TEST_CASE("web advice: a command contains no argument that a shell would interpr
   }
 }
 
-TEST_CASE("web advice: the alarms about a VM include those about its tasks") {
-  const Json own = alarm("alarm_vm_down", {{"vm", "a"}});
-  const Json overdue = alarm("alarm_task_overdue", {{"subject", "a"}});
-  const Json other = alarm("alarm_vm_down", {{"vm", "b"}, {"cause", own}});
-  const Json status{{"alarms", Json::array({own, other, overdue})}};
-  CHECK(alarms_about(status, "vm", "a") == Json::array({own, overdue}));
+TEST_CASE("web advice: the alarms about a VM include lists, its tasks and its own cause") {
+  const Json other = alarm("alarm_vm_down", {{"vm", "b"}, {"node", "n1"}});
+  const Json own = alarm("alarm_vm_down", {{"vm", "a"}, {"node", "n2"}});
+  const Json cause = alarm("alarm_node_lost", {{"node", "n2"}});
+  const Json overdue = alarm("alarm_task_overdue", {{"subject", "a"}}, 1);
+  const Json list = alarm("alarm_vm_without_backup", {{"vms", Json::array({"c", "a"})}}, 2);
+  const Json status{
+      {"alarms", Json::array({alarm("alarm_node_lost", {{"node", "n1"}}), cause, other, own,
+                              alarm("alarm_task_overdue", {{"subject", "b"}}, 1), overdue, list})}};
+  Json own_list = list;
+  own_list["advice"] = advice_view("alarm_vm_without_backup", {{"vms", "a"}});
+  CHECK(alarms_about(status, "vm", "a") == Json::array({cause, own, overdue, own_list}));
+  CHECK(alarms_about(status, "node", "n2") == Json::array({cause, own}));
   CHECK(alarms_about(status, "node", "a").empty());
 }
 
+TEST_CASE("web advice: a warning is not red, unless it has a critical consequence") {
+  const Json none = Json::object();
+  const Json entries =
+      alarms_view(Json::array({alarm("cause", none), alarm("effect", none, 0, "critical"),
+                               alarm("other", none, 1)}))
+          .at("expanded_alarms");
+  REQUIRE(entries.size() == 2);
+  CHECK(entries[0].at("tone") == "bad");
+  CHECK(entries[1].at("tone") == "warn");
+}
+
 TEST_CASE("web advice: thousands of alarms are counted, but not all listed") {
-  const Json view = alarms_view(Json::array_t(10'000, alarm("alarm_vm_down", {{"vm", "a"}})));
-  CHECK(view.at("expanded_alarms").size() + view.at("collapsed_alarms").size() == 200);
-  CHECK(view.at("omitted_alarms") == 9800);
+  Json::array_t alarms(10'000, alarm("alarm_vm_down", {{"vm", "a"}}));
+  for (int group = 1; group < 1000; ++group) alarms.push_back(alarm("x", Json::object(), group));
+  const Json view = alarms_view(alarms);
+  CHECK(view.at("expanded_alarms").size() == 3);
+  CHECK(view.at("expanded_alarms").at(0).at("omitted_related") == 9979);
+  CHECK(view.at("omitted_alarms") == 950);
+}
+
+TEST_CASE("web advice: only a complete command with an equivalent becomes a button or a link") {
+  CHECK(linked("clusterctl vm start web1").at("button").at("path") == "/vms/web1/start");
+  CHECK(linked("clusterctl node confirm-dead n1").at("button").at("asks") == true);
+  CHECK(linked("clusterctl vm start web1", false).at("button").is_null());
+  CHECK(linked("clusterctl explain vm web1", false).at("link").at("href") == "/vms/web1");
+  CHECK(linked("clusterctl explain vm here").at("here") == true);
+  for (const char* command : {"clusterctl vm start VM", "clusterctl vm start a b", "vm start a",
+                              "clusterctl vm stop a --force", "clusterctl vm release a"}) {
+    INFO(command);
+    CHECK(linked(command).at("button").is_null());
+    CHECK(linked(command).at("link").is_null());
+  }
 }
 
 }  // namespace advice_test

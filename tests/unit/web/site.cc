@@ -352,6 +352,7 @@ TEST_CASE("web: no path leaves the library of noVNC") {
 TEST_CASE("web: by default, the page has no login and no actions") {
   SiteFixture fixture;
   CHECK(fixture.get("/confirm/vms/db1/stop").status == 404);
+  CHECK(fixture.get("/confirm/vms", {{"action", "stop"}, {"vm", "db1"}}).status == 404);
   for (const char* part : {"actions.js", "data-needs", "<dialog"}) {
     CHECK(fixture.get("/vms/db1").body.find(part) == std::string::npos);
   }
@@ -361,7 +362,7 @@ TEST_CASE("web: text between backticks is shown as code, and is still escaped") 
   SiteFixture fixture;
   fixture.cluster.state().tasks.ended.front().result->notices = {
       notice::external_message("run `a <b>` or `c")};
-  CHECK(fixture.get("/").body.find("run <code>a &lt;b&gt;</code> or `c") != std::string::npos);
+  CHECK(fixture.get("/tasks").body.find("run <code>a &lt;b&gt;</code> or `c") != std::string::npos);
 }
 
 TEST_CASE("web: openapi.json describes a recovery plan, and the page shows it") {
@@ -374,11 +375,12 @@ TEST_CASE("web: openapi.json describes a recovery plan, and the page shows it") 
   const Json document = description();
   check_shape(document, document.at("components").at("schemas").at("DisasterRecovery"),
               Json::parse(fixture.query_daemon(GetStatus{}).payload).at("disaster_recovery"), "");
-  CHECK_THAT(fixture.get("/").body,
+  CHECK_THAT(fixture.get("/sites").body,
              Catch::Contains(R"(id="replica-standby")") && !Catch::Contains("<b>"));
 }
 
-TEST_CASE("web: a mirror is on the overview and on the page of its VM, with its remedy") {
+TEST_CASE(
+    "web: a mirror is on the page of the storage and on the page of its VM, with its remedy") {
   SiteFixture fixture;
   Mirror& mirror = add_mirror(fixture.cluster, "m", "n2", "n3", "db1");
   make_stale(mirror, NodeId(3), fixture.cluster.state().time);
@@ -386,9 +388,11 @@ TEST_CASE("web: a mirror is on the overview and on the page of its VM, with its 
   const Json document = description();
   check_shape(document, document.at("components").at("schemas").at("Mirror"),
               Json::parse(fixture.query_daemon(GetStatus{}).payload).at("mirrors").at(0), "");
+  for (const char* path : {"/storage", "/vms/db1"}) {
+    CHECK_THAT(fixture.get(path).body, Catch::Contains(R"(class="bad" data-state="conflict")"));
+  }
   for (const char* path : {"/", "/vms/db1"}) {
-    CHECK_THAT(fixture.get(path).body, Catch::Contains(R"(class="bad" data-state="conflict")") &&
-                                           Catch::Contains("/runbooks/ClusterdMirrorDegraded"));
+    CHECK_THAT(fixture.get(path).body, Catch::Contains("/runbooks/ClusterdMirrorDegraded"));
   }
   CHECK_THAT(fixture.get("/vms/web1").body, !Catch::Contains(R"(id="mirrors")"));
 }
@@ -438,26 +442,32 @@ TEST_CASE("web: an invalid request is rejected with a code and a message") {
 
 TEST_CASE("web: the page shows a failover in progress, and escapes all external text") {
   SiteFixture fixture;
-  const HttpResponse response =
-      fixture.get("/", {{"down", "n2"}, {"history_vm", "\"><b>"}, {"hours", "0"}});
-  CHECK(response.status == 200);
+  std::string html;
+  for (const char* path :
+       {"/", "/vms", "/nodes", "/storage", "/backups", "/sites", "/tasks", "/events"}) {
+    const HttpResponse response =
+        fixture.get(path, {{"down", "n2"}, {"history_vm", "\"><b>"}, {"hours", "0"}});
+    CHECK(response.status == 200);
+    html += response.body;
+  }
   for (const char* part :
        {R"(data-code="vms_starting")", R"(data-kind="start" data-node="n2")",
         R"(id="node-n1" class="off" data-state="dead")", R"(data-state="pending")", ">big</a>",
         R"(id="failover-1" data-code="incomplete")", R"(value="&quot;&gt;&lt;b&gt;")"}) {
     INFO(part);
-    CHECK(response.body.find(part) != std::string::npos);
+    CHECK(html.find(part) != std::string::npos);
   }
-  CHECK_THAT(fixture.get("/", {{"hours", "0"}}).body, Catch::Contains("&lt;script&gt;alert("));
+  CHECK_THAT(fixture.get("/events", {{"hours", "0"}}).body,
+             Catch::Contains("&lt;script&gt;alert("));
   for (const char* part : {"<script>", "{{", R"(data-code="")"}) {
     INFO(part);
-    CHECK(response.body.find(part) == std::string::npos);
+    CHECK(html.find(part) == std::string::npos);
   }
 }
 
 TEST_CASE("web: the page reports a selected VM or node that does not exist") {
   SiteFixture fixture;
-  CHECK_THAT(fixture.get("/", {{"down", "n9"}}).body,
+  CHECK_THAT(fixture.get("/nodes", {{"down", "n9"}}).body,
              Catch::Contains(R"(data-code="unknown_node")"));
   CHECK_THAT(fixture.get("/nodes/n9").body, Catch::Contains(R"(data-code="unknown_node")"));
   CHECK_THAT(fixture.get("/vms/missing").body, Catch::Contains(R"(data-code="unknown_vm")"));
@@ -495,7 +505,7 @@ TEST_CASE_METHOD(SiteFixture, "page: a VM shows its devices and checks, but no p
 
 TEST_CASE("web: a request takes at most one snapshot of the state") {
   SiteFixture fixture;
-  const HttpResponse page = fixture.get("/", {{"down", "n2"}, {"drain", "n3"}});
+  const HttpResponse page = fixture.get("/nodes", {{"down", "n2"}, {"drain", "n3"}});
   CHECK(fixture.snapshots == 1);
   CHECK(page.body.find("name=\"drain\" value=\"n3\" checked") != std::string::npos);
   CHECK(page.body.find("name=\"down\" value=\"n3\">") != std::string::npos);
@@ -532,9 +542,7 @@ TEST_CASE_METHOD(SiteFixture, "page: many VMs are shown as problems first, and c
     return html.find("/vms/" + vm);
   };
   const std::string whole = get("/").body;
-  const std::size_t problems = whole.find(R"(id="problems")");
-  CHECK(problems < links(whole, "big"));
-  CHECK(links(whole, "big") < whole.find(R"(id="totals")"));
+  CHECK(links(whole, "big") < whole.find(R"(id="glance")"));
   CHECK(links(whole, "app1249") == std::string::npos);
   const std::string found = get("/vms", {{"name", "p124"}, {"node", "n2"}}).body;
   CHECK(found.find(R"(data-matches="10")") != std::string::npos);
@@ -567,7 +575,7 @@ TEST_CASE_METHOD(SiteFixture, "page: a node with a fresh sample shows its measur
   ReceivedLoad& sample = load[cluster.node_id("n2")];
   sample.expires = cluster.state().time + Duration(1000);
   sample.load.vms[cluster.vm_id("db1")] = {busy ? 30'000U : 1000U, 1024};
-  const std::string html = get("/").body;
+  const std::string html = get("/nodes").body;
   const std::size_t shown = html.find(busy ? R"(overloaded="true")" : R"(overloaded="false")");
   CHECK(shown > html.find(R"(id="node-n2")"));
   CHECK(shown < html.find(R"(id="node-n3")"));

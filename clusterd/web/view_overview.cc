@@ -1,0 +1,117 @@
+// The overview's summary of each other page. Each has a bounded size, so that all fit on a screen.
+#include <fmt/core.h>
+
+#include <algorithm>
+#include <map>
+
+#include "clusterd/base/text.h"
+#include "clusterd/web/format.h"
+#include "clusterd/web/view.h"
+
+namespace clusterd::web {
+namespace {
+
+constexpr std::size_t kMaxGlanceNodes = 8;
+constexpr std::size_t kMaxGlanceRows = 2;
+
+// Returns the first `limit` of `rows`, whose `tone` is a CSS class, after sorting the worst first.
+Json worst_rows(Json::array_t rows, std::size_t limit) {
+  std::ranges::stable_sort(rows, {}, [](const Json& row) {
+    Tone tone = Tone::bad;
+    while (tone != Tone::ok && row.at("tone") != css_class(tone)) {
+      tone = static_cast<Tone>(static_cast<int>(tone) + 1);
+    }
+    return tone;
+  });
+  const std::size_t shown = std::min(rows.size(), limit);
+  const std::size_t omitted = rows.size() - shown;
+  rows.resize(shown);
+  return {{"rows", rows}, {"omitted", omitted == 0 ? Json() : Json(omitted)}};
+}
+
+// Returns a text such as "3 online, 1 dead".
+std::string state_counts(const Json& objects) {
+  std::map<std::string, std::size_t> counts;
+  for (const Json& object : objects) ++counts[text_at(object, "state")];
+  std::string text;
+  for (const auto& [state, count] : counts)
+    add_to_list(text, fmt::format("{}\u00a0{}", count, state));
+  std::ranges::replace(text, '_', ' ');
+  return text;
+}
+
+Json nodes_glance(const Json& status) {
+  Json::array_t rows;
+  for (const Json& node : nodes_view(status)) {
+    rows.push_back(
+        {{"name", node.at("name")}, {"tone", node.at("tone")}, {"label", node.at("label")}});
+  }
+  Json view = worst_rows(std::move(rows), kMaxGlanceNodes);
+  view["text"] = state_counts(status.at("nodes"));
+  return view;
+}
+
+Json storage_glance(const Json& status, const Json& storage) {
+  const Json all = storage_view(storage);
+  if (all.is_null() && status.at("mirrors").empty()) return nullptr;
+  Json::array_t pools;
+  if (!all.is_null()) pools = all.at("pools").get<Json::array_t>();
+  std::ranges::stable_sort(pools, std::greater{},
+                           [](const Json& pool) { return pool.at("percent").get<int>(); });
+  Json view = worst_rows(std::move(pools), kMaxGlanceRows);
+  view["mirror_states"] = state_counts(status.at("mirrors"));
+  return view;
+}
+
+Json sites_glance(const Json& status) {
+  const Json recovery = disaster_recovery_view(status);
+  if (recovery.is_null()) return nullptr;
+  Json::array_t rows;
+  for (const Json& site : recovery.at("sites")) {
+    const auto text = fmt::format("Site {} {}", text_at(site, "name"), text_at(site, "label"));
+    rows.push_back({{"tone", site.at("tone")}, {"text", text}});
+  }
+  for (const Json& plan : recovery.at("plans")) {
+    const auto text = fmt::format("Plan {}: {}", text_at(plan, "name"), text_at(plan, "state"));
+    rows.push_back({{"tone", plan.at("tone")}, {"text", text}});
+  }
+  return worst_rows(std::move(rows), kMaxGlanceRows);
+}
+
+Json tasks_glance(const Json& status) {
+  Json::array_t rows;
+  for (const Json& operation : operations_view(status)) {
+    const std::size_t vms = operation.at("count");
+    rows.push_back({{"tone", css_class(Tone::busy)},
+                    {"kind", operation.at("kind")},
+                    {"node", operation.at("node")},
+                    {"text", text_at(operation, "label") +
+                                 (vms == 0 ? "" : ": " + count_text(vms, "VM", "VMs"))}});
+  }
+  std::size_t open = 0;
+  for (const Json& task : status.at("tasks")) open += task.at("ended").is_null() ? 1U : 0U;
+  const bool idle = rows.empty() && open == 0;
+  Json view = worst_rows(std::move(rows), kMaxGlanceRows);
+  view["text"] = idle        ? "None in progress"
+                 : open == 0 ? ""
+                             : count_text(open, "is open", "are open");
+  return view;
+}
+
+}  // namespace
+
+Json glance_view(const Json& status, const Json& storage) {
+  const Json backups = backups_view(status);
+  const std::size_t violated = status.at("violations").size();
+  return {
+      {"vms", status.at("vms").empty() ? "None is declared" : state_counts(status.at("vms"))},
+      {"violated", violated == 0 ? "" : count_text(violated, "violated rule", "violated rules")},
+      {"nodes", nodes_glance(status)},
+      {"reserve", reserve_view(status.at("cluster").at("reserve"))},
+      {"storage", storage_glance(status, storage)},
+      {"backups", backups.is_null() ? Json() : backups.at("text")},
+      {"sites", sites_glance(status)},
+      {"tasks", tasks_glance(status)}};
+}
+
+}  // namespace clusterd::web
