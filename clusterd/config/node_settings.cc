@@ -31,10 +31,12 @@ void check_web_proxy(const YamlValue& root, const NodeSettings& settings) {
   if (settings.web_proxy.secret == settings.alert_token) {
     secret->error("the secret must differ from the token in alert_token_file");
   }
-  if (settings.web_access.tls.certificates.empty() && !has_privileged_port(settings.web_listen)) {
+  if (settings.web_listen != "none" && settings.web_access.tls.certificates.empty() &&
+      !has_privileged_port(settings.web_listen)) {
     secret->error(
         "any user could bind the port of web_listen while clusterd is down, and would receive this "
-        "secret. Use a port below 1024, such as 127.0.0.1:946, or enable TLS in web_config");
+        "secret. Use a port below 1024, such as 127.0.0.1:946, or enable TLS in web_config and "
+        "let the proxy verify the certificate");
   }
   const auto check_group = [&](const std::string& name, const YamlValue& group) {
     if (name.find(',') != std::string::npos) group.error("a group's name cannot have a comma");

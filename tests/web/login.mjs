@@ -156,10 +156,36 @@ async function throughProxy() {
   await context.close();
 }
 
+async function whenIdle() {
+  const context = await openContext();
+  const [tab] = await signOn(context, "ann@example.org");
+  await hasRole(tab, "operator");
+  const idleFor = (minutes) =>
+    tab.evaluate((ms) => localStorage.setItem(LAST_INPUT, Date.now() - ms), minutes * 60_000);
+  const old = await sessionOf(tab);
+  await idleFor(25);
+  await send(context, "POST", "/api/v1/logout", { "Content-Length": "0", "Clusterd-Session": old });
+  await Promise.all([tab.waitForResponse("**/api/v1/login"), tab.evaluate(() => checkSession())]);
+  await hasRole(tab, "operator");
+  assert.notEqual(await sessionOf(tab), old);
+
+  await idleFor(31);
+  await tab.keyboard.press("Shift"); // this input comes too late
+  await tab.waitForURL(/oidc/);
+  await tab.goto(proxy);
+  await tab.locator("#who").fill("ann@example.org");
+  await tab.keyboard.press("Enter");
+  await hasRole(tab, "operator");
+
+  await idleFor(31);
+  await tab.waitForURL(/oidc/); // without any input
+  await context.close();
+}
+
 const tls = { cert: readFileSync(certificate), key: readFileSync(key) };
 const provider = await startProvider(issuer, tls, GROUPS);
 try {
-  for (const part of [withPassword, withoutRole, throughProxy]) {
+  for (const part of [withPassword, withoutRole, throughProxy, whenIdle]) {
     await part();
     assert.deepEqual(problems, []);
     console.log(JSON.stringify({ done: part.name }));

@@ -17,6 +17,7 @@
 #include "clusterd/adapters/http/request_line.h"
 #include "clusterd/base/text.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/notices/web.h"
 #include "clusterd/os/start_thread.h"
 
 namespace clusterd::http {
@@ -407,10 +408,13 @@ bool HttpServer::begin_request(MHD_Connection* to, std::string_view method, cons
   MHD_get_connection_values(to, MHD_HEADER_KIND, Callbacks::collect, &headers);
   ProxyResult claim = check_proxy_headers(options_.proxy, headers);
   if (!std::holds_alternative<NoProxyHeaders>(claim)) {
+    const auto* denial = std::get_if<ProxyDenial>(&claim);
     if (const Access access = check_.of_transport(to); access != Access::granted) {
-      return deny_access(to, access);
+      const ProxyDenial insecure{notice::proxy_connection_insecure()};
+      options_.on_proxy_denial(address_of(to), denial != nullptr ? *denial : insecure);
+      return deny_access(to, access);  // which does not reveal whether the secret is right
     }
-    if (const auto* denial = std::get_if<ProxyDenial>(&claim)) return deny_proxy(to, *denial);
+    if (denial != nullptr) return deny_proxy(to, *denial);
     Callbacks::client_of(to).proxy_user = std::get<ProxyUser>(std::move(claim));
   }
   if (method == "POST") {

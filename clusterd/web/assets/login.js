@@ -4,6 +4,8 @@
 "use strict";
 
 const SESSION_CHECK_MS = 15_000;
+const IDLE_TIMEOUT_MS = 30 * 60_000; // Sessions::kIdleTimeout
+const LAST_INPUT = "last-input"; // the key in localStorage, for all tabs
 
 const loginForm = byId("login").firstElementChild;
 const loginError = byId("login-error");
@@ -32,24 +34,32 @@ async function signOn() {
   const response = await fetch(`${location.origin}/login.js`, { method: "HEAD", cache: "no-store" }).catch(() => null);
   if (!response?.headers.has("Clusterd-User")) return false;
   const reply = await post("/login");
-  if (reply.status !== 200) {
+  // Another tab may have been faster.
+  if (reply.status === 200) {
+    if (stored("login")?.name !== reply.name) setLogin(reply);
+  } else if (!stored("login")) {
     showResult({ tone: "bad", code: reply.code, title: "Single sign-on has failed", lines: [reply.error] });
-  } else if (stored("login")?.name !== reply.name) {
-    setLogin(reply); // unless another tab was faster
   }
   return true;
 }
+
+const recordInput = () => localStorage.setItem(LAST_INPUT, Date.now());
+
+// The requests of an open page keep the proxy's login alive, so the page must end it.
+const isAbandoned = () => stored("login")?.by_proxy && Date.now() - localStorage.getItem(LAST_INPUT) >= IDLE_TIMEOUT_MS;
 
 let sessionWasValid = false;
 
 // post() calls this when the server rejects the stored session.
 async function onSessionEnded({ code, error }) {
+  if (isAbandoned()) return logOut();
   setLogin(null);
   if (!signedOut && await signOn()) return;
   if (sessionWasValid && !stored("login")) showResult({ tone: "warn", code, title: error });
 }
 
 async function checkSession() {
+  if (isAbandoned()) return logOut();
   showLogin();
   const login = stored("login");
   if (!login || document.hidden) return;
@@ -152,11 +162,14 @@ byId("login-close").addEventListener("click", () => byId("login").close());
 byId("login").addEventListener("close", () => byId("login").firstElementChild.reset());
 
 // Another tab has logged in or out.
-addEventListener("storage", () => {
+addEventListener("storage", ({ key }) => {
+  if (key === LAST_INPUT) return;
   if (stored("login") && loginForm.isConnected) byId("login").close();
   if (stored("login") && shownResult?.code === "api_session_ended") showResult(null);
   checkSession();
 });
+for (const input of ["keydown", "pointerdown"]) addEventListener(input, () => (isAbandoned() ? logOut() : recordInput()), true);
+recordInput(); // the proxy has admitted this page, perhaps after a new login
 document.addEventListener("visibilitychange", checkSession);
 setInterval(checkSession, SESSION_CHECK_MS);
 checkSession();

@@ -54,7 +54,7 @@ def body(scenario):
                "the new password has ended the session on another node")
         expect([log_in(cluster, password)[0] for password in (NEW, OLD)] == [200, 403],
                "another node accepts only the new password")
-        for _ in range(2):
+        for _ in range(3):
             scenario.step(f"the browser has finished {next_report()['done']}")
     check_audit(scenario, cluster)
 
@@ -93,12 +93,12 @@ def follow_guide(cluster, hosts, pem, key):
     wait_online(cluster)
 
 
-def post(node, path, headers, data="{}", port=configs.WEB_PORT):
-    """Returns the status and the body of a request that an ordinary user sends over loopback."""
+def post(node, path, headers, data="{}", port=configs.WEB_PORT, host="127.0.0.1"):
+    """Returns the status and the body of a request that an ordinary user sends without TLS."""
     options = [f"header = {json.dumps(one)}" for one in headers]
     output = node.run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "curl",
                        "-qsS", "--noproxy", "*", "-K", "-", "-H", "Content-Type: application/json",
-                       "-w", "%{http_code}", f"http://127.0.0.1:{port}/api/v1/{path}"],
+                       "-w", "%{http_code}", f"http://{host}:{port}/api/v1/{path}"],
                       stdin_text="\n".join([*options, f"data = {json.dumps(data)}"])).stdout
     return int(output[-3:]), output[:-3]
 
@@ -115,6 +115,11 @@ def forge_headers(scenario, cluster):
     for headers in (FORGED, [*FORGED, f"Clusterd-Proxy-Secret: {'0' * 64}"],
                     [*FORGED, proof, "Clusterd-User: ann"]):
         expect(post(node, "login", headers, port=946)[0] == 403, "the headers are rejected")
+    expect(post(node, "login", FORGED, host=cluster.node("n3").plan.address("c"))[0] == 403,
+           "n3 rejects the headers from another host")
+    wait_until(lambda: any(one["action"] == "authenticate" and one["outcome"] == "denied"
+                           for one in cluster.ctl("n3", "audit", "--json")["records"]),
+               10, "n3 has recorded the headers, although they came without TLS")
     expect(post(cluster.node("n3"), "login", [*FORGED, proof])[0] == 403, "n3 trusts no proxy")
     expect(post(node, "login", ["Clusterd-User: control", FORGED[1], proof], port=946)[0] == 200,
            "the same request succeeds with the secret")

@@ -200,6 +200,7 @@ TEST_CASE("node settings: single sign-on needs a private secret, roles and a pro
   CHECK(proxy.secret == std::string(32, 'a'));
   CHECK(proxy.groups.at("/Domain Admins").role == Role::operator_);
   CHECK(line_of_error(secret + groups) == 1);
+  CHECK(std::holds_alternative<NodeSettings>(load_text("web_listen: none\n" + secret + groups)));
   CHECK(line_of_error(port + secret) == 2);
   CHECK(line_of_error(port + "web_proxy_groups: { a: { role: reader } }\n") == 2);
   CHECK(line_of_error(port + secret + groups + "alert_token_file: " + folder.path + "/secret") ==

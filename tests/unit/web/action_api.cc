@@ -493,8 +493,8 @@ TEST_CASE("actions: a restore is rejected if its forecast has named a disk by an
     return node_daemon::plan_from_point({"web", RestoreOrder{}}, {xml(targets), {}}, content).reply;
   };
   CHECK(reply_for({"vda", "vdb", "vdc"}).code == ReplyCode::done);
-  CHECK(rejection_of(reply_for({"vdb", "vda", "vdc"})) == notice::api_restore_disk_retargeted);
-  CHECK(rejection_of(reply_for({"vda", "vdc", "vdb"})) == notice::api_restore_disk_retargeted);
+  CHECK(web::rejection_of(reply_for({"vdb", "vda", "vdc"})) == notice::api_restore_disk_retargeted);
+  CHECK(web::rejection_of(reply_for({"vda", "vdc", "vdb"})) == notice::api_restore_disk_retargeted);
 }
 
 TEST_CASE("single sign-on: forged, repeated and incomplete headers are rejected and audited") {
