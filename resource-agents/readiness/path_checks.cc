@@ -13,12 +13,15 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <chrono>
 #include <climits>
 #include <cstdlib>
+#include <ctime>
 #include <filesystem>
 #include <fstream>
 #include <random>
 #include <system_error>
+#include <thread>
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/descriptor.h"
@@ -99,6 +102,17 @@ bool create_marker(int directory) {
   ::unlinkat(directory, kStorageMarker, 0);
   errno = error;
   return false;
+}
+
+// Another node may have created the marker, and not yet written it. Hard links would avoid that
+// moment, but some shared file systems lack them. Updates `status`, and waits at most a second.
+void await_marker_content(int marker, struct statx& status) {
+  constexpr std::int64_t kNewSeconds = 60;  // allows for the clock of a file server
+  if (std::abs(status.stx_mtime.tv_sec - std::time(nullptr)) > kNewSeconds) return;
+  for (int attempt = 0; attempt < 10 && status.stx_size == 0; ++attempt) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    if (!fresh_status(marker, "", status)) return;
+  }
 }
 
 Descriptor open_marker(int directory, const std::optional<QemuUser>& user) {
@@ -406,6 +420,7 @@ void PathChecks::identify_file(const PathRequest& request, const std::string& re
     result.detail = fmt::format("{}: {}", kStorageMarker, std::generic_category().message(errno));
     return;
   }
+  await_marker_content(marker.get(), status);
   std::string content(kMarkerSize, '\0');
   if (!S_ISREG(status.stx_mode) || status.stx_size != kMarkerSize ||
       ::pread(marker.get(), content.data(), kMarkerSize, 0) != kMarkerSize) {
