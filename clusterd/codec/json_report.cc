@@ -282,13 +282,49 @@ static void describe(JsonObject& out, const VmReport& vm) {
 
 // The status.
 
+static void describe(JsonObject& out, const AlarmAdvice& advice) {
+  out.component("Advice");
+  out("when", advice.when, "The purpose or the precondition of the command.");
+  out("command", advice.command, "A word in capitals stands for a value that the user chooses.");
+}
+
 static void describe_alarm(JsonObject& out, const Notice& alarm) {
   const AlarmType type = alarm_type(alarm);
   out.component("Alarm", "A notice with its row of the table of alarms.");
   describe(out, alarm);
   out("severity", type.severity);
   out("runbook", only_if(*type.runbook != 0, std::string("Clusterd") + type.runbook));
+  out("advice", advice_of(alarm), "The next step. Null if this version does not know the alarm.");
 }
+
+namespace {
+
+struct ListedAlarm {
+  Notice alarm;
+  std::size_t group = 0;
+  std::vector<std::string> down{};
+};
+
+std::vector<ListedAlarm> list_by_group(const std::vector<Notice>& alarms) {
+  std::vector<ListedAlarm> listed;
+  std::size_t number = 0;
+  for (AlarmGroup& group : group_alarms(alarms)) {
+    for (Notice& alarm : group.alarms) {
+      listed.push_back({std::move(alarm), number, std::exchange(group.down, {})});
+    }
+    ++number;
+  }
+  return listed;
+}
+
+void describe_listed_alarm(JsonObject& out, const ListedAlarm& listed) {
+  describe_alarm(out, listed.alarm);
+  out("group", listed.group,
+      "The alarms of one problem have the same number. The first of them is the cause.");
+  out("down", listed.down, "In the first alarm of a group: its VMs that are not running.");
+}
+
+}  // namespace
 
 static void describe(JsonObject& out, const OperationReport& operation) {
   out.component("Operation");
@@ -387,7 +423,8 @@ static void describe(JsonObject& out, const StatusReport& report) {
     cluster("feature_level", report.feature_level, "The feature level in use.");
     cluster("time", report.time);
   });
-  out("alarms", each(report.alarms, describe_alarm), "The most severe first.");
+  out("alarms", each(list_by_group(report.alarms), describe_listed_alarm),
+      "Ordered by group. The groups with a critical alarm come first.");
   out("nodes", report.nodes);
   out("vms", report.vms);
   out("operations", report.operations);
@@ -773,6 +810,7 @@ std::string api_schemas() {
   add(FailoverList{});
   add(StorageReport{});
   add(RestorePointList{});
+  add(SnapshotListReport{});
   return components.dump();
 }
 

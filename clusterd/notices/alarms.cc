@@ -1,7 +1,9 @@
 #include "clusterd/notices/alarms.h"
 
 #include <algorithm>
+#include <cctype>
 
+#include "clusterd/base/text.h"
 #include "clusterd/notices/render.h"
 
 namespace clusterd {
@@ -14,40 +16,44 @@ using enum AlarmSeverity;
 constexpr AlarmType kAlarms[] = {
     // Nodes and fencing.
     {"alarm_node_fenced_but_alive", critical, "FencedNodeAlive",
-     "Power the host off by hand at once. Then find the cause", "clusterctl history --node {node}"},
+     "Power {node} off by hand at once. Then find the cause", "clusterctl history --node {node}"},
     {"alarm_node_replaced", critical, "FencedNodeAlive",
      "Only after you have verified that the old machine is powered off",
      "clusterctl node confirm-dead {node}"},
     {"alarm_ring_stalled", critical, "RingStalled", "Find the cause", "journalctl -u corosync"},
-    {"alarm_ring_unconfirmed", critical, "RingStalled", "Run on the affected node",
-     "clusterctl status"},
-    {"alarm_node_daemon_down", critical, "DaemonDown", "Run on the affected node",
+    {"alarm_ring_unconfirmed", critical, "RingStalled", "Run on {node}", "clusterctl status"},
+    {"alarm_node_daemon_down", critical, "DaemonDown", "Run on {node}",
      "systemctl restart clusterd"},
-    {"alarm_node_lost", critical, "FencingStalled",
-     "Only after you have verified that the host is powered off",
-     "clusterctl node confirm-dead {node}"},
-    {"alarm_node_fencing", critical, "FencingStalled",
-     "If fencing does not complete, and only after you have verified that the host is powered off",
-     "clusterctl node confirm-dead {node}"},
-    {"alarm_node_dead", critical, "NodeLost", "Find the cause", "clusterctl history --node {node}"},
+    {"alarm_node_lost", critical, "FencingStalled", "Follow the fencing of {node}",
+     "clusterctl history --node {node}"},
+    {"alarm_node_fencing", critical, "FencingStalled", "Follow the fencing of {node}",
+     "clusterctl history --node {node}"},
+    {"alarm_node_dead", critical, "NodeLost",
+     "Repair {node} unless it returns by itself. To find the cause",
+     "clusterctl history --node {node}"},
+    {"alarm_node_offline", warning, "NodeLost", "Power {node} on, and wait until it has rejoined",
+     "clusterctl wait node {node}"},
     {"alarm_node_quarantined", warning, "NodeFlapping", "Empty the node while you check it",
      "clusterctl node drain {node}"},
     {"alarm_drain_failing", warning, "DrainFailing", "After you have removed the cause",
      "clusterctl node drain {node}"},
-    {"alarm_node_renamed", warning, "NodeRenamed", "Declare the new name",
-     "clusterctl apply -f FILE"},
+    {"alarm_node_renamed", warning, "NodeRenamed",
+     "Rename {node} to {name} in your files, and apply them", "clusterctl apply -f FILE"},
     {"alarm_node_degraded", warning, "ReserveLost", "Restore any missing node, and then review",
      "clusterctl rebalance --dry-run"},
-    {"alarm_node_cannot_start_vms", warning, "LibvirtUnresponsive", "Run on the affected node",
+    {"alarm_node_cannot_start_vms", warning, "LibvirtUnresponsive", "Run on {node}",
      "clusterctl doctor"},
     {"alarm_libvirt_unresponsive", warning, "LibvirtUnresponsive", "Run on this node",
      "clusterctl doctor"},
     {"alarm_link_down", warning, "LinkDown", "Run on this node", "corosync-cfgtool -s"},
-    {"alarm_link_degraded", warning, "LinkDown", "Run on both nodes", "ip -statistics link"},
-    {"alarm_link_severed", warning, "LinkDown", "Run on both nodes", "corosync-cfgtool -s"},
+    {"alarm_link_degraded", warning, "LinkDown", "Run on this node and on {node}",
+     "ip -statistics link"},
+    {"alarm_link_severed", warning, "LinkDown", "Run on {node} and on {peer}",
+     "corosync-cfgtool -s"},
     {"alarm_probe_port_flooded", warning, "LinkDown", "Run on this node",
      "ss --udp --all --processes"},
-    {"alarm_link_unmeasured", warning, "LinkDown", "Run on both nodes", "nft list ruleset"},
+    {"alarm_link_unmeasured", warning, "LinkDown", "Run on this node and on {node}",
+     "nft list ruleset"},
     {"alarm_link_control_failed", warning, "LinkDown", "Run on this node",
      "journalctl -u clusterd -n 100"},
     {"alarm_left_ring", critical, "RingStalled", "Run on this node", "ip -statistics link"},
@@ -59,30 +65,29 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl status"},
     {"alarm_node_overloaded", warning, "NodeOverloaded", "Review the recommended migrations",
      "clusterctl rebalance --dry-run"},
-    {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on the affected node", "ip -brief link"},
+    {"alarm_uplink_down", warning, "VmNodeNotReady", "Run on {node}", "ip -brief link"},
     {"alarm_sensors_unreadable", warning, "SensorsUnreadable", "Run on this node",
      "ipmitool sdr elist"},
-    {"alarm_watchdog_not_armed", warning, "WatchdogNotArmed", "Run on the affected node",
-     "clusterctl doctor"},
-    {"alarm_no_fence_device", warning, "NodeUnfenceable", "Declare a fence device",
-     "clusterctl apply -f FILE"},
+    {"alarm_watchdog_not_armed", warning, "WatchdogNotArmed", "Run on {node}", "clusterctl doctor"},
+    {"alarm_no_fence_device", warning, "NodeUnfenceable",
+     "Declare a fence device for {node} in your files, and apply them", "clusterctl apply -f FILE"},
     {"alarm_node_unfenceable", warning, "NodeUnfenceable", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_unreachable", warning, "FenceDeviceUnreachable", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_untrusted", critical, "FenceDeviceBroken",
-     "Correct the declaration of the device", "clusterctl apply -f FILE"},
+     "Correct the declaration of {device} in your files, and apply them",
+     "clusterctl apply -f FILE"},
     {"alarm_device_reports_off", critical, "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_not_responding", critical, "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_device_fence_failed", critical, "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
-    {"alarm_disk_space_low", warning, "DiskFull", "Run on the affected node",
-     "df --output {subject}"},
+    {"alarm_disk_space_low", warning, "DiskFull", "Run on {node}", "df -h {subject}"},
     {"alarm_state_disk_full", critical, "DiskFull", "Run on this node",
      "df --output /var/lib/clusterd"},
-    {"alarm_state_unwritable", critical, "DiskFull", "Run on the affected node",
+    {"alarm_state_unwritable", critical, "DiskFull", "Run on {node}",
      "df --output /var/lib/clusterd"},
     {"alarm_audit_unwritable", warning, "AuditFailing", "Check the disk of this node",
      "df /var/lib/clusterd"},
@@ -106,22 +111,22 @@ constexpr AlarmType kAlarms[] = {
     {"http_listen_failed", warning, "MetricsAbsent", "Find the process that uses the port",
      "ss -ltnp"},
     // Protection against a node failure.
-    {"alarm_vms_unprotected", critical, "VmsUnprotected",
-     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
-    {"alarm_reserve_insufficient", warning, "ReserveLost",
-     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
+    {"alarm_vms_unprotected", critical, "VmsUnprotected", "Find the cause and its remedy",
+     "clusterctl doctor"},
+    {"alarm_reserve_insufficient", warning, "ReserveLost", "Find the cause and its remedy",
+     "clusterctl doctor"},
     {"alarm_failure_domain_at_risk", warning, "FailureDomainAtRisk",
-     "List the VMs that would not be recovered", "clusterctl what-if --down NODE"},
+     "Find the cause and its remedy", "clusterctl doctor"},
     {"alarm_rto_at_risk", warning, "RtoAtRisk", "Show the phases of the downtime",
      "clusterctl doctor"},
     {"alarm_rto_missed", warning, "FailoverSlow", "Show the phases of the failover",
      "clusterctl failover list"},
     {"alarm_vm_node_not_ready", warning, "VmNodeNotReady", "Find the cause",
-     "clusterctl explain vm {vm}"},
+     "clusterctl explain vm {vms}"},
     {"alarm_vm_readiness_unknown", warning, "VmReadinessUnknown", "Find the cause",
-     "clusterctl explain vm {vm}"},
-    {"alarm_vm_undeclared", warning, "VmUndeclared", "Write a declaration",
-     "clusterctl discover --adopt {vm} --to DIRECTORY"},
+     "clusterctl explain vm {vms}"},
+    {"alarm_vm_undeclared", warning, "VmUndeclared", "Run on {node} to write a declaration",
+     "clusterctl discover --adopt {vm} --to vms"},
     // VMs.
     {"alarm_vm_duplicate", critical, "VmDuplicate",
      "Run at once, on the host whose copy has less to lose", "virsh destroy {vm}"},
@@ -134,8 +139,7 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl vm start {vm}"},
     {"alarm_vm_paused", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
     {"alarm_vm_down", critical, "VmDown", "Find the cause", "clusterctl explain vm {vm}"},
-    {"alarm_vm_unknown_process", critical, "VmDown", "Run on the affected node",
-     "pgrep -af {uuid}"},
+    {"alarm_vm_unknown_process", critical, "VmDown", "Run on {node}", "pgrep -af {uuid}"},
     {"alarm_vm_network_down", critical, "VmNetworkDown", "If the VM is not being evacuated",
      "clusterctl explain vm {vm}"},
     {"alarm_vm_unhealthy", warning, "VmUnhealthy", "If the guest does not recover",
@@ -159,12 +163,11 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
     {"snapshots_not_replicated", warning, "SnapshotsNotReplicated", "Run on the VM's node",
      "virsh snapshot-list {vm}"},
-    {"vm_defined_on_node", warning, "StrayDefinition", "Run on the affected node",
+    {"vm_defined_on_node", warning, "StrayDefinition", "Run on {node}",
      "virsh undefine --managed-save --keep-nvram --keep-tpm {domain}"},
     // Storage.
-    {"storage_lost", critical, "StorageLost", "Run on the affected node", "clusterctl doctor"},
-    {"heartbeat_write_failed", warning, "StorageLost", "Run on the affected node",
-     "clusterctl doctor"},
+    {"storage_lost", critical, "StorageLost", "Run on {node}", "clusterctl doctor"},
+    {"heartbeat_write_failed", warning, "StorageLost", "Run on {node}", "clusterctl doctor"},
     {"disk_io_failing", critical, "VmDiskIo",
      "If the guest does not recover after the storage does", "clusterctl vm restart {vm}"},
     {"disk_io_hung", critical, "VmDiskIo", "If the guest does not recover after the storage does",
@@ -179,12 +182,12 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
     {"rbd_release_failed", warning, "DiskLockProblem", "Find the cause",
      "clusterctl explain vm {vm}"},
-    {"resource_failed", critical, "ResourceFailed", "Read the agent's errors on the affected node",
+    {"resource_failed", critical, "ResourceFailed", "Read the agent's errors on {node}",
      "journalctl -u clusterd -n 100"},
-    {"resource_stop_failed", critical, "ResourceFailed",
-     "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
-    {"resource_duplicate", critical, "ResourceFailed",
-     "Read the agent's errors on the affected node", "journalctl -u clusterd -n 100"},
+    {"resource_stop_failed", critical, "ResourceFailed", "Read the agent's errors on {node}",
+     "journalctl -u clusterd -n 100"},
+    {"resource_duplicate", critical, "ResourceFailed", "Read the agent's errors on {nodes}",
+     "journalctl -u clusterd -n 100"},
     // Mirrored disks.
     {"alarm_mirror_unavailable", critical, "MirrorDown",
      "Find the current copy, and bring its node back", "clusterctl mirror show {mirror}"},
@@ -194,8 +197,7 @@ constexpr AlarmType kAlarms[] = {
      "Only after you have chosen the copy to keep", "clusterctl mirror accept {mirror} NODE"},
     {"alarm_mirror_degraded", warning, "MirrorDegraded", "Show the cause or the progress",
      "clusterctl mirror show {mirror}"},
-    {"alarm_mirror_problem", warning, "MirrorDegraded", "Run on the affected node",
-     "clusterctl doctor"},
+    {"alarm_mirror_problem", warning, "MirrorDegraded", "Run on {node}", "clusterctl doctor"},
     {"alarm_mirror_diverged", warning, "MirrorDegraded",
      "Only if the other copy is usable, and you need no data from this one",
      "clusterctl mirror resync {mirror} {node}"},
@@ -223,36 +225,37 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_points_lost", critical, "BackupPointsLost",
      "Only after you have found out what removed the points",
      "clusterctl backup scan {repository}"},
-    {"alarm_repository_unusable", warning, "BackupRepositoryUnusable", "Run on the affected node",
+    {"alarm_repository_unusable", warning, "BackupRepositoryUnusable", "Run on {node}",
      "clusterctl doctor"},
     {"alarm_repository_space_low", warning, "BackupRepositoryLimit",
      "Enlarge the repository. If you have reduced `keep` instead",
      "clusterctl backup prune {repository}"},
     {"alarm_repository_too_large", warning, "BackupRepositoryLimit",
-     "Declare another repository, and name it in some of the policies", "clusterctl apply -f FILE"},
+     "Declare another repository for some policies of {repository}, and apply your files",
+     "clusterctl apply -f FILE"},
     {"alarm_restore_test_failed", warning, "RestoreTestFailed", "After you have removed the cause",
      "clusterctl backup test {vm}"},
     {"alarm_backup_difference", warning, "BackupDifference", "After you have removed the cause",
      "clusterctl backup now {vm}"},
     {"alarm_backup_not_quiesced", warning, "BackupNotQuiesced",
      "After you have repaired the guest agent", "clusterctl backup now {vm}"},
-    {"alarm_vm_without_backup", warning, "VmWithoutBackup", "Declare a backup policy",
-     "clusterctl apply -f FILE"},
+    {"alarm_vm_without_backup", warning, "VmWithoutBackup",
+     "Declare a backup policy for {vms} in your files, and apply them", "clusterctl apply -f FILE"},
     {"backup_guest_frozen", critical, "BackupGuestFrozen", "Run on the VM's node",
      "virsh domfsthaw {vm}"},
     // Disaster recovery.
     {"site_listen_failed", warning, "SiteUnreachable", "Find the process that uses the port",
      "ss -ltnp"},
     {"alarm_site_not_paired", critical, "SiteUnreachable", "Begin a new pairing",
-     "clusterctl site pair {site} --output FILE"},
+     "clusterctl site pair {site} --output {site}.pairing"},
     {"alarm_site_unreachable", critical, "SiteUnreachable", "Find the cause",
      "clusterctl site status"},
     {"alarm_site_incompatible", critical, "SiteUnreachable", "Compare the releases of both sites",
      "clusterctl --version"},
     {"alarm_site_certificate_expires", warning, "SiteCertificateExpiring", "Begin a new pairing",
-     "clusterctl site pair {site} --output FILE"},
+     "clusterctl site pair {site} --output {site}.pairing"},
     {"alarm_site_certificate_expired", warning, "SiteCertificateExpiring", "Begin a new pairing",
-     "clusterctl site pair {site} --output FILE"},
+     "clusterctl site pair {site} --output {site}.pairing"},
     {"alarm_site_operation_retrying", critical, "PlanOperationStuck", "Find the cause",
      "clusterctl site status {plan}"},
     {"alarm_site_operation_slow", critical, "PlanOperationStuck", "Find the cause",
@@ -299,6 +302,57 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
 };
 
+// The alarm of a lost node has the advice of the outermost of these notices in its reason. Only the
+// engine can decide whether a confirmation is the right step, so its row above does not suggest
+// one.
+struct Remedy {
+  std::string_view code;
+  const char* when;
+  const char* command;
+};
+constexpr Remedy kRemedies[] = {
+    {"fence_wait_node_isolated",
+     "{node} is still running. Repair its network, or power it off. Then check",
+     "clusterctl status"},
+    {"fence_wait_confirm_dead", "Only after you have verified that {node} is powered off",
+     "clusterctl node confirm-dead {node}"},
+};
+
+// An effect on the whole cluster has no label in common with its cause, so the more specific causes
+// come first. A row must not name an alarm that can mean two copies of a VM or lost data, or that
+// needs an action of its own. tests/alerts/inhibit.py generates the inhibit rules from these rows.
+constexpr AlarmCause kCauses[] = {
+    {"FenceDeviceBroken", "node", "NodeUnfenceable|FenceDeviceUnreachable"},
+    {"NodeUnfenceable", "", "ReserveLost", "limit=fencing"},
+    {"NodeUnfenceable", "", "VmsUnprotected", "cause=no_fencing"},
+    {"FencingStalled", "node", "VmDown|LinkDown|WatchdogNotArmed|MirrorDown|MirrorDegraded"},
+    {"FencingStalled", "", "ReserveLost|FailureDomainAtRisk"},
+    {"FencingStalled", "", "VmsUnprotected", "cause=blocked|no_fencing|no_other_node|no_quorum"},
+    {"NodeLost", "node", "VmDown|LinkDown|WatchdogNotArmed|MirrorDegraded"},
+    {"NodeLost", "", "ReserveLost|FailureDomainAtRisk"},
+    {"NodeLost", "", "VmsUnprotected", "cause=no_fencing|no_other_node|no_quorum|one_copy"},
+    {"RingStalled", "node", "VmDown"},
+    {"DaemonDown", "node", "VmDown|LinkDown|LibvirtUnresponsive|WatchdogNotArmed"},
+    {"DaemonDown", "", "ReserveLost|FailureDomainAtRisk"},
+    {"DaemonDown", "", "VmsUnprotected", "cause=no_other_node|no_quorum"},
+    {"StorageLost", "node", "VmDiskIo|VmDown|LibvirtUnresponsive|NodeCondition"},
+    {"StorageLost", "", "VmReadinessUnknown", "", "storage_lost"},
+    {"StorageLost", "", "ReserveLost", "limit=capacity", "storage_lost"},
+    {"LibvirtUnresponsive", "", "VmReadinessUnknown", "cause=timeout|undetermined"},
+    {"NodeCondition", "node", "VmNetworkDown"},
+    {"MirrorDown", "vm", "VmDown|VmDiskIo|VmUnhealthy|VmAgentSilent"},
+    {"MirrorDegraded", "", "VmsUnprotected", "cause=one_copy"},
+    {"VmDisksUnsafe", "vm", "VmDown"},
+    {"VmDiskIo", "vm", "VmDown|VmUnhealthy|VmAgentSilent|VmHealthUnknown"},
+    {"VmNetworkDown", "vm", "VmUnhealthy"},
+    {"VmDown", "vm", "VmNodeNotReady"},
+    {"VmNodeNotReady", "", "VmsUnprotected", "cause=no_ready_node"},
+    {"BackupRepositoryDamaged", "repository", "BackupFailing", "cause=repository_damaged"},
+    {"BackupRepositoryUnusable", "repository", "BackupFailing",
+     "cause=repository_missing|repository_unreachable|secret_unreadable|wrong_password"},
+    {"SiteUnreachable", "", "ReplicaLate|PlanInstantLate", "", "alarm_site_unreachable"},
+};
+
 // The arguments that become labels if they are text. They must not change while an alarm lasts,
 // because that restarts the delay of its alert.
 constexpr std::string_view kLabels[] = {
@@ -306,6 +360,30 @@ constexpr std::string_view kLabels[] = {
     "plan",  "repository", "resource", "site",  "storage", "subject", "value",  "vm"};
 
 }  // namespace alarm_rows
+
+// Accepts the names of objects, and absolute paths that consist of such names.
+bool is_plain_word(std::string_view word) {
+  if (!word.starts_with('/')) return is_name(word);
+  return std::ranges::all_of(word, [](unsigned char c) {
+    return std::isalnum(c) != 0 || std::string_view("/._-").find(c) != std::string_view::npos;
+  });
+}
+
+std::string fill_in(std::string text, const std::map<std::string, std::string>& arguments) {
+  for (std::size_t open = 0; (open = text.find('{')) != text.npos;) {
+    const std::size_t length = text.find('}') - open + 1;
+    std::string word = text.substr(open + 1, length - 2);
+    if (const auto value = arguments.find(word);
+        value != arguments.end() && is_plain_word(value->second)) {
+      word = value->second;
+    } else {
+      for (char& letter : word) letter = static_cast<char>(std::toupper(letter));
+    }
+    text.replace(open, length, word);
+  }
+  return text;
+}
+
 }  // namespace
 
 std::string_view name_of(AlarmSeverity severity) {
@@ -314,6 +392,10 @@ std::string_view name_of(AlarmSeverity severity) {
 
 std::span<const AlarmType> alarm_types() {
   return alarm_rows::kAlarms;
+}
+
+std::span<const AlarmCause> alarm_causes() {
+  return alarm_rows::kCauses;
 }
 
 const AlarmType* find_alarm_type(std::string_view code) {
@@ -339,6 +421,33 @@ std::map<std::string, std::string> alarm_labels(const Notice& alarm) {
     labels.emplace(argument.name, text);
   }
   return labels;
+}
+
+AlarmAdvice advice_of(const AlarmType& type, const std::map<std::string, std::string>& arguments) {
+  return {fill_in(type.when, arguments), fill_in(type.command, arguments)};
+}
+
+std::optional<AlarmAdvice> advice_of(const Notice& alarm) {
+  const AlarmType* row = find_alarm_type(alarm.code());
+  if (row == nullptr) return std::nullopt;
+  AlarmType type = *row;
+  std::map<std::string, std::string> arguments;
+  const NoticeTree tree = tree_of(alarm);
+  for (const NoticeTree& argument : tree.children) {
+    const bool is_list = argument.part->kind == NoticePartKind::list && !argument.children.empty();
+    arguments[argument.name] =
+        std::string_view((is_list ? argument.children[0] : argument).part->text);
+  }
+  if (type.runbook != std::string_view("FencingStalled")) return advice_of(type, arguments);
+  for (const NoticePart& part : alarm.parts) {
+    const auto* remedy =
+        std::ranges::find(alarm_rows::kRemedies, part.code, &alarm_rows::Remedy::code);
+    if (remedy == std::end(alarm_rows::kRemedies)) continue;
+    type.when = remedy->when;
+    type.command = remedy->command;
+    break;
+  }
+  return advice_of(type, arguments);
 }
 
 }  // namespace clusterd

@@ -25,7 +25,8 @@ CLUSTERD_NOTICE(alarm_restore_test_failed, (vm, reason),
                 "The backups of {vm} may not be usable. {reason}");
 CLUSTERD_NOTICE(alarm_backup_not_quiesced, (vm, detail),
                 "{vm} could not be frozen for its newest backup: {detail}");
-CLUSTERD_NOTICE(alarm_vm_without_backup, (vm), "{vm} has no backup policy");
+CLUSTERD_NOTICE(alarm_vm_without_backup, (vms, others),
+                "{vms}{others:? and % more} {vms:has|have} no backup policy");
 CLUSTERD_NOTICE(backup_guest_frozen, (vm, age),
                 "A backup may have left the file systems of {vm} frozen for {age}. If the guest "
                 "cannot write, run `virsh domfsthaw {vm}` on its node");

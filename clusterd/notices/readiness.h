@@ -42,10 +42,12 @@ CLUSTERD_NOTICE(start_waits_for_checks, (node), "waiting for {node} to check the
 
 // Alarms, history events and replies.
 CLUSTERD_NOTICE(node_not_ready, (node, problem), "on {node}, {problem}");
-CLUSTERD_NOTICE(alarm_vm_node_not_ready, (vm, node, kind, resource, cause),
-                "Node {node} cannot start VM {vm}: {kind} {resource} ({cause})");
-CLUSTERD_NOTICE(alarm_vm_readiness_unknown, (vm, node, kind, resource, cause),
-                "Node {node} cannot verify {kind} {resource} of VM {vm} ({cause})");
+// `others` counts the VMs that `vms` omits. `example` is the problem of the first VM on one node.
+CLUSTERD_NOTICE(alarm_vm_node_not_ready, (vms, others, nodes, kind, cause, example),
+                "{vms}{others:? and % more} cannot start on {nodes} ({kind}, {cause}): {example}");
+CLUSTERD_NOTICE(alarm_vm_readiness_unknown, (vms, others, nodes, kind, cause, example),
+                "A failover of {vms}{others:? and % more} to {nodes} is not verified ({kind}, "
+                "{cause}): {example}");
 CLUSTERD_NOTICE(alarm_vm_no_ready_node, (vm, problems),
                 "No other node is ready to start {vm}: {problems:*; }");
 CLUSTERD_NOTICE(

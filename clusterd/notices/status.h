@@ -156,7 +156,8 @@ CLUSTERD_NOTICE(alarm_node_daemon_down, (node, reason),
                 "Node {node} has no working daemon: {reason}");
 CLUSTERD_NOTICE(alarm_node_lost, (node, reason), "Node {node} is lost: {reason}");
 CLUSTERD_NOTICE(alarm_node_fencing, (node, reason), "Node {node} is being fenced: {reason}");
-CLUSTERD_NOTICE(alarm_node_dead, (node), "Node {node} is dead");
+CLUSTERD_NOTICE(alarm_node_dead, (node), "Node {node} has failed, and is confirmed dead");
+CLUSTERD_NOTICE(alarm_node_offline, (node, reason), "Node {node} is offline{reason:?: %}");
 CLUSTERD_NOTICE(alarm_node_quarantined, (node, reason), "Node {node} is {reason}");
 CLUSTERD_NOTICE(alarm_node_renamed, (node, name),
                 "Node {node} is called {name} in corosync.conf. The cluster uses the old name "
@@ -190,7 +191,9 @@ CLUSTERD_NOTICE(alarm_vm_shut_down, (vm),
                 "`clusterctl vm stop {vm}` if it is meant to be off");
 CLUSTERD_NOTICE(alarm_vm_failed, (vm, reason), "VM {vm} has failed{reason:?: %}");
 CLUSTERD_NOTICE(alarm_vm_paused, (vm, reason), "VM {vm} is paused: {reason}");
-CLUSTERD_NOTICE(alarm_vm_down, (vm, reason), "VM {vm} should be running but is not{reason:?: %}");
+// `node` is the node that may still run the VM, and does not report it.
+CLUSTERD_NOTICE(alarm_vm_down, (vm, node, reason),
+                "VM {vm}{node:? on %} should be running but is not{reason:?: %}");
 CLUSTERD_NOTICE(alarm_vm_unhealthy, (vm, reason), "VM {vm} is unhealthy{reason:?: %}");
 CLUSTERD_NOTICE(alarm_vm_unknown_process, (vm, node, uuid),
                 "VM {vm} is blocked by a process on {node} that libvirt does not manage. Run "

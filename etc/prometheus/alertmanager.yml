@@ -1,8 +1,14 @@
-# An example Alertmanager configuration that turns the alerts of hardware.rules.yml into conditions
-# of nodes. The nodes need alert_token_file, web_listen and TLS in /etc/clusterd/clusterd.yaml.
+# An example Alertmanager configuration. It sends one notification for each problem, and none for
+# the alerts that the problem causes.
+#
+# The receiver `clusterd` is optional. It turns the alerts of hardware.rules.yml into conditions of
+# nodes, which need alert_token_file, web_listen and TLS in /etc/clusterd/clusterd.yaml.
 route:
   receiver: operators
+  group_by: [ cluster, alertname ]
   routes:
+    - receiver: dashboards
+      matchers: [ 'alertname=~"Clusterd.+"', 'severity="info"' ]
     - receiver: clusterd
       matchers: [ 'clusterd="condition"', 'cluster="prod"' ]
       # clusterd rejects a whole group if one of its alerts names an unknown node.
@@ -14,6 +20,7 @@ route:
     - receiver: operators
 receivers:
   - name: operators  # add your own notifications here
+  - name: dashboards  # sends nothing
   - name: clusterd
     # Any node accepts the alerts about all nodes. Name two, because one may be down.
     webhook_configs:
@@ -25,3 +32,95 @@ receivers:
       - url: https://n2:9466/api/v1/alerts
         send_resolved: true
         http_config: *clusterd
+# tests/alerts/inhibit.py generates the rest of this file from the table of alarms.
+inhibit_rules:
+  - source_matchers: ['alertname="ClusterdFenceDeviceBroken"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(NodeUnfenceable|FenceDeviceUnreachable)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdNodeUnfenceable"']
+    target_matchers: ['alertname=~"Clusterd(ReserveLost)"', 'limit=~"fencing"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdNodeUnfenceable"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"no_fencing"', 'severity="warning"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdFencingStalled"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown|LinkDown|WatchdogNotArmed|MirrorDown|MirrorDegraded)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdFencingStalled"']
+    target_matchers: ['alertname=~"Clusterd(ReserveLost|FailureDomainAtRisk)"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdFencingStalled"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"blocked|no_fencing|no_other_node|no_quorum"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdNodeLost"', 'node!=""', 'severity="critical"']
+    target_matchers: ['alertname=~"Clusterd(VmDown|LinkDown|WatchdogNotArmed|MirrorDegraded)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdNodeLost"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown|LinkDown|WatchdogNotArmed|MirrorDegraded)"', 'severity="warning"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdNodeLost"']
+    target_matchers: ['alertname=~"Clusterd(ReserveLost|FailureDomainAtRisk)"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdNodeLost"', 'severity="critical"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"no_fencing|no_other_node|no_quorum|one_copy"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdNodeLost"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"no_fencing|no_other_node|no_quorum|one_copy"', 'severity="warning"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdRingStalled"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdDaemonDown"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown|LinkDown|LibvirtUnresponsive|WatchdogNotArmed)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdDaemonDown"']
+    target_matchers: ['alertname=~"Clusterd(ReserveLost|FailureDomainAtRisk)"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdDaemonDown"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"no_other_node|no_quorum"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdStorageLost"', 'node!=""', 'severity="critical"']
+    target_matchers: ['alertname=~"Clusterd(VmDiskIo|VmDown|LibvirtUnresponsive|NodeCondition)"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdStorageLost"', 'node!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDiskIo|VmDown|LibvirtUnresponsive|NodeCondition)"', 'severity="warning"']
+    equal: [cluster, node]
+  - source_matchers: ['alertname="ClusterdStorageLost"', 'code="storage_lost"']
+    target_matchers: ['alertname=~"Clusterd(VmReadinessUnknown)"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdStorageLost"', 'code="storage_lost"']
+    target_matchers: ['alertname=~"Clusterd(ReserveLost)"', 'limit=~"capacity"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdLibvirtUnresponsive"']
+    target_matchers: ['alertname=~"Clusterd(VmReadinessUnknown)"', 'cause=~"timeout|undetermined"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdMirrorDown"', 'vm!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown|VmDiskIo|VmUnhealthy|VmAgentSilent)"']
+    equal: [cluster, vm]
+  - source_matchers: ['alertname="ClusterdMirrorDegraded"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"one_copy"', 'severity="warning"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdVmDisksUnsafe"', 'vm!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown)"']
+    equal: [cluster, vm]
+  - source_matchers: ['alertname="ClusterdVmDiskIo"', 'vm!=""']
+    target_matchers: ['alertname=~"Clusterd(VmDown|VmUnhealthy|VmAgentSilent|VmHealthUnknown)"']
+    equal: [cluster, vm]
+  - source_matchers: ['alertname="ClusterdVmNetworkDown"', 'vm!=""']
+    target_matchers: ['alertname=~"Clusterd(VmUnhealthy)"']
+    equal: [cluster, vm]
+  - source_matchers: ['alertname="ClusterdVmDown"', 'vm!=""']
+    target_matchers: ['alertname=~"Clusterd(VmNodeNotReady)"']
+    equal: [cluster, vm]
+  - source_matchers: ['alertname="ClusterdVmNodeNotReady"']
+    target_matchers: ['alertname=~"Clusterd(VmsUnprotected)"', 'cause=~"no_ready_node"', 'severity="warning"']
+    equal: [cluster]
+  - source_matchers: ['alertname="ClusterdBackupRepositoryDamaged"', 'repository!=""']
+    target_matchers: ['alertname=~"Clusterd(BackupFailing)"', 'cause=~"repository_damaged"']
+    equal: [cluster, repository]
+  - source_matchers: ['alertname="ClusterdBackupRepositoryUnusable"', 'repository!=""']
+    target_matchers: ['alertname=~"Clusterd(BackupFailing)"', 'cause=~"repository_missing|repository_unreachable|secret_unreadable|wrong_password"']
+    equal: [cluster, repository]
+  - source_matchers: ['alertname="ClusterdSiteUnreachable"', 'code="alarm_site_unreachable"']
+    target_matchers: ['alertname=~"Clusterd(ReplicaLate|PlanInstantLate)"']
+    equal: [cluster]

@@ -29,6 +29,7 @@ groups:
 
       # --- alarms ---------------------------------------------------------------------------------
       # `max without` removes labels that can change during a problem, which would restart the delay.
+      # The effects of a lost node wait as long as ClusterdFencingStalled, which then inhibits them.
 
       - alert: ClusterdRingStalled
         expr: clusterd:alarm{runbook="RingStalled"}
@@ -52,14 +53,14 @@ groups:
 
       - alert: ClusterdReserveLost
         expr: clusterd:alarm{runbook="ReserveLost"}
-        for: 5s
+        for: 1m
         annotations:
           summary: "Cluster {{ $labels.cluster }} tolerates fewer node failures than required ({{ or $labels.limit $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdreservelost
 
       - alert: ClusterdFailureDomainAtRisk
         expr: clusterd:alarm{runbook="FailureDomainAtRisk"}
-        for: 5s
+        for: 1m
         annotations:
           summary: "Cluster {{ $labels.cluster }} would not recover from the loss of {{ $labels.label }}={{ $labels.value }}"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdfailuredomainatrisk
@@ -92,16 +93,16 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/protection.html#clusterdrtoatrisk
 
       - alert: ClusterdNodeLost
-        expr: max without (code, runbook) (clusterd:alarm{runbook=~"NodeLost|FencingStalled"})
+        expr: clusterd:alarm{runbook="NodeLost"}
         annotations:
-          summary: "Node {{ $labels.node }} is down"
+          summary: "Node {{ $labels.node }} is down. `clusterctl status` shows what it affects"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdnodelost
 
       - alert: ClusterdFencingStalled
         expr: max without (code) (clusterd:alarm{runbook="FencingStalled"})
         for: 1m
         annotations:
-          summary: "Node {{ $labels.node }} is lost but not confirmed dead, so its VMs cannot be restarted elsewhere"
+          summary: "Node {{ $labels.node }} is lost but not confirmed dead, so its VMs stay down. `clusterctl status` names the next step"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/host-down.html#clusterdfencingstalled
 
       - alert: ClusterdFencedNodeAlive
@@ -173,7 +174,7 @@ groups:
 
       - alert: ClusterdLinkDown
         expr: clusterd:alarm{runbook="LinkDown"}
-        for: 30s
+        for: 1m
         annotations:
           summary: "A Corosync link of {{ $labels.instance }}{{ with $labels.node }} to {{ . }}{{ end }} has a problem ({{ $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/cluster-network.html#clusterdlinkdown
@@ -266,14 +267,14 @@ groups:
         expr: clusterd:alarm{runbook="VmNodeNotReady"}
         for: 2m
         annotations:
-          summary: "{{ or $labels.node `Every other node` }} lacks {{ or $labels.resource `a resource` }} for {{ or $labels.vm `its VMs` }} ({{ or $labels.cause $labels.code }})"
+          summary: "{{ or $labels.node `A node` }} lacks what {{ or $labels.vm `some VMs` }} would need there ({{ with $labels.kind }}{{ . }}, {{ end }}{{ or $labels.cause $labels.code }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdvmnodenotready
 
       - alert: ClusterdVmReadinessUnknown
         expr: clusterd:alarm{runbook="VmReadinessUnknown"}
         for: 15m
         annotations:
-          summary: "Node {{ $labels.node }} cannot verify {{ $labels.kind }} {{ $labels.resource }} of VM {{ $labels.vm }} ({{ $labels.cause }})"
+          summary: "The failover of some VMs cannot be verified ({{ $labels.kind }}, {{ $labels.cause }})"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdvmreadinessunknown
 
       - alert: ClusterdVmUndeclared
@@ -337,7 +338,7 @@ groups:
           runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterdstraydefinition
 
       - alert: ClusterdVmDown
-        expr: max without (code, node) (clusterd:alarm{runbook="VmDown"})
+        expr: max without (code) (clusterd:alarm{runbook="VmDown"})
         for: 1m
         annotations:
           summary: "VM {{ $labels.vm }} should be running, but is not"
@@ -469,7 +470,7 @@ groups:
         expr: clusterd:alarm{runbook="VmWithoutBackup"}
         for: 1h
         annotations:
-          summary: "VM {{ $labels.vm }} has no backup policy"
+          summary: "Some VMs of cluster {{ $labels.cluster }} have no backup policy"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/backups.html#clusterdvmwithoutbackup
 
       - alert: ClusterdPlanBlocked

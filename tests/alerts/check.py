@@ -8,6 +8,7 @@
 - Each alarm in clusterd/notices/alarms.cc fires the alert of its runbook, with its own severity.
 - Each alert has a section on one page of docs/runbooks. Its runbook_url, the first table of that
   page and the index agree with that section, and the table has the alert's highest severity.
+- Alertmanager's inhibit rules are those that inhibit.py generates from the same file.
 - The metrics, labels and label values in rules and dashboards are documented in
   docs/reference/metrics.md. metrics_exporter_test.cc compares that page with a real scrape.
 """
@@ -21,6 +22,10 @@ import sys
 import tempfile
 
 import yaml
+
+sys.dont_write_bytecode = True
+
+import inhibit  # noqa: E402
 
 ROOT = os.path.realpath(os.path.join(os.path.dirname(__file__), "../.."))
 RULES = "etc/prometheus/clusterd.rules.yml"
@@ -302,6 +307,7 @@ def problems(rules_text, cases, runbooks, dashboards):
     metrics = documented(read(METRICS))
     rules = [rule for group in yaml.safe_load(rules_text)["groups"] for rule in group["rules"]]
     found = [*check_rules(rules, cases["cases"], metrics), *check_runbooks(rules, runbooks)]
+    found += inhibit.problems([rule for rule in rules if "alert" in rule])
     for name, dashboard in dashboards.items():
         found += check_dashboard(name, dashboard, metrics)
     if not found and (errors := run_cases(rules_text, cases)):
@@ -328,6 +334,8 @@ def selftest(rules_text, cases, runbooks, dashboards):
         "a second section": edited("quorum", "## The", "## ClusterdNotSynced\n## The"),
         "a wrong severity in a runbook": edited("quorum", "| critical |", "| warning |"),
         "an incomplete index": edited("README", ", ClusterdNotSynced", ""),
+        "a label that an inhibit rule needs": (
+            rules_text.replace("without (code) (", "without (code, node) ("), runbooks),
         "a false alarm": (rules_text.replace("|copying", "|copying|ok"), runbooks),
         "a silent alarm": (rules_text.replace('="VmStuck"', '="VmStuck",code="other"'), runbooks),
         "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), runbooks),

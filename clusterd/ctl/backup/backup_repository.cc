@@ -11,9 +11,11 @@
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/known_names.h"
+#include "clusterd/ctl/core/repeat_checks.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/protocol/listed_point.h"
@@ -144,7 +146,14 @@ int initialize_repository(const Options& options, const RepositoryArguments& arg
   }
   const bool created = std::get<mover::Initialized>(outcome).created;
   const auto& result = created ? notice::ctl_repository_created : notice::ctl_repository_exists;
-  return finish(options, {ReplyCode::done, {result(label_of(repository))}});
+  ControlReply reply{ReplyCode::done, {result(label_of(repository))}};
+  // Until their next check, the nodes would raise an alarm about the missing repository.
+  if (created && !repository.name.empty()) {
+    if (const ControlReply checked = repeat_checks(options); checked.code != ReplyCode::done) {
+      reply.notices.push_back(notice::doctor_recheck_failed(checked.notices));
+    }
+  }
+  return finish(options, reply);
 }
 
 Argument secret_argument(RepositoryArguments& target) {

@@ -24,6 +24,7 @@
 #include "clusterd/ctl/config/config_audit.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/repeat_checks.h"
 #include "clusterd/ctl/setup/corosync_conf.h"
 #include "clusterd/ctl/vm/definition.h"
 #include "clusterd/domain/domain.h"
@@ -316,15 +317,6 @@ void examine_node(const NodeReport& node, bool has_mirrors, Checks& checks) {
   }
 }
 
-// Has all nodes check the resources of the VMs again, which only an administrator may request.
-std::optional<Notice> repeat_resource_checks(Options options) {
-  options.timeout = std::min(options.timeout, 4 * kResourceCheckTimeout);
-  options.quiet = true;
-  const ControlReply reply = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
-  if (reply.code == ReplyCode::done) return std::nullopt;
-  return notice::doctor_recheck_failed(reply.notices);
-}
-
 // A VM for which no other node is ready also raises an alarm, which counts as a problem.
 void examine_readiness(const std::vector<VmReport>& vms, const std::optional<Notice>& outdated,
                        Checks& checks) {
@@ -563,7 +555,10 @@ bool has_own_check(const Notice& alarm) {
 
 void examine_cluster(const Options& options, const corosync::CorosyncSettings& corosync,
                      Checks& checks) {
-  const auto outdated = repeat_resource_checks(options);
+  std::optional<Notice> outdated;
+  if (const ControlReply reply = repeat_checks(options); reply.code != ReplyCode::done) {
+    outdated = notice::doctor_recheck_failed(reply.notices);
+  }
   const auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) {
     return checks.add("cluster", CheckResult::problem,

@@ -4,10 +4,14 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
+#include <set>
+#include <thread>
 
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/status/alarm_text.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/api/vm_filter.h"
 #include "clusterd/notices/alarms.h"
@@ -26,16 +30,50 @@ constexpr std::size_t kMaxPluginLines = 20;  // monitoring systems cut off long 
 struct HealthProblem {
   PluginStatus status;
   Json cause;  // a notice
+  // The lines of text that follow its message. nullopt: an earlier problem explains this one.
+  std::optional<std::vector<std::string>> details = std::vector<std::string>{};
 };
 
 struct HealthResult {
   std::vector<HealthProblem> problems;
   Json counts = Json::object();
+  std::set<std::string> failed_nodes{};  // those whose state an alarm reports
+  std::set<std::string> failed_vms{};
 
   void warn(const Notice& cause) {
     problems.push_back({PluginStatus::warning, notice_json(cause)});
   }
+
+  [[nodiscard]] PluginStatus status() const {
+    PluginStatus worst = PluginStatus::ok;
+    for (const HealthProblem& problem : problems) worst = std::max(worst, problem.status);
+    return worst;
+  }
 };
+
+void add_alarm_health(const std::vector<Notice>& alarms, HealthResult& result) {
+  std::size_t number = 0;
+  for (const AlarmGroup& group : group_alarms(alarms)) {
+    for (const Notice& alarm : group.alarms) {
+      const bool critical = alarm_type(alarm).severity == AlarmSeverity::critical;
+      HealthProblem problem{critical ? PluginStatus::critical : PluginStatus::warning,
+                            Json::parse(alarm_json(alarm)), std::nullopt};
+      problem.cause["group"] = number;
+      if (&alarm == &group.alarms.front()) {
+        const std::vector<std::string> lines = describe_problem(group);
+        problem.details.emplace(lines.begin() + 1, lines.end());
+      }
+      result.problems.push_back(std::move(problem));
+      auto labels = alarm_labels(alarm);
+      const std::string& runbook = labels["runbook"];
+      if (runbook == "NodeLost" || runbook == "FencingStalled" || runbook == "DaemonDown") {
+        result.failed_nodes.insert(labels["node"]);
+      }
+    }
+    result.failed_vms.insert(group.down.begin(), group.down.end());
+    ++number;
+  }
+}
 
 // A state that is not normal is a warning. Only an alarm can be critical.
 void add_node_health(const std::vector<NodeReport>& nodes, HealthResult& result) {
@@ -43,7 +81,7 @@ void add_node_health(const std::vector<NodeReport>& nodes, HealthResult& result)
   for (const NodeReport& node : nodes) {
     if (node.state == NodeStatus::online) {
       ++online_nodes;
-    } else {
+    } else if (!result.failed_nodes.contains(node.name)) {
       result.warn(notice::monitor_node_state(node.name, name_of(node.state)));
     }
   }
@@ -55,7 +93,9 @@ void add_vm_health(const std::vector<VmReport>& vms, HealthResult& result) {
   std::size_t running_vms = 0;
   for (const VmReport& vm : vms) {
     if (vm.state == VmStatus::running || vm.state == VmStatus::migrating) ++running_vms;
-    if (!has_problem(row_of(vm))) continue;
+    if (!has_problem(row_of(vm)) || result.failed_vms.contains(vm.name)) {
+      continue;
+    }
     result.warn(notice::monitor_vm_state(vm.name, name_of(vm.state), name_of(vm.health)));
   }
   result.counts["vms"] = vms.size();
@@ -83,22 +123,36 @@ HealthResult assess_cluster_health(const StatusReport& status) {
                : only(PluginStatus::unknown, notice::monitor_not_synced());
   }
   HealthResult result;
-  for (const Notice& alarm : status.alarms) {
-    const bool critical = alarm_type(alarm).severity == AlarmSeverity::critical;
-    result.problems.push_back({critical ? PluginStatus::critical : PluginStatus::warning,
-                               Json::parse(alarm_json(alarm))});
-  }
+  add_alarm_health(status.alarms, result);
   if (status.blocked_by && !has_alarm(status.blocked_by->code())) result.warn(*status.blocked_by);
   add_node_health(status.nodes, result);
   add_vm_health(status.vms, result);
   result.counts["alarms"] = status.alarms.size();
-  std::stable_sort(result.problems.begin(), result.problems.end(),
-                   [](const auto& a, const auto& b) { return a.status > b.status; });
   return result;
 }
 
+// Returns whether the status may be that of the moment in which a node joins or a VM is declared.
+bool may_be_settling(const StatusReport& status) {
+  if (!status.quorate || !status.initialized) return false;
+  if (!status.synced) return true;
+  return status.alarms.empty() &&
+         (status.blocked_by ||
+          std::ranges::count(status.vms, VmStatus::pending, &VmReport::state) > 0 ||
+          std::ranges::count(status.nodes, NodeStatus::joining, &NodeReport::state) > 0);
+}
+
 HealthResult query_cluster_health(const Options& options) {
-  const auto fetched = fetch_status(options);
+  // A monitoring system would page for that moment. Its plugins usually have 10 seconds.
+  constexpr Duration kSettleTime{2000};
+  constexpr Duration kInterval{200};
+  const auto end = std::chrono::steady_clock::now() + std::min(kSettleTime, options.timeout);
+  auto fetched = fetch_status(options);
+  while (std::holds_alternative<StatusReport>(fetched) &&
+         may_be_settling(std::get<StatusReport>(fetched)) &&
+         std::chrono::steady_clock::now() < end) {
+    std::this_thread::sleep_for(kInterval);
+    fetched = fetch_status(options);
+  }
   if (const auto* status = std::get_if<StatusReport>(&fetched))
     return assess_cluster_health(*status);
   const std::vector<Notice>& causes = std::get<ControlReply>(fetched).notices;
@@ -112,29 +166,32 @@ std::string_view plugin_status_name(PluginStatus status) {
 
 // Returns the summary and the performance data on the first line, and then the other problems.
 std::string format_plugin_output(PluginStatus status, const HealthResult& result) {
-  const auto message = [&](std::size_t index) {
-    std::string text = sanitize_line(field(result.problems.at(index).cause, "message"));
-    std::replace(text.begin(), text.end(), '|', '/');  // '|' begins the performance data
-    return text;
-  };
+  std::vector<std::string> lines;
+  std::size_t total = 0;
+  for (const HealthProblem& problem : result.problems) {
+    if (!problem.details) continue;
+    ++total;
+    lines.push_back(sanitize_line(field(problem.cause, "message")));
+    for (const std::string& detail : *problem.details) lines.push_back("  " + detail);
+  }
+  // '|' begins the performance data.
+  for (std::string& line : lines) std::replace(line.begin(), line.end(), '|', '/');
   const Json& counts = result.counts;
-  const std::size_t total = result.problems.size();
   std::string text = fmt::format("CLUSTERD {} - ", plugin_status_name(status));
-  text += total != 0 ? message(0)
+  text += total != 0 ? lines.front()
                      : fmt::format("{} of {} nodes online, {} of {} VMs running",
                                    field(counts, "nodes_online"), field(counts, "nodes"),
                                    field(counts, "vms_running"), field(counts, "vms"));
   if (total > 1) text += fmt::format(" (and {} more)", total - 1);
   if (!counts.empty()) text += " |";
   for (const auto& count : counts.items()) text += " " + count.key() + "=" + count.value().dump();
-  for (std::size_t i = 1; i < std::min(total, kMaxPluginLines); ++i) text += "\n" + message(i);
+  for (std::size_t i = 1; i < std::min(lines.size(), kMaxPluginLines); ++i) text += "\n" + lines[i];
   return text + "\n";
 }
 
 int run_health_check(const Options& options) {
   const HealthResult result = query_cluster_health(options);
-  const PluginStatus status =
-      result.problems.empty() ? PluginStatus::ok : result.problems.front().status;
+  const PluginStatus status = result.status();
   if (options.json) {
     Json problems = Json::array();
     for (const HealthProblem& problem : result.problems) {

@@ -16,6 +16,7 @@
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/mirror/mirror_output.h"
 #include "clusterd/ctl/site/site_status.h"
+#include "clusterd/ctl/status/alarm_text.h"
 #include "clusterd/ctl/status/watch.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -308,12 +309,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
     if (count <= limit) return "";
     return fmt::format("... and {} more {}. --all lists all of them\n", count - limit, noun);
   };
-  std::size_t alarms = 0;
-  for (const Notice& alarm : status.alarms) {
-    if (++alarms > limit) break;
-    text += fmt::format("{}: {}\n", colourize("Alarm", Colour::red, colour), render(alarm));
-  }
-  text += omitted(status.alarms.size(), "alarms");
+  text += format_alarms(status.alarms, colour, selection.all);
   if (!status.initialized) return text;
   if (const auto& violations = status.scheduling.violations; !violations.empty()) {
     text += "\n" + format_violations(violations);

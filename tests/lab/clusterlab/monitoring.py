@@ -57,15 +57,15 @@ class Alertmanager:
              "--start=2020-01-01T00:00:00Z",
              *(f"{name}={value}" for name, value in labels.items())])
 
-    def alerts(self):
-        """Returns the active alerts as {(alert name, VM or node or "")}, or None if Alertmanager
-        does not respond."""
+    def alerts(self, state="active"):
+        """Returns the alerts that are active, or else "suppressed", as {(alert name, VM or node or
+        "")}. Returns None if Alertmanager does not respond."""
         reply = self._get(f"http://{ALERTMANAGER}/api/v2/alerts")
         if reply is None:
             return None
         return {(alert["labels"]["alertname"],
                  alert["labels"].get("vm") or alert["labels"].get("node") or "")
-                for alert in reply if alert["status"]["state"] == "active"}
+                for alert in reply if alert["status"]["state"] == state}
 
     def _start_all(self):
         self._start("prometheus-alertmanager", "--config.file", "--storage.path",

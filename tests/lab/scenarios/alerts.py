@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-# ctest: full timeout=600
+# ctest: full timeout=700
 """A real Prometheus fires each alert when its condition holds, and at no other time.
 
 No alert fires in a healthy cluster. The test then causes a broken fence device, an undeclared VM,
@@ -34,6 +34,7 @@ DEADLINE = 40.0
 MAY_BE_EMPTY = {"libvirt errors", "Corosync link failures"}
 FAILOVER_ALERT_SECONDS = 60.0  # the minimum duration of the failover alert
 DEVICE_RETRY_SECONDS = 60.0  # until an unresponsive fence device is queried again
+RESERVE_ALERT_SECONDS = 60.0  # until a lost reserve fires its alert
 BACKUP_ALERT_SECONDS = 60.0  # until a failed backup fires its alert
 LOAD_SECONDS = 270.0  # until a new daemon has enough readings to report its load
 VARIABLES = {"cluster": "lab", "node": "n2", "vm": "vm1"}
@@ -175,7 +176,7 @@ def node_dies(scenario, cluster, monitoring):
     cluster.node("n1").power_cut()
     fires(scenario, monitoring, "ClusterdNodeLost", "n1")
     fires(scenario, monitoring, "ClusterdFailover")
-    fires(scenario, monitoring, "ClusterdReserveLost")
+    fires(scenario, monitoring, "ClusterdReserveLost", "", RESERVE_ALERT_SECONDS + DEADLINE)
     wait_vms(cluster, "n2", {"vm1": "n4"})
 
 

@@ -107,8 +107,8 @@ def check_copy(scenario, directory):
            f"vm1 does not count as protected: {report['coverage']}")
     expect(cluster.ctl_json("n1", "vm", "migrate", "vm1", "--to", "n2")
            .rejected("need_different_storage"), "a migration to the copy is rejected")
-    wait_until(lambda: cluster.metrics("n1").all("clusterd_alarm", vm="vm1", node="n3",
-                                                 resource=ISO), 10.0, "a metric names the ISO")
+    wait_until(lambda: cluster.metrics("n1").all("clusterd_alarm", kind="readable_path",
+                                                 cause="missing"), 10.0, "a metric reports the ISO")
 
 
 def declare(cluster, name, xml, settings):

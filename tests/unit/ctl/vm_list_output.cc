@@ -1,8 +1,11 @@
 // A long list of VMs shows its problems, and a filter selects VMs.
 #include <string>
 
+#include "clusterd/ctl/status/alarm_text.h"
 #include "clusterd/ctl/status/status.h"
 #include "clusterd/ctl/vm/vm_list.h"
+#include "clusterd/notices/render.h"
+#include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
 
 namespace vm_list_output_test {
@@ -67,6 +70,28 @@ TEST_CASE("status: the first line counts nodes and VMs, and internal details nee
     CHECK_THAT(text, !Catch::Contains(internal));
     CHECK_THAT(format_status(status, false, {}, true), Catch::Contains(internal));
   }
+}
+
+TEST_CASE("status: an outage comes first with its VMs and its command, and hides most warnings") {
+  const std::optional<Notice> none;
+  const std::vector<Notice> alarms{
+      notice::alarm_node_overloaded("n2"), notice::alarm_no_fence_device("n3"),
+      notice::alarm_vm_undeclared("old", "n2"), notice::alarm_vm_down("db1", "n1", none),
+      notice::alarm_node_lost("n1", none)};
+  const auto shown = [&](const std::vector<Notice>& active, bool all) {
+    const std::string text = format_alarms(active, false, all);
+    std::vector<bool> found;
+    for (const Notice& alarm : active) found.push_back(text.find(render(alarm)) != text.npos);
+    return found;
+  };
+  CHECK(shown(alarms, false) == std::vector{true, true, false, false, true});
+  CHECK(shown(alarms, true) == std::vector<bool>(5, true));
+  CHECK(shown({alarms.begin(), alarms.begin() + 3}, false) == std::vector<bool>(3, true));
+
+  const std::string text = format_alarms(alarms, false, false);
+  const std::size_t first_warning = text.find(render(alarms[0]));
+  CHECK(text.find("db1") < first_warning);
+  CHECK(text.find(advice_of(alarms.back())->command) < first_warning);
 }
 
 }  // namespace vm_list_output_test

@@ -1,7 +1,12 @@
 // tests/alerts/check.py compares the table with the Prometheus rules.
 #include "clusterd/notices/alarms.h"
 
+#include <regex>
+#include <set>
+
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/fencing.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
 
@@ -24,6 +29,103 @@ TEST_CASE("alarms: the labels name the row and the subject, but nothing that cha
                {"runbook", "BackupJobOverdue"},
                {"kind", "check"},
                {"repository", "main"}});
+}
+
+namespace {
+
+using Codes = std::vector<std::string_view>;
+using Names = std::vector<std::string>;
+
+Codes codes_of(const AlarmGroup& group) {
+  Codes codes;
+  for (const Notice& alarm : group.alarms) codes.push_back(alarm.code());
+  return codes;
+}
+
+const std::optional<Notice> kNoReason;
+
+}  // namespace
+
+TEST_CASE("alarms: a lost node explains its own VMs and the reserve, but no other problem") {
+  const std::vector<Notice> alarms{notice::alarm_vm_without_backup(Names{"c"}, std::nullopt),
+                                   notice::alarm_vm_down("a", "n1", kNoReason),
+                                   notice::alarm_reserve_insufficient("quorum", kNoReason),
+                                   notice::alarm_node_lost("n1", kNoReason),
+                                   notice::alarm_vm_down("b", "", kNoReason),
+                                   notice::alarm_vm_duplicate("d", kNoReason)};
+  const std::vector<AlarmGroup> groups = group_alarms(alarms);
+  REQUIRE(groups.size() == 4);
+  CHECK(codes_of(groups[0]) ==
+        Codes{"alarm_node_lost", "alarm_vm_down", "alarm_reserve_insufficient"});
+  CHECK(groups[0].down == Names{"a"});
+  CHECK(groups[1].down == Names{"b"});
+  CHECK(codes_of(groups[2]) == Codes{"alarm_vm_duplicate"});
+  CHECK(groups[3].severity == AlarmSeverity::warning);
+}
+
+TEST_CASE("alarms: a confirmation is advised only if the engine asks for it") {
+  const auto advises = [](const std::optional<Notice>& reason) {
+    return advice_of(notice::alarm_node_lost("n1", reason))->command ==
+           "clusterctl node confirm-dead n1";
+  };
+  const Notice confirm = notice::fence_wait_confirm_dead(kNoReason, "n1");
+  CHECK(advises(confirm));
+  CHECK_FALSE(advises(kNoReason));
+  CHECK_FALSE(advises(notice::fence_wait_node_isolated(kNoReason, confirm)));
+}
+
+TEST_CASE("alarms: an effect passes to the first cause, and keeps its severity") {
+  std::vector<Notice> alarms{notice::alarm_vms_unprotected(2, "no_fencing"),
+                             notice::alarm_node_unfenceable("n1"),
+                             notice::alarm_reserve_insufficient("capacity", kNoReason)};
+  std::vector<AlarmGroup> groups = group_alarms(alarms);
+  REQUIRE(groups.size() == 2);
+  CHECK(codes_of(groups[0]) == Codes{"alarm_node_unfenceable", "alarm_vms_unprotected"});
+  CHECK(groups[0].severity == AlarmSeverity::critical);
+  alarms.push_back(notice::alarm_device_not_responding("bmc", "n1", ""));
+  groups = group_alarms(alarms);
+  REQUIRE(groups.size() == 2);
+  CHECK(codes_of(groups[0]) ==
+        Codes{"alarm_device_not_responding", "alarm_vms_unprotected", "alarm_node_unfenceable"});
+}
+
+TEST_CASE("alarms: the same alarm about several objects is one group, unless its cause differs") {
+  const std::vector<Notice> alarms{
+      notice::alarm_node_dead("n1"), notice::alarm_vms_unprotected(1, "no_quorum"),
+      notice::alarm_node_dead("n2"), notice::alarm_vm_held("a", "migrated", kNoReason),
+      notice::alarm_vm_held("b", "other", kNoReason)};
+  const std::vector<AlarmGroup> groups = group_alarms(alarms);
+  REQUIRE(groups.size() == 3);
+  CHECK(codes_of(groups[0]) ==
+        Codes{"alarm_node_dead", "alarm_node_dead", "alarm_vms_unprotected"});
+  CHECK(groups[0].also == Names{"n2"});
+}
+
+TEST_CASE("alarms: the table of causes has no cycle, and hides no danger to data") {
+  std::set<std::string> causes{"VmDuplicate", "VmHeld", "FencedNodeAlive", "VmDisksUnsafe"};
+  for (const AlarmCause& row : alarm_causes()) {
+    causes.emplace(row.cause);
+    const std::string effects = "|" + std::string(row.effects) + "|";
+    for (const std::string& cause : causes) {
+      CAPTURE(row.cause, cause);
+      CHECK(effects.find("|" + cause + "|") == effects.npos);
+    }
+  }
+}
+
+TEST_CASE("alarms: advice names only arguments that its alarm has") {
+  for (const AlarmType& type : alarm_types()) {
+    const NoticeDefinition* definition = find_notice(type.code);
+    if (definition == nullptr) continue;  // derived by the page
+    Labels arguments;
+    for (const std::string& name : definition->parameters) arguments[name] = "x";
+    const AlarmAdvice advice = advice_of(type, arguments);
+    const std::regex placeholder(R"(\{\w+\})");
+    CHECK(advice.when == std::regex_replace(type.when, placeholder, "x"));
+    CHECK(advice.command == std::regex_replace(type.command, placeholder, "x"));
+  }
+  CHECK(advice_of(notice::alarm_node_lost("$(id)", kNoReason))->command ==
+        "clusterctl history --node NODE");
 }
 
 }  // namespace alarm_table_test

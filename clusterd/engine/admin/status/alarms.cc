@@ -1,6 +1,7 @@
 #include "clusterd/engine/admin/status/alarms.h"
 
 #include <map>
+#include <utility>
 
 #include "clusterd/engine/admin/status/condition_status.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
@@ -15,6 +16,7 @@
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
 #include "clusterd/engine/vm/resources/resource_status.h"
+#include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/readiness.h"
@@ -89,7 +91,7 @@ void add_vm_alarms(const VmReport& vm, bool overdue, Alarms& alarms) {
   if (vm.state == VmStatus::paused) alarms.push_back(notice::alarm_vm_paused(vm.name, vm.reason));
   if (auto alarm = readiness_alarm(vm)) alarms.push_back(std::move(*alarm));
   if (is_shut_down_by_guest(vm)) alarms.push_back(notice::alarm_vm_shut_down(vm.name));
-  if (overdue) alarms.push_back(notice::alarm_vm_down(vm.name, vm.reason));
+  if (overdue) alarms.push_back(notice::alarm_vm_down(vm.name, "", vm.reason));
   if (vm.state == VmStatus::running && vm.health == Health::unhealthy) {
     alarms.push_back(notice::alarm_vm_unhealthy(vm.name, vm.reason));
   }
@@ -121,7 +123,7 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
     }
     if (is_device_untrusted(node, device, node.boot)) {
       alarms.push_back(notice::alarm_device_untrusted(device, node.name));
-    } else if (is_member && status.power == Power::off) {
+    } else if (is_member && status.boot == node.boot && status.power == Power::off) {
       alarms.push_back(notice::alarm_device_reports_off(device, node.name));
     } else if (is_member && status.power == Power::unknown) {
       alarms.push_back(notice::alarm_device_not_responding(device, node.name, status.detail));
@@ -131,21 +133,60 @@ void add_device_alarms(const ClusterState& state, const NodeState& node, bool is
   }
 }
 
-void add_reserve_alarms(const StatusReport& report, Alarms& alarms) {
+// Returns whether a fence device has not been queried yet since it was declared or its node booted.
+// That query is due at once, and ends or times out.
+bool awaits_first_query(const ClusterState& state, NodeId id) {
+  const NodeDeclaration* declaration = node_declaration(state, id);
+  const NodeState& node = state.nodes.at(id);
+  if (declaration == nullptr || member_of(state, id) == nullptr || node.facts.may_sleep)
+    return false;
+  for (const auto& level : declaration->fencing) {
+    for (const std::string& device : level) {
+      const auto status = node.device_status.find(device);
+      if (status == node.device_status.end() || status->second.boot != node.boot) return true;
+    }
+  }
+  return false;
+}
+
+// Adds an alarm for each running node that cannot be fenced. Returns true if there are such nodes,
+// but all of them only wait for the first query of a device.
+bool add_unfenceable_nodes(const ClusterState& state, const StatusReport& report, Alarms& alarms) {
+  std::size_t waiting = 0;
+  std::size_t unfenceable = 0;
+  for (const NodeReport& node : report.nodes) {
+    const bool up = node.state == NodeStatus::online || node.state == NodeStatus::maintenance ||
+                    node.state == NodeStatus::joining;
+    if (!up || !needs_fencing(state, node) || node.fenceable) continue;
+    ++unfenceable;
+    if (awaits_first_query(state, node.id)) {
+      ++waiting;
+    } else if (node.state != NodeStatus::joining && !lacks_fence_device(node)) {
+      alarms.push_back(notice::alarm_node_unfenceable(node.name));
+    }
+  }
+  return waiting > 0 && waiting == unfenceable;
+}
+
+void add_reserve_alarms(const StatusReport& report, bool awaits_devices, Alarms& alarms) {
   for (const auto& [cause, vms] : report.coverage.unprotected) {
     // Undeclared and unverified VMs, and resynchronizing mirrors, have alarms of their own.
     if (vms == 0 || cause == name_of(Exposure::undeclared) ||
         cause == name_of(Exposure::unverified) || cause == name_of(Exposure::resyncing))
       continue;
+    if (awaits_devices && cause == name_of(Exposure::unfenceable)) continue;
     alarms.push_back(notice::alarm_vms_unprotected(vms, cause));
   }
   if (!report.reserve) return;
+  const auto is_certain = [&](const LimitReport& limit) {
+    return !awaits_devices || limit.cause != LimitCause::no_fence_method;
+  };
   if (const LimitReport& limit = report.reserve->limit;
-      report.reserve->tolerated < report.reserve->required) {
+      report.reserve->tolerated < report.reserve->required && is_certain(limit)) {
     alarms.push_back(notice::alarm_reserve_insufficient(names_of(limit.cause).code, limit.reason));
   }
   for (const ReserveReport::Domain& one : report.reserve->domains) {
-    if (!one.limit) continue;
+    if (!one.limit || !is_certain(*one.limit)) continue;
     alarms.push_back(notice::alarm_failure_domain_at_risk(one.label, one.value, one.limit->reason));
   }
 }
@@ -160,49 +201,125 @@ void add_vm_risks(const VmReport& vm, Alarms& alarms) {
   if (vm.rto && vm.measured_downtime > vm.rto) {
     alarms.push_back(notice::alarm_rto_missed(vm.name, vm.measured_downtime, vm.rto));
   }
-  if (!vm.readiness || vm.desired != DesiredState::running) return;
-  for (const ReadinessReport::Problem& one : vm.readiness->problems) {
-    if (one.reason == notice::need_not_checked) continue;  // every check ends or times out
-    const bool unknown = readiness_of(one.cause) == Readiness::unknown;
-    const auto& type =
-        unknown ? notice::alarm_vm_readiness_unknown : notice::alarm_vm_node_not_ready;
-    alarms.push_back(type(vm.name, one.node, one.kind, one.resource, yaml_value(one.cause)));
+}
+
+// The first names of the VMs that one alarm is about, and the number of the others.
+struct NamedVms {
+  // A name is ignored if it was also the previous one.
+  void add(const std::string& name) {
+    if (std::exchange(last, name) == name) return;
+    if (first.size() < kMaxListedItems) return first.push_back(name);
+    others = others.value_or(0) + 1;
+  }
+
+  std::vector<std::string> first;
+  std::optional<std::size_t> others;
+  std::string last;
+};
+
+// After a VM has started or moved, or a node has joined, the nodes compare their storage again.
+// Until they have exchanged their results, it is unproven.
+class StorageComparisons {
+ public:
+  StorageComparisons(const ClusterState& state, ClusterTime now) {
+    for (auto entry = state.history.rbegin(); entry != state.history.rend(); ++entry) {
+      const HistoryEvent& event = entry->second;
+      if (event.at + 4 * kResourceCheckTimeout <= now) break;
+      all_ = all_ || event.kind == EventKind::node_joined;
+      const bool has_arrived =
+          event.kind == EventKind::vm_running || event.kind == EventKind::migration_completed;
+      if (has_arrived && event.vm && state.vms.contains(*event.vm)) {
+        vms_.insert(state.vms.at(*event.vm).name);
+      }
+    }
+  }
+
+  // A problem with a detail, such as a device without an identifier, does not end by itself.
+  [[nodiscard]] bool explains(const VmReport& vm, const ReadinessReport::Problem& problem) const {
+    return problem.reason == notice::need_storage_unproven(problem.resource, "") &&
+           (all_ || vm.state != VmStatus::running || vms_.contains(vm.name));
+  }
+
+ private:
+  bool all_ = false;
+  std::set<std::string> vms_;
+};
+
+// A fault of a node or a storage affects many VMs, so one alarm has all problems of one kind.
+void add_readiness_alarms(const ClusterState& state, const StatusReport& report, Alarms& alarms) {
+  struct Affected {
+    Notice example;
+    NamedVms vms{};
+    std::set<std::string> nodes{};
+  };
+  std::map<std::pair<CheckCause, std::string>, Affected> found;
+  const StorageComparisons comparisons(state, report.time);
+  for (const VmReport& vm : report.vms) {
+    if (!vm.readiness || vm.desired != DesiredState::running) continue;
+    for (const ReadinessReport::Problem& one : vm.readiness->problems) {
+      // Every check ends or times out.
+      if (one.reason == notice::need_not_checked || comparisons.explains(vm, one)) continue;
+      auto known = found.find({one.cause, one.kind});
+      if (known == found.end()) {
+        const Affected first{notice::node_not_ready(one.node, one.reason)};
+        known = found.emplace(std::pair(one.cause, one.kind), first).first;
+      }
+      known->second.vms.add(vm.name);
+      known->second.nodes.insert(one.node);
+    }
+  }
+  for (const auto& [key, affected] : found) {
+    const auto& [cause, kind] = key;
+    const auto& type = readiness_of(cause) == Readiness::unknown
+                           ? notice::alarm_vm_readiness_unknown
+                           : notice::alarm_vm_node_not_ready;
+    alarms.push_back(type(affected.vms.first, affected.vms.others, affected.nodes, kind,
+                          yaml_value(cause), affected.example));
   }
 }
 
-void add_backup_risks(const VmBackupReport& vm, Alarms& alarms) {
-  if (vm.backup.state == BackupStatus::no_policy) {
-    alarms.push_back(notice::alarm_vm_without_backup(vm.name));
+void add_backup_risks(const BackupReport& backups, Alarms& alarms) {
+  NamedVms without_policy;
+  for (const VmBackupReport& vm : backups.vms) {
+    if (vm.backup.state == BackupStatus::no_policy) without_policy.add(vm.name);
+    if (!vm.backup.success) continue;
+    const BackupResult& newest = *vm.backup.success->result;
+    if (newest.quiesced || std::string_view(newest.detail).empty()) continue;
+    alarms.push_back(notice::alarm_backup_not_quiesced(vm.name, newest.detail));
   }
-  if (!vm.backup.success) return;
-  const BackupResult& newest = *vm.backup.success->result;
-  if (newest.quiesced || std::string_view(newest.detail).empty()) return;
-  alarms.push_back(notice::alarm_backup_not_quiesced(vm.name, newest.detail));
+  if (without_policy.first.empty()) return;
+  alarms.push_back(notice::alarm_vm_without_backup(without_policy.first, without_policy.others));
 }
 
 }  // namespace
 
 void report_current_alarms(const ClusterState& state, StatusReport& report) {
   Alarms& alarms = report.alarms;
+  // A node that was shut down on purpose is a problem only if the cluster misses it.
+  const bool lacks_reserve = report.armed && report.reserve && !report.reserve->ok &&
+                             report.reserve->limit.cause != LimitCause::no_fence_method;
   for (const NodeReport& node : report.nodes) {
     if (node.state == NodeStatus::dead) alarms.push_back(notice::alarm_node_dead(node.name));
-    const bool up = node.state == NodeStatus::online || node.state == NodeStatus::maintenance;
-    if (up && needs_fencing(state, node) && !node.fenceable && !lacks_fence_device(node)) {
-      alarms.push_back(notice::alarm_node_unfenceable(node.name));
+    const bool is_off = node.state == NodeStatus::offline && member_of(state, node.id) == nullptr &&
+                        !state.view.daemon_down.contains(node.id);
+    if (is_off && (lacks_reserve || node.vms > 0) && !shutdown_notice(state)) {
+      alarms.push_back(notice::alarm_node_offline(node.name, node.reason));
     }
   }
+  const bool awaits_devices = add_unfenceable_nodes(state, report, alarms);
   // These VMs are never overdue, because the cluster does not try to start them.
   const bool blocked = !may_start(state);
   for (const VmReport& vm : report.vms) {
     if (vm.desired != DesiredState::running) continue;
     if (vm.state == VmStatus::unknown || (vm.state == VmStatus::pending && blocked)) {
-      alarms.push_back(notice::alarm_vm_down(vm.name, vm.reason));
+      alarms.push_back(notice::alarm_vm_down(vm.name, vm.node, vm.reason));
     }
   }
   // A disarmed cluster has its own alarm, which is only a warning.
-  if (report.armed) add_reserve_alarms(report, alarms);
+  if (report.armed) add_reserve_alarms(report, awaits_devices, alarms);
   for (const VmReport& vm : report.vms) add_vm_risks(vm, alarms);
-  for (const VmBackupReport& vm : report.backups.vms) add_backup_risks(vm, alarms);
+  add_readiness_alarms(state, report, alarms);
+  add_backup_risks(report.backups, alarms);
   for (const LoadReport::Node& node : report.scheduling.load.nodes) {
     if (node.overloaded) alarms.push_back(notice::alarm_node_overloaded(node.name));
   }

@@ -360,6 +360,17 @@ class BackupReporter {
   std::map<std::pair<BackupJobKind, std::string>, Notice> delays_;  // by kind and subject
 };
 
+// Returns whether the job has failed only because it ran before `backup init`. It is repeated.
+bool has_repository_appeared(const BackupReport& backups, const BackupJobReport& failed) {
+  if (failed.result->error != BackupError::repository_missing || !failed.copy_to.empty())
+    return false;
+  const auto repository =
+      std::ranges::find(backups.repositories, failed.repository, &RepositoryReport::name);
+  if (repository == backups.repositories.end()) return false;
+  const auto node = std::ranges::find(repository->nodes, failed.node, &RepositoryNodeReport::name);
+  return node != repository->nodes.end() && node->usable.value_or(false);
+}
+
 }  // namespace
 
 BackupReport report_backups(const ClusterState& state, bool synced, ClusterTime now) {
@@ -395,7 +406,9 @@ void report_backup_alarms(StatusReport& report) {
                             !missing_targets(series.success->result->disks).empty();
     // A failover interrupts a job once, and the job is then repeated.
     const bool is_harmless =
-        failing && series.failures <= 1 && failed->result->error == BackupError::interrupted;
+        failing && ((series.failures <= 1 && failed->result->error == BackupError::interrupted) ||
+                    (!series.success && series.deadline >= report.time &&
+                     has_repository_appeared(report.backups, *failed)));
     if (lacks_disk || (series.state <= BackupStatus::failing && !is_harmless)) {
       report.alarms.push_back(*series.reason);
     }

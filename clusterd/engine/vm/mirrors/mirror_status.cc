@@ -278,23 +278,34 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
   const auto add = [&](const auto& type, const auto&... more) {
     alarms.push_back(type(mirror.name, mirror.vm, more...));
   };
+  // The alarm of the node with the missing copy can explain that of the mirror. A copy stays stale
+  // while its node comes and goes, so that this label does not restart the delay of the alert.
+  std::string absent;
+  if (const Mirror* record = find_mirror(state, mirror.name)) {
+    for (const auto& [node, copy] : record->copies) {
+      const bool is_down =
+          member_of(state, node) == nullptr && !state.view.daemon_down.contains(node);
+      if (is_down || (absent.empty() && !is_current(*record, node)))
+        absent = node_name(state, node);
+    }
+  }
   switch (protection_of(mirror)) {
     case MirrorCondition::conflict:  // a diverged copy has its alarm below
       if (mirror.reason != notice::mirror_split_brain) break;
       add(notice::alarm_mirror_split_brain, mirror.reason);
       break;
     case MirrorCondition::unavailable:
-      add(notice::alarm_mirror_unavailable, mirror.reason);
+      add(notice::alarm_mirror_unavailable, absent, mirror.reason);
       break;
     case MirrorCondition::suspended:
-      add(notice::alarm_mirror_suspended, mirror.reason);
+      add(notice::alarm_mirror_suspended, absent, mirror.reason);
       break;
     // These share one code, so that a flapping link does not restart the delay of the alert.
     case MirrorCondition::unknown:
     case MirrorCondition::preparing:
     case MirrorCondition::degraded:
     case MirrorCondition::resyncing:
-      add(notice::alarm_mirror_degraded, mirror.reason);
+      add(notice::alarm_mirror_degraded, absent, mirror.reason);
       break;
     case MirrorCondition::differing:
       break;

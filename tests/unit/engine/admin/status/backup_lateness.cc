@@ -110,6 +110,17 @@ TEST_CASE("backup status: an interrupted job raises an alarm only the second tim
   CHECK(site.alarms(2h, notice::backup_failing));
 }
 
+TEST_CASE("backup status: a job that ran before `backup init` raises no alarm after it") {
+  Site site;
+  site.record().backup.failure = site.outcome(Kind::backup, 1h, BackupError::repository_missing);
+  auto& checks = site.state().backups.repositories[site.policy().repository].nodes;
+  checks[site.node_id("n1")].error = BackupError::repository_missing;
+  CHECK(site.alarms(2h, notice::backup_failing));
+  checks[site.node_id("n1")].error.reset();
+  CHECK_FALSE(site.alarms(2h, notice::backup_failing));
+  CHECK(site.alarms(5h, notice::backup_never_succeeded));
+}
+
 TEST_CASE("backup status: a missing policy and a point that is not quiesced raise alarms") {
   Site site;
   site.record().backup.success = site.outcome(Kind::backup, 1h);

@@ -29,10 +29,11 @@ struct AlarmBench {
     local.detection = 2s;
   }
 
-  [[nodiscard]] bool raises(NoticeCode code) const {
+  [[nodiscard]] bool raises(NoticeCode code) const { return count(code) > 0; }
+  [[nodiscard]] std::ptrdiff_t count(NoticeCode code) const {
     const Reserve reserve = reserve_of(state, state.time);
     const StatusReport report = report_current_status(state, local, state.time, &reserve);
-    return std::ranges::any_of(report.alarms, [&](const Notice& alarm) { return alarm == code; });
+    return std::ranges::count_if(report.alarms, [&](const Notice& alarm) { return alarm == code; });
   }
   void add_event(EventKind kind, Duration age) {
     HistoryEvent& event = state.history[state.next_event];
@@ -55,6 +56,14 @@ TEST_CASE_METHOD(AlarmBench, "alarms: a node is dead until it rejoins") {
   CHECK(raises(notice::alarm_node_dead));
   cluster.come_back("n2");
   CHECK_FALSE(raises(notice::alarm_node_dead));
+}
+
+TEST_CASE_METHOD(AlarmBench, "alarms: a node that was shut down matters if the reserve needs it") {
+  cluster.record_death("n2");
+  cluster.node_state("n2").clean_shutdown.emplace();
+  CHECK(raises(notice::alarm_node_offline));
+  state.config.cluster.reserve_host_failures = 0;
+  CHECK_FALSE(raises(notice::alarm_node_offline));
 }
 
 TEST_CASE_METHOD(AlarmBench, "alarms: a node cannot be fenced while its host may be suspended") {
@@ -116,6 +125,31 @@ TEST_CASE_METHOD(AlarmBench, "alarms: a check that has failed differs from one w
   CHECK(raises(notice::alarm_vm_readiness_unknown));
   readiness.unready.clear();
   CHECK_FALSE(raises(notice::alarm_vm_readiness_unknown));
+}
+
+TEST_CASE_METHOD(AlarmBench, "alarms: a fault that several VMs and nodes have is one alarm") {
+  for (int i = 0; i < 12; ++i) cluster.vm("vm" + std::to_string(i), {.on = "n1"});
+  for (int i = 0; i < 12; ++i) {
+    auto& readiness = cluster.vm_state("vm" + std::to_string(i)).readiness;
+    readiness.needs = Digest(1);
+    for (const char* node : {"n2", "n3"}) {
+      readiness.unready[cluster.node_id(node)] = {{.cause = CheckCause::timeout}};
+    }
+  }
+  CHECK(count(notice::alarm_vm_readiness_unknown) == 1);
+}
+
+TEST_CASE_METHOD(AlarmBench, "alarms: the first query of a fence device is awaited quietly") {
+  NodeState& node = cluster.node_state("n1");
+  for (const NoticeCode code : std::initializer_list<NoticeCode>{
+           notice::alarm_node_unfenceable, notice::alarm_vms_unprotected,
+           notice::alarm_reserve_insufficient}) {
+    CAPTURE(code.name);
+    node.device_status.clear();
+    CHECK_FALSE(raises(code));
+    node.device_status["bmc-n1"] = {node.boot, Power::unknown, state.time, "", Duration(100)};
+    CHECK(raises(code));
+  }
 }
 
 TEST_CASE_METHOD(AlarmBench, "alarms: the health of a guest is unknown until its checks run") {

@@ -1,0 +1,13 @@
+// Refreshes the results of the nodes' periodic checks.
+#pragma once
+
+#include "clusterd/ctl/core/session.h"
+
+namespace clusterd::ctl {
+
+// Has all nodes check the resources of the VMs and the backup repositories again, and waits up to
+// 12 seconds for their results. Returns the reply, which is a denial for users other than
+// administrators. After any failure, the nodes still repeat their checks within 30 seconds.
+[[nodiscard]] ControlReply repeat_checks(Options options);
+
+}  // namespace clusterd::ctl

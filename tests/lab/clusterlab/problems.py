@@ -1,0 +1,69 @@
+"""Samples `clusterctl health`, to find the alarms that come and go between a test's checks."""
+
+import json
+import threading
+
+from .system import LabError
+
+INTERVAL = 0.3
+
+
+def causes(problems):
+    """Returns those problems of `health --json` that no earlier one explains."""
+    first = {}
+    for index, problem in enumerate(problems):
+        first.setdefault(problem.get("group", f"state {index}"), problem)
+    return list(first.values())
+
+
+class ProblemWatch:
+    """A context manager that queries `health` on one node, and fails at its end if that has
+    reported a cause that the test did not expect at the time."""
+
+    def __init__(self, scenario, node, *expected):
+        self.samples = 0
+        self.seen = set()  # the codes of all causes
+        self._scenario = scenario
+        self._node = node
+        self._expected = set(expected)
+        self._unexpected = {}
+        self._lock = threading.Lock()
+        self._end = threading.Event()
+        self._thread = threading.Thread(target=self._watch)
+
+    def __enter__(self):
+        self._thread.start()
+        return self
+
+    def __exit__(self, failure, *_):
+        was_running = self._thread.is_alive()
+        self._end.set()
+        self._thread.join()
+        if failure is None and (self._unexpected or not was_running or not self.samples):
+            raise LabError(f"in {self.samples} samples, `health` has reported {self._unexpected}"
+                           + ("" if was_running else ", and the sampling has ended early"))
+
+    def expect(self, *codes, node=None):
+        """From now on, tolerates only the causes with these codes, and queries `node` if it is
+        given. Takes a sample at once."""
+        with self._lock:
+            self._expected = set(codes)
+            self._node = node or self._node
+        self.sample()
+
+    def sample(self):
+        """Queries the node, and returns the causes."""
+        with self._lock:
+            result = self._node.run(["clusterctl", "health", "--json"], check=False)
+            found = causes(json.loads(result.stdout)["problems"])
+            self.samples += 1
+            for cause in found:
+                self.seen.add(cause["code"])
+                if cause["code"] not in self._expected and cause["code"] not in self._unexpected:
+                    self._unexpected[cause["code"]] = cause["message"]
+                    self._scenario.step(f"    unexpected: {cause['code']}: {cause['message']}")
+            return found
+
+    def _watch(self):
+        while not self._end.wait(INTERVAL):
+            self.sample()
