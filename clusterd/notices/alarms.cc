@@ -24,9 +24,9 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_ring_unconfirmed", critical, "RingStalled", "Run on {node}", "clusterctl status"},
     {"alarm_node_daemon_down", critical, "DaemonDown", "Run on {node}",
      "systemctl restart clusterd"},
-    {"alarm_node_lost", critical, "FencingStalled", "Follow the fencing of {node}",
+    {"alarm_node_lost", critical, "FencingStalled", "Follow what happens to {node}",
      "clusterctl history --node {node}"},
-    {"alarm_node_fencing", critical, "FencingStalled", "Follow the fencing of {node}",
+    {"alarm_node_fencing", critical, "FencingStalled", "Follow what happens to {node}",
      "clusterctl history --node {node}"},
     {"alarm_node_dead", critical, "NodeLost",
      "Repair {node} unless it returns by itself. To find the cause",
@@ -310,12 +310,15 @@ struct Remedy {
   const char* when;
   const char* command;
 };
+constexpr const char* kIfOff = "Only after you have verified that {node} is powered off";
+constexpr const char* kConfirmDead = "clusterctl node confirm-dead {node}";
 constexpr Remedy kRemedies[] = {
     {"fence_wait_node_isolated",
      "{node} is still running. Repair its network, or power it off. Then check",
      "clusterctl status"},
-    {"fence_wait_confirm_dead", "Only after you have verified that {node} is powered off",
-     "clusterctl node confirm-dead {node}"},
+    {"fence_wait_confirm_dead", kIfOff, kConfirmDead},
+    {"fence_needs_operator", kIfOff, kConfirmDead},
+    {"fence_result_ambiguous", kIfOff, kConfirmDead},
 };
 
 // An effect on the whole cluster has no label in common with its cause, so the more specific causes
