@@ -15,6 +15,7 @@
 #include "clusterd/model/api/names.h"
 #include "clusterd/model/api/vm_filter.h"
 #include "clusterd/notices/alarms.h"
+#include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/replica.h"
 #include "clusterd/notices/scripting.h"
@@ -134,7 +135,7 @@ HealthResult assess_cluster_health(const StatusReport& status) {
 // Returns whether the status may be that of the moment in which a node joins or a VM is declared.
 bool may_be_settling(const StatusReport& status) {
   if (!status.quorate || !status.initialized) return false;
-  if (!status.synced) return true;
+  if (!status.synced || status.blocked_by == notice::view_not_committed) return true;
   return status.alarms.empty() &&
          (status.blocked_by ||
           std::ranges::count(status.vms, VmStatus::pending, &VmReport::state) > 0 ||

@@ -42,8 +42,10 @@ def body(scenario):
     tutorial = Tutorial(scenario)
     tutorial.prepare(watchdogs=True)
     tutorial.follow(until="Store the BMC password")
-    with ProblemWatch(scenario, n2, "alarm_vm_undeclared") as watch:
+    with ProblemWatch(scenario, n2, "alarm_vm_undeclared", "vm_defined_on_node") as watch:
         tutorial.follow(until="This line of")
+        # The node learns from an event of libvirt that `virsh undefine` has removed the definition.
+        wait_until(lambda: not watch.sample(), 5.0, "the adopted VM has no problem")
         watch.expect()
         tutorial.follow(until="Test the failover")
         watch.expect(*NODE_FAILURE)
