@@ -82,7 +82,6 @@ std::vector<AlarmGroup> group_alarms(std::span<const Notice> alarms) {
     AlarmGroup& group = is_first ? groups.emplace_back() : groups[found->second];
     group_of[i] = found->second;
     group.alarms.push_back(alarms[i]);
-    ++group.instances;
     const bool is_new = !object.empty() && objects.emplace(found->second, object).second;
     if (is_new && !is_first) group.also.push_back(object);
   }

@@ -74,8 +74,7 @@ struct AlarmAdvice {
 struct AlarmGroup {
   std::vector<Notice> alarms;                       // in that order; never empty
   AlarmSeverity severity = AlarmSeverity::warning;  // the highest among them
-  std::size_t instances = 0;                        // the number of alarms that are not effects
-  std::vector<std::string> also;  // the objects of the instances, other than that of the first
+  std::vector<std::string> also;  // the other objects that have the same alarm as the first
   std::vector<std::string> down;  // the VMs that these alarms report as not running
 };
 

@@ -33,14 +33,14 @@ CLUSTERD_NOTICE(mirror_state_explained, (mirror, state, reason),
                 "Mirror {mirror} has the state {state}: {reason}");
 
 CLUSTERD_NOTICE(alarm_mirror_unavailable, (mirror, vm, node, reason),
-                "Mirror {mirror}{vm:? of %} is unavailable{node:? (missing: %)}: {reason}");
+                "Mirror {mirror}{vm:? of %} is unavailable{node:? (copy on %)}: {reason}");
 CLUSTERD_NOTICE(alarm_mirror_suspended, (mirror, vm, node, reason),
-                "Mirror {mirror}{vm:? of %} is suspended{node:? (missing: %)}: {reason}");
+                "Mirror {mirror}{vm:? of %} is suspended{node:? (copy on %)}: {reason}");
 CLUSTERD_NOTICE(alarm_mirror_split_brain, (mirror, vm, reason),
                 "Mirror {mirror}{vm:? of %} cannot be used: {reason}");
 CLUSTERD_NOTICE(
     alarm_mirror_degraded, (mirror, vm, node, reason),
-    "Mirror {mirror}{vm:? of %} is not protected by a second copy{node:? (missing: %)}: {reason}");
+    "Mirror {mirror}{vm:? of %} is not protected by a second copy{node:? (copy on %)}: {reason}");
 CLUSTERD_NOTICE(alarm_mirror_diverged, (mirror, vm, node, reason),
                 "Mirror {mirror}{vm:? of %} has diverged on {node}: {reason}");
 CLUSTERD_NOTICE(alarm_mirror_problem, (mirror, vm, node, reason),

@@ -86,8 +86,6 @@ constexpr Equivalent kEquivalents[] = {
     {"history --vm", "/events?history_vm={}", "Show the events of {}"},
     {"history --node", "/events?history_node={}", "Show the events of {}"},
     {"failover list", "/events#failovers", "Show the failovers"},
-    {"what-if --down NODE", "/nodes#what-if", "Simulate a failure"},
-    {"what-if --down", "/nodes?down={}#what-if", "Simulate the loss of {}"},
     {"backup status", "/backups", "Show the backups"},
     {"mirror show", "/storage#mirror-{}", "Show {}"},
     {"site status", "/sites", "Show the sites"},
