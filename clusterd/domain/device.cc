@@ -62,9 +62,11 @@ std::string read_disk(const Element& disk, DeviceFacts& facts) {
   std::string type = attribute_of(disk, "type");
   if (type.empty() && source.attribute("dev")) type = "block";
   facts.shareable = disk.child("shareable");
-  // The guest's writes to a <transient/> disk go to a temporary overlay.
-  const bool writable = !disk.child("readonly") && !disk.child("transient") &&
-                        attribute_of(disk, "device") != "cdrom";
+  // The guest's writes to a <transient/> disk go to a temporary overlay, so its file may differ
+  // between the nodes.
+  facts.transient = disk.child("transient");
+  const bool writable =
+      !disk.child("readonly") && !facts.transient && attribute_of(disk, "device") != "cdrom";
   add_source(disk, type, writable, facts);
   if (type == "dir") require(facts, NeedKind::directory, attribute_of(source, "dir"));
   if (type == "vhostuser") require(facts, NeedKind::readable_path, attribute_of(source, "path"));

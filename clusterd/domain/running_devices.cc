@@ -542,6 +542,19 @@ Result<std::string> apply_changes(const std::string& declared, const DeviceChang
   return print(document, "  ", pugi::format_indent);
 }
 
+std::vector<std::string> transient_overlays(const std::string& xml) {
+  std::vector<std::string> overlays;
+  pugi::xml_document document;
+  if (!document.load_buffer(xml.data(), xml.size())) return overlays;
+  const xml_node domain = document.child("domain");
+  for (const xml_node& disk : domain.child("devices").children("disk")) {
+    const std::string file = attribute_of(disk.child("source"), "file");
+    if (!disk.child("transient") || !file.starts_with('/')) continue;
+    overlays.push_back(file + ".TRANSIENT-" + text_of(domain.child("name")));
+  }
+  return overlays;
+}
+
 Result<std::string> running_domain(const std::string& next, const std::string& live, bool pending,
                                    const std::set<std::string>& ejected) {
   pugi::xml_document declared;

@@ -5,6 +5,7 @@
 #include <pugixml.hpp>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "clusterd/base/result.h"
 #include "clusterd/model/vm/definition.h"
@@ -47,6 +48,10 @@ inline constexpr std::string_view kAddedMemoryAlias = "ua-clusterd-memory-";
 // as the cache mode. Fails if `declared` is malformed or a writable disk has no XML.
 [[nodiscard]] Result<std::string> apply_changes(const std::string& declared,
                                                 const DeviceChanges& changes);
+
+// Returns the paths of the overlays that libvirt creates for the <transient/> disks of the domain
+// when it starts it. The result is empty if the XML is malformed.
+[[nodiscard]] std::vector<std::string> transient_overlays(const std::string& xml);
 
 // Returns a domain XML that starts the guest as it runs now. `next` is the XML of its next start,
 // `live` is libvirt's migratable XML, and `pending` is LiveChanges::pending. The result is `next`

@@ -28,7 +28,9 @@ CLUSTERD_NOTICE(need_storage_unproven, (name, detail),
                 "{name} is not proven to be the storage on which the VM last ran{detail:? (%)}");
 CLUSTERD_NOTICE(need_different_storage, (name, vm),
                 "{name} is not the storage on which {vm} last ran. Mount the shared storage, or "
-                "run `clusterctl vm accept-storage {vm} --node NODE` if the disk was moved");
+                "run `clusterctl vm accept-storage {vm} --node NODE` if the disk was moved. "
+                "A scratch disk whose content may be lost at every stop needs <transient/> in the "
+                "domain XML");
 CLUSTERD_NOTICE(need_not_checked, (), "the node has not checked the resources of the VM yet");
 
 // Why a start, a restore or a replica is blocked.

@@ -96,6 +96,10 @@ CLUSTERD_NOTICE(start_backoff_exhausted, (failure, delay),
 // ---- why a VM does not leave its node ----------------------------------------------------------
 
 CLUSTERD_NOTICE(relocation_forbidden, (), "the VM is declared with `migration: never`");
+CLUSTERD_NOTICE(relocation_group_stays, (vm, reason),
+                "{vm} of its affinity group cannot leave ({reason}). Run `clusterctl vm stop {vm}` "
+                "to let the others move, and then `clusterctl vm start {vm}`");
+CLUSTERD_NOTICE(relocation_waits_for_group_start, (vm), "{vm} of its affinity group starts first");
 CLUSTERD_NOTICE(relocation_guest_shutting_down, (), "the guest is shutting down");
 CLUSTERD_NOTICE(relocation_waits_for_slot, (node, migrations),
                 "{node} already takes part in {migrations:% migration|% migrations} "

@@ -1,6 +1,9 @@
 #include "clusterd/os/trusted_path.h"
 
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -125,6 +128,13 @@ std::optional<UntrustedPath> check_path(const std::string& path, uid_t user) {
     }
   }
   return std::nullopt;
+}
+
+std::optional<UntrustedPath> check_shared_path(const std::string& path) {
+  constexpr uid_t kSquashedRoot = 65534;
+  struct statfs system {};
+  const bool is_nfs = ::statfs(path.c_str(), &system) == 0 && system.f_type == NFS_SUPER_MAGIC;
+  return check_path(path, is_nfs ? kSquashedRoot : ::geteuid());
 }
 
 std::optional<UntrustedPath> check_command(const std::vector<std::string>& command, uid_t user) {

@@ -32,6 +32,9 @@ struct UntrustedPath {
 // resolved for another reason is no violation: using it fails with the same error.
 [[nodiscard]] std::optional<UntrustedPath> check_path(const std::string& path, uid_t user);
 
+// Applies check_path() for this process's user. On NFS, that is the user to which root is squashed.
+[[nodiscard]] std::optional<UntrustedPath> check_shared_path(const std::string& path);
+
 // Applies check_path() to the program of `command`, to the interpreter in its "#!" line, and, if
 // the program is an interpreter such as sh or python3, to the script that it is given. Files that
 // the program opens by itself are not examined.

@@ -266,6 +266,7 @@ class Service {
       case NeedKind::readable_path:
         return check_path(need, need.name);
       case NeedKind::directory:
+        if (need.details.contains(need_detail::kJournalSite)) return check_journal_dir(need);
         return check_directory(need.name);
       case NeedKind::network_disk:
         return is_rbd_disk(need) ? check_rbd_disk(need) : check_network_disk(need);

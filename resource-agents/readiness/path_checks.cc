@@ -2,8 +2,10 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
+#include <linux/loop.h>
 #include <linux/magic.h>
 #include <sys/fsuid.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
@@ -20,12 +22,16 @@
 #include <filesystem>
 #include <fstream>
 #include <random>
+#include <sstream>
 #include <system_error>
 #include <thread>
+#include <utility>
 
 #include "clusterd/base/text.h"
 #include "clusterd/os/descriptor.h"
 #include "clusterd/os/free_space.h"
+#include "clusterd/os/mounts.h"
+#include "clusterd/os/trusted_path.h"
 
 namespace clusterd::readiness {
 namespace {
@@ -106,11 +112,11 @@ bool create_marker(int directory) {
 
 // Another node may have created the marker, and not yet written it. Hard links would avoid that
 // moment, but some shared file systems lack them. Updates `status`, and waits at most a second.
-void await_marker_content(int marker, struct statx& status) {
+void await_marker_content(int marker, struct statx& status, const std::function<void()>& pause) {
   constexpr std::int64_t kNewSeconds = 60;  // allows for the clock of a file server
   if (std::abs(status.stx_mtime.tv_sec - std::time(nullptr)) > kNewSeconds) return;
   for (int attempt = 0; attempt < 10 && status.stx_size == 0; ++attempt) {
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    pause();
     if (!fresh_status(marker, "", status)) return;
   }
 }
@@ -146,9 +152,13 @@ void locate_marker(const std::optional<QemuUser>& user, const fs::path& director
   identity.mount_length = static_cast<std::uint32_t>(mount.native().size());
 }
 
+// Returns the directory in /sys that has the attributes of a block device.
+std::string attributes_of(const struct statx& status) {
+  return fmt::format("/sys/dev/block/{}:{}/", status.stx_rdev_major, status.stx_rdev_minor);
+}
+
 void identify_device(const struct statx& status, ResourceResult& result) {
-  const std::string device =
-      fmt::format("/sys/dev/block/{}:{}/", status.stx_rdev_major, status.stx_rdev_minor);
+  const std::string device = attributes_of(status);
   if (read_attribute(device + "ro") == "1") result.cause = CheckCause::read_only;
   if (const std::string uuid = read_attribute(device + "dm/uuid"); !uuid.empty()) {
     result.identity = {.scheme = IdentityScheme::device_mapper, .name = digest_of(uuid)};
@@ -346,6 +356,33 @@ std::optional<SpaceShortage> find_shortage(const PathRequest& request) {
   return shortage;
 }
 
+ResourceResult check_journal_dir(const Need& need) {
+  if (const Status mounted = check_mounted(need.name); !mounted) {
+    return {CheckCause::missing, mounted.error().message};
+  }
+  fs::path path = fs::path(need.name + "/").lexically_normal().parent_path();
+  struct statx status {};
+  // Refreshing a directory makes an NFS client forget that a file in it did not exist.
+  fresh_status(AT_FDCWD, path.parent_path().c_str(), status);
+  if (!fresh_status(AT_FDCWD, path.c_str(), status) && errno == ENOENT) path = path.parent_path();
+  if (::access((path / "").c_str(), W_OK | X_OK) != 0) {
+    const int error = errno;
+    return {path_failure(error).cause,
+            fmt::format("{}: {}", path.native(), std::generic_category().message(error))};
+  }
+  if (const auto untrusted = check_shared_path(path)) {
+    return {CheckCause::no_access, untrusted->message()};
+  }
+  const std::string expected = need.detail(need_detail::kJournals);
+  std::istringstream journals(expected);
+  for (std::string name; journals >> name;) {
+    if (::access((fs::path(need.name) / name).c_str(), F_OK) == 0) return {};
+  }
+  if (expected.empty()) return {};
+  return {CheckCause::missing,
+          need.name + " lacks the journals, so it is not shared with the receiving node"};
+}
+
 ResourceResult path_failure(int error) {
   if (error == ENOENT || error == ENOTDIR) return {CheckCause::missing};
   if (error == EROFS) return {CheckCause::read_only};
@@ -360,6 +397,10 @@ std::string read_attribute(const std::string& path) {
   std::string line;
   std::getline(file, line);
   return trimmed(line);
+}
+
+PathChecks::PathChecks(std::function<void()> pause) : pause_(std::move(pause)) {
+  if (!pause_) pause_ = [] { std::this_thread::sleep_for(std::chrono::milliseconds(100)); };
 }
 
 ResourceResult PathChecks::check(const PathRequest& request) {
@@ -386,7 +427,11 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   ResourceResult storage;
   if (S_ISBLK(status.stx_mode)) {
     identify_device(status, storage);
-    if (storage.identity) result.file = storage.identity->name;
+    if (storage.identity) {
+      result.file = storage.identity->name;
+    } else {
+      identify_loop_device(request, real, attributes_of(status), storage);
+    }
   } else if ((status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
     storage.detail = "the file is a mount point, so its directory does not identify it";
   } else {
@@ -402,6 +447,45 @@ ResourceResult PathChecks::check(const PathRequest& request) {
   }
   result.identity = storage.identity;
   return result;
+}
+
+// A loop device is the same storage as another one if both show the same part of the same file.
+// Leaves `result` unchanged for any other device.
+void PathChecks::identify_loop_device(const PathRequest& request, const std::string& real,
+                                      const std::string& attributes, ResourceResult& result) {
+  const std::string path = read_attribute(attributes + "loop/backing_file");
+  if (path.empty()) return;
+  const Descriptor device = open_image(real);
+  loop_info64 loop{};
+  struct statx file {};
+  // The path may lead to another file, such as one on a file system that was mounted later.
+  if (!device || ::ioctl(device.get(), LOOP_GET_STATUS64, &loop) != 0 ||
+      !call_as_either(request.user, [&] { return fresh_status(AT_FDCWD, path.c_str(), file); }) ||
+      !S_ISREG(file.stx_mode) || (file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0 ||
+      file.stx_ino != loop.lo_inode ||
+      makedev(file.stx_dev_major, file.stx_dev_minor) != loop.lo_device) {
+    result.detail = "the file behind the loop device is not found at " + path;
+    return;
+  }
+  result.detail.clear();
+  identify_file(request, path, result);
+  if (!result.identity) return;
+  StorageIdentity& identity = *result.identity;
+  identity.name = digest_of(fmt::format("{} {} {} {}", identity.name.value, loop.lo_offset,
+                                        loop.lo_sizelimit, fs::path(path).filename().native()));
+  identity.place = digest_of(fmt::format("{} {} {} {}", identity.place.value, loop.lo_offset,
+                                         file.stx_ino, birth_of(file)));
+  // Like any other block device, it gets no automatic heartbeat.
+  identity.directory.clear();
+  identity.mount_length = 0;
+  // The identity can still prove that the storage differs.
+  const std::string sectors = std::to_string((file.stx_size - loop.lo_offset) / 512);
+  if ((loop.lo_flags & LO_FLAGS_DIRECT_IO) == 0) {
+    result.detail = "the loop device has no direct I/O, so it may miss the writes of other nodes";
+  } else if (loop.lo_sizelimit == 0 && read_attribute(attributes + "size") != sectors) {
+    result.detail = "the loop device and its file differ in size; run `losetup --set-capacity`";
+  }
+  if (!result.detail.empty()) result.cause = std::max(result.cause, CheckCause::storage_unproven);
 }
 
 void PathChecks::identify_file(const PathRequest& request, const std::string& real,
@@ -420,7 +504,7 @@ void PathChecks::identify_file(const PathRequest& request, const std::string& re
     result.detail = fmt::format("{}: {}", kStorageMarker, std::generic_category().message(errno));
     return;
   }
-  await_marker_content(marker.get(), status);
+  await_marker_content(marker.get(), status, pause_);
   std::string content(kMarkerSize, '\0');
   if (!S_ISREG(status.stx_mode) || status.stx_size != kMarkerSize ||
       ::pread(marker.get(), content.data(), kMarkerSize, 0) != kMarkerSize) {

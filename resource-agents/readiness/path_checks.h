@@ -5,6 +5,7 @@
 
 #include <sys/types.h>
 
+#include <functional>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -35,13 +36,20 @@ struct PathRequest {
 // Any thread may call check(), also concurrently.
 class PathChecks {
  public:
+  // `pause` is called between two reads of a marker that another node may be writing. By default,
+  // it sleeps for a tenth of a second.
+  explicit PathChecks(std::function<void()> pause = {});
+
   // For a writable file, this creates the marker if there is none. It also renews the marker's
   // change time when this object first meets it.
   [[nodiscard]] ResourceResult check(const PathRequest& request);
 
  private:
   void identify_file(const PathRequest& request, const std::string& real, ResourceResult& result);
+  void identify_loop_device(const PathRequest& request, const std::string& real,
+                            const std::string& attributes, ResourceResult& result);
 
+  std::function<void()> pause_;
   std::mutex mutex_;
   std::set<Digest> renewed_;
 };
@@ -49,6 +57,11 @@ class PathChecks {
 // Returns the shortage of the file system that contains `path`. Returns nullopt if it has enough
 // space, is mounted read-only, or cannot be examined.
 [[nodiscard]] std::optional<SpaceShortage> find_shortage(const PathRequest& request);
+
+// Checks that this node could keep journals in the directory of a need with
+// need_detail::kJournalSite. The directory may be missing if it can be created, and if no journal
+// is expected in it.
+[[nodiscard]] ResourceResult check_journal_dir(const Need& need);
 
 // Returns the result for a system call on a path that has failed with `error`.
 [[nodiscard]] ResourceResult path_failure(int error);

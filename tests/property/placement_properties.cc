@@ -133,8 +133,9 @@ class Oracle {
   }
 
   // Returns whether all of these VMs may start on the node together.
-  bool fits(const std::set<VmId>& vms, NodeId node) const {
+  bool fits(const std::set<VmId>& vms, NodeId node, bool despite_drain = false) const {
     if (!takes_vms(node)) return false;
+    if (state_.nodes.at(node).maintenance && !despite_drain) return false;
     auto after = may_be_;
     for (const VmId& vm : vms) after[vm].insert(node);
     std::uint64_t memory = 0;
@@ -164,6 +165,25 @@ class Oracle {
     return group;
   }
 
+  // Returns whether the node is drained, and a member of the VM's affinity group keeps running
+  // there.
+  bool has_drained_group(const VmId& vm, NodeId node) const {
+    return state_.nodes.at(node).maintenance && std::ranges::any_of(group(vm), [&](const VmId& id) {
+             const VmState& other = state_.vms.at(id);
+             return should_run(other) && other.holders.size() == 1 &&
+                    other.holders.begin()->first.node == node;
+           });
+  }
+
+  // Returns whether all active members of the VM's affinity group are on one drained node.
+  bool is_group_drained(const VmId& vm) const {
+    FlatSet<NodeId> nodes;
+    for (const VmId& id : group(vm)) {
+      if (stays_somewhere(id)) nodes.insert(stays_.at(id).begin(), stays_.at(id).end());
+    }
+    return nodes.size() == 1 && has_drained_group(vm, *nodes.begin());
+  }
+
   bool stays_somewhere(const VmId& vm) const {
     const auto found = stays_.find(vm);
     return found != stays_.end() && !found->second.empty();
@@ -184,7 +204,7 @@ class Oracle {
     const NodeState& node = state_.nodes.at(id);
     const auto member = state_.view.members.find(id);
     return member != state_.view.members.end() && member->second.inventory_done &&
-           !node.maintenance && node.facts.problem.empty() && node.settle_until <= state_.time &&
+           node.facts.problem.empty() && node.settle_until <= state_.time &&
            state_.config.nodes.count(node.name) != 0;
   }
 
@@ -249,12 +269,20 @@ void check_plan(const ClusterState& state, const std::vector<Placement>& plan) {
     const std::set<VmId> group = oracle.group(placement.vm);
     const bool anchored = std::any_of(group.begin(), group.end(),
                                       [&](const VmId& vm) { return before.stays_somewhere(vm); });
-    if (!anchored) {
+    const auto node = results.at(placement.vm);
+    if (node && before.has_drained_group(placement.vm, *node)) {
+      REQUIRE(oracle.fits(moving, *node, true));
+      oracle.put(placement.vm, *node);
+      continue;
+    }
+    // The group leaves its drained node as a whole, and the VM waits for that.
+    const bool follows = node && before.is_group_drained(placement.vm);
+    if (follows) REQUIRE(std::holds_alternative<Waits>(placement.result));
+    if (!anchored || follows) {
       for (const VmId& vm : group) {
         if (should_run(state.vms.at(vm))) moving.insert(vm);
       }
     }
-    const auto node = results.at(placement.vm);
     if (node) {
       REQUIRE(oracle.fits(moving, *node));
       for (const auto& [id, ignored] : state.nodes) {

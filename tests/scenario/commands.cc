@@ -288,6 +288,7 @@ void Player::add_world() {
       fault = w[3] == "copy" ? copy : either(w[3], "hung", "missing") ? hung : missing;
     }
     const NeedKind kind = w[2] == "definition"             ? NeedKind::definition
+                          : w[2] == "journal"              ? NeedKind::directory
                           : either(w[2], "bridge", "disk") ? NeedKind::bridge
                                                            : NeedKind::writable_file;
     node(w[1]).checker().set_fault(kind, fault);

@@ -8,6 +8,7 @@
 #include "clusterd/engine/data/backup/outcomes.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/constraints/capacity.h"
+#include "clusterd/model/config/resources.h"
 #include "tests/sim/condition_workload.h"
 #include "tests/sim/rule_workload.h"
 
@@ -118,6 +119,7 @@ bool can_run_instead(const SimWorld& world, const ClusterState& state, VmId id, 
 // Returns a sound node that reaches the disks of all VMs of the plan.
 std::optional<NodeId> sound_receiver(const ClusterState& state, const PlanState& plan) {
   for (const auto& entry : state.nodes) {
+    if (is_quorum_node(state, entry.first)) continue;
     const auto has_replica = [&](const auto& member) {
       return state.vms.contains(member.first) && reaches_disks(state, member.first, entry.first);
     };
@@ -126,6 +128,26 @@ std::optional<NodeId> sound_receiver(const ClusterState& state, const PlanState&
     }
   }
   return std::nullopt;
+}
+
+bool reports_no_journal(const ClusterState& state, NodeId node) {
+  return std::ranges::any_of(state.nodes.at(node).conditions, [](const auto& one) {
+    return one.first.kind == ConditionKind::journal &&
+           one.second.phase != ConditionPhase::recovering;
+  });
+}
+
+// Only a VM that is tied to another one on a drained node may start there.
+std::optional<Violation> check_drained_start(const ClusterState& state, const StartVm& start) {
+  if (!state.nodes.at(start.on.node).maintenance) return std::nullopt;
+  const auto is_tied_vm = [&](const VmState& vm) {
+    const auto rules = resolved(state, vm);
+    return rules && (is_tied(state, vm, *rules) || has_exclusive(state.config, rules->resources));
+  };
+  for (const auto& [id, vm] : state.vms.on(start.on.node)) {
+    if (id != start.vm && is_tied_vm(vm) && is_tied_vm(state.vms.at(start.vm))) return std::nullopt;
+  }
+  return Violation{"S4", name_of(start.vm) + " starts on the drained " + name_of(start.on.node)};
 }
 
 Violation wrong_choice(const std::string& role, const std::string& subject, NodeId chosen,
@@ -213,7 +235,8 @@ void ChoiceChecker::on_applied(NodeId node, std::uint32_t process, const Cluster
   for (const auto& [name, plan] : state.sites.plans) {
     const bool is_misplaced =
         plan.receiving_node &&
-        policy_on(state, plan.receiving_node->node, nullptr, false) >= ConditionPolicy::evacuate &&
+        (policy_on(state, plan.receiving_node->node, nullptr, false) >= ConditionPolicy::evacuate ||
+         reports_no_journal(state, plan.receiving_node->node)) &&
         sound_receiver(state, plan);
     if (is_misplaced) {
       misplaced_since_.try_emplace({node, process, name}, env_.queue.now());
@@ -226,6 +249,7 @@ void ChoiceChecker::on_applied(NodeId node, std::uint32_t process, const Cluster
 std::optional<Violation> ChoiceChecker::check(NodeId node, std::uint32_t process,
                                               const ClusterState& state, const Body& proposal) {
   if (const auto* start = std::get_if<StartVm>(&proposal)) {
+    if (auto violation = check_drained_start(state, *start)) return violation;
     return check_guest(state, start->vm, start->on.node, "the start of");
   }
   if (const auto* migration = std::get_if<MigrateVm>(&proposal)) {
@@ -234,7 +258,9 @@ std::optional<Violation> ChoiceChecker::check(NodeId node, std::uint32_t process
   }
   if (const auto* job = std::get_if<StartBackupJob>(&proposal)) return check_job(state, *job);
   if (const auto* change = std::get_if<ChangeReceivingNode>(&proposal)) {
-    if (!change->keeps || policy_on(state, node, nullptr) < ConditionPolicy::avoid) return {};
+    const bool is_unfit = policy_on(state, node, nullptr) >= ConditionPolicy::avoid ||
+                          reports_no_journal(state, node);
+    if (!change->keeps || !is_unfit) return {};
     const auto sound = sound_receiver(state, state.sites.plans.at(change->plan));
     if (sound) return wrong_choice("the replication of", change->plan, node, *sound);
   }

@@ -43,6 +43,7 @@ ConditionPolicy configured_policy(const ClusterState& state, const ConditionKey&
   if (key.kind == ConditionKind::storage || key.kind == ConditionKind::libvirt) {
     return ConditionPolicy::alert;  // other rules exclude such a node
   }
+  if (key.kind == ConditionKind::journal) return ConditionPolicy::alert;
   if (settings.subjects.contains(key.subject)) return settings.subjects.at(key.subject);
   if (key.kind == ConditionKind::guest_network) return settings.guest_network;
   if (key.kind == ConditionKind::cluster_link) return settings.cluster_link;

@@ -132,6 +132,7 @@ void draw_resources(SimOptions& sim, std::uint64_t seed) {
   sim.adjust = [before = std::move(sim.adjust), seed, roomy](Declarations& all) {
     if (before) before(all);
     Prng prng(seed + 1);
+    Prng pins(seed + 2);
     const OcfResource exclusive{.agent = "ocf:sim:volume"};
     all.resources["lun"] = {.agent = "ocf:sim:lun", .exclusive = false};
     for (auto& [name, vm] : all.vms.edit_all()) {
@@ -143,6 +144,8 @@ void draw_resources(SimOptions& sim, std::uint64_t seed) {
       const bool shares = kind == 2 && roomy && vm.policy.placement->anti_affinity.empty();
       names.push_back(shares ? "shared-volume" : "volume-" + name);
       all.resources[names.back()] = exclusive;
+      // Such a VM keeps its affinity group on a drained node.
+      if (shares && pins.chance(200)) vm.policy.migration = MigrationPolicy::never;
     }
   };
 }

@@ -114,6 +114,12 @@ std::vector<std::string> sources_in(const Map& disks) {
   return sources;
 }
 
+constexpr const char* kNoJournal = "the journal cannot be opened";
+
+bool lacks_journal(const SimEnv& env, NodeId host) {
+  return env.need_faults.contains({host, NeedKind::directory});
+}
+
 bool is_complete_point(const SimRecoveryPoint& point) {
   return missing_targets(point.disks->layout).empty();
 }
@@ -511,6 +517,7 @@ void SimReplication::receive(const Delta& delta) {
       site::is_too_young(content_of(disk, 0), 0, min_age, point.received)) {
     return;
   }
+  if (lacks_journal(env_, host_.id)) return report_journal(delta.vm, kNoJournal);
   if (site_.faults().deltas_rejected) return report_journal(delta.vm, "the delta is rejected");
   if (const auto error = place_disks(delta.vm, kept, *point.disks)) {
     return report_journal(delta.vm, *error);
@@ -582,6 +589,7 @@ void SimReplication::activate(const RunReplicationTask& request, const KeptVm& k
       receiver->second.vm.since != kept.since) {
     return end_task(request.task, "the VM is no longer received");
   }
+  if (lacks_journal(env_, host_.id)) return end_task(request.task, kNoJournal);
   if (env_.prng.chance(site_.faults().task_fails)) return end_task(request.task, "an I/O error");
   SimSiteDisk& disk = site_.disk(request.vm);
   const std::optional<std::string> obstacle = find_obstacle(request.vm, kept);

@@ -185,7 +185,8 @@ void SiteWorkload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"missed_instants", &SiteWorkload::missed_instants, 15, 800},
       {"interrupted_failover", &SiteWorkload::interrupted_failover, 60, 700},
       {"replica_faults", &SiteWorkload::replica_faults, 60, 400},
-      {"change_disks_during_lag", &SiteWorkload::change_disks_during_lag, 40, 700}};
+      {"change_disks_during_lag", &SiteWorkload::change_disks_during_lag, 40, 700},
+      {"journal_fails", &SiteWorkload::journal_fails, 60, 300}};
   for (const Kind& kind : kKinds) {
     Prng prng(prng_.next());
     if (!prng.chance(kind.share)) continue;
@@ -266,6 +267,19 @@ void SiteWorkload::receiving_daemon_dies(Prng& prng) {
   node.kill_daemon(true);
   later(between(prng, seconds(10), seconds(150)), [&node] { node.start_daemon(); });
   if (prng.chance(400)) cut_power(site.peer(), prng);
+}
+
+// One node, often the receiving one, cannot use `journal_dir` for a while.
+void SiteWorkload::journal_fails(Prng& prng) {
+  SimSite& site = any_site(prng);
+  const PlanState* plan = plan_at(site, any_plan(prng));
+  const NodeId any(static_cast<std::uint32_t>(prng.below(site.cluster().options().nodes) + 1));
+  const bool aims = plan != nullptr && plan->receiving_node && prng.chance(700);
+  SimChecker& checker = site.cluster().node(aims ? plan->receiving_node->node : any).checker();
+  checker.set_fault(NeedKind::directory,
+                    prng.chance(700) ? SimNeedFault::missing : SimNeedFault::hung);
+  later(between(prng, seconds(3), seconds(240)),
+        [&checker] { checker.set_fault(NeedKind::directory, std::nullopt); });
 }
 
 // Another program writes to a replica, or to the disk of its VM.

@@ -63,6 +63,7 @@ class SiteWorkload final : public Actor {
   void link_faults(Prng& prng);
   void adapter_faults(Prng& prng);
   void receiving_daemon_dies(Prng& prng);
+  void journal_fails(Prng& prng);
   void damage_replica(Prng& prng);
   void replica_faults(Prng& prng);
   void change_disks_during_lag(Prng& prng);

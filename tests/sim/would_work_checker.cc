@@ -112,6 +112,7 @@ bool WouldWorkChecker::has_fault(const Failover& failover, const ClusterState& s
   for (const auto& [id, node] : state.nodes) {
     const auto is_lost = [](const auto& storage) { return storage.second.lost; };
     if (std::ranges::any_of(node.storages, is_lost)) return true;
+    if (cluster.env().need_faults.contains({id, NeedKind::directory})) return true;
   }
   for (const auto& [id, vm] : state.vms) {
     // An activation clears the failures of the VM's earlier runs.

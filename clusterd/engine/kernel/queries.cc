@@ -124,9 +124,12 @@ std::optional<ResolvedVm> resolved(const ClusterState& state, const VmState& vm)
   if (declaration == nullptr) return std::nullopt;
   ResolvedVm rules = resolve(state.config, *declaration);
   rules.size = size_of(state.config, *declaration, effective_domain(vm, *declaration).size);
-  // The guest may still use an exclusive resource that its declaration no longer lists.
+  // The guest may still use an exclusive resource that its declaration no longer lists, and
+  // a <transient/> disk may have been attached to it.
+  const auto& changed = vm.definition.effective;
   if (rules.migration == MigrationPolicy::live &&
-      has_exclusive(state.config, vm.definition.resources)) {
+      (has_exclusive(state.config, vm.definition.resources) ||
+       (changed && has_transient_disk(changed->devices)))) {
     rules.migration = MigrationPolicy::restart;
   }
   return rules;

@@ -28,10 +28,12 @@ enum class ConditionKind : std::uint8_t {
   sensor,         // a sensor of the BMC; affects all VMs
   external,       // set by an alert or an operator; affects all VMs
   disk_space,     // a file system or a pool that is almost full; affects all VMs
+  journal,  // the `journal_dir` of a site is unusable; affects only the role of receiving node
 };
 constexpr auto yaml_values(ConditionKind) {
-  return schema::values_up_to<ConditionKind::disk_space>(
-      "guest_network", "cluster_link", "storage", "libvirt", "sensor", "external", "disk_space");
+  return schema::values_up_to<ConditionKind::journal>("guest_network", "cluster_link", "storage",
+                                                      "libvirt", "sensor", "external", "disk_space",
+                                                      "journal");
 }
 
 struct ConditionKey {

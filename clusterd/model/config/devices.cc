@@ -10,6 +10,13 @@ std::set<std::string> macs_of(const Devices& devices) {
   return macs;
 }
 
+bool has_transient_disk(const Devices& devices) {
+  for (const auto& [key, device] : devices) {
+    if (device.transient) return true;
+  }
+  return false;
+}
+
 std::set<std::string> exclusive_disks(const Devices& devices) {
   std::set<std::string> disks;
   for (const auto& [key, device] : devices) {

@@ -74,6 +74,10 @@ inline constexpr const char* kArch = "arch";               // firmware
 inline constexpr const char* kMachine = "machine";         // firmware
 inline constexpr const char* kSecureBoot = "secure_boot";  // firmware: "yes"
 inline constexpr const char* kDigest = "digest";  // definition: of the XML and its recorded changes
+// directory: the site whose `journal_dir` it is, if the node must be able to write journals there.
+inline constexpr const char* kJournalSite = "journal_site";
+// With kJournalSite: the names of some journals that have recovery points, separated by spaces.
+inline constexpr const char* kJournals = "journals";
 }  // namespace need_detail
 
 // A resource without which a host cannot start a domain. Equal needs have equal check results.
@@ -101,8 +105,9 @@ struct DeviceFacts {
   std::vector<std::string> reads{};
   bool shareable = false;
   std::set<Need> needs{};  // none for a source with startupPolicy='optional'
+  bool transient = false;  // a <transient/> disk: the guest writes to an overlay that ends with it
 
-  CLUSTERD_FIELDS(s.writes, s.reads, s.shareable, s.needs);
+  CLUSTERD_FIELDS(s.writes, s.reads, s.shareable, s.needs, s.transient);
   friend bool operator==(const DeviceFacts&, const DeviceFacts&) = default;
 };
 
@@ -117,6 +122,9 @@ inline constexpr std::string_view kNvramKey = "nvram";  // <os><nvram>, whose fi
 
 // Returns whether the need is a device of the host that is passed to the guest.
 [[nodiscard]] bool is_host_device(const Need& need);
+
+// Returns whether a disk is <transient/>. libvirt cannot migrate such a domain.
+[[nodiscard]] bool has_transient_disk(const Devices& devices);
 
 // Returns the MAC addresses of the interfaces, in lower case.
 [[nodiscard]] std::set<std::string> macs_of(const Devices& devices);

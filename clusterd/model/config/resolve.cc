@@ -36,7 +36,8 @@ ResolvedVm resolve(const Configuration& config, const VmDeclaration& vm) {
   override_with(resolved, vm.policy);
   resolved.labels.merge(inherited_labels);       // or adding a label would change what `!=` selects
   resolved.description = vm.policy.description;  // that of a profile describes the profile
-  if (resolved.migration == MigrationPolicy::live && has_exclusive(config, resolved.resources)) {
+  if (resolved.migration == MigrationPolicy::live &&
+      (has_exclusive(config, resolved.resources) || has_transient_disk(vm.domain.devices))) {
     resolved.migration = MigrationPolicy::restart;
   }
   return resolved;

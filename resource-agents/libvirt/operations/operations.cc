@@ -2,9 +2,15 @@
 
 #include <libvirt/libvirt-qemu.h>
 #include <libvirt/libvirt.h>
+#include <sys/fsuid.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <string_view>
+#include <system_error>
 
 #include "clusterd/domain/running_devices.h"
 #include "resource-agents/libvirt/connection/pool_volumes.h"
@@ -67,6 +73,41 @@ Status restore_firmware(Session& session, const OperationContext& context,
     return Error{"the domain is already active"};
   }
   return context.firmware.restore(request.vm, request.name, xml, request.firmware);
+}
+
+// Returns 0 or the error number. With root_squash, only the owner of the file or of its directory
+// may remove it. The file system ids apply only to this thread.
+int unlink_as_root_or_owner(const std::string& path) {
+  if (::unlink(path.c_str()) == 0) return 0;
+  if (errno != EACCES && errno != EPERM) return errno;
+  struct stat status {};
+  const std::string directory = path.substr(0, path.rfind('/'));
+  if (::stat(path.c_str(), &status) != 0 && ::stat(directory.c_str(), &status) != 0) return errno;
+  ::setfsgid(status.st_gid);
+  ::setfsuid(status.st_uid);
+  const int error = ::unlink(path.c_str()) == 0 ? 0 : errno;
+  ::setfsuid(::geteuid());
+  ::setfsgid(::getegid());
+  ::prctl(PR_SET_DUMPABLE, 1);  // each switch turns off the daemon's core dumps
+  return error;
+}
+
+// A host that fails leaves the overlays of <transient/> disks behind, and libvirt refuses to start
+// the domain while they exist. No other node runs the VM as long as this start is valid (R5).
+Status remove_stale_overlays(Session& session, const OperationContext& context, VmId vm,
+                             const std::string& xml) {
+  const std::vector<std::string> overlays = domain::transient_overlays(xml);
+  if (overlays.empty()) return ok_status();
+  const auto queried = query_vm(session, context.agents, vm);
+  if (!queried) return queried.error();
+  if (queried.value().observation.state != DomainState::absent) return ok_status();
+  for (const std::string& overlay : overlays) {
+    if (context.ticket.claimed()) return Error{"the time limit of the start has expired"};
+    const int error = unlink_as_root_or_owner(overlay);
+    if (error == 0 || error == ENOENT) continue;
+    return Error{"cannot remove " + overlay + ": " + std::generic_category().message(error)};
+  }
+  return ok_status();
 }
 
 VmOperationEnded stop_ended(const DispatchStop& request, const Result<DomainDetails>& queried,
@@ -191,13 +232,16 @@ VmOperationEnded perform_start(Session& session, const OperationContext& context
     return resolve_failed_start(session, context, request, StartError::unrecognized,
                                 granted.error().message);
   }
+  // Root may be unable to enter a directory on NFS, so a failure matters only if the start fails.
+  const Status removed = remove_stale_overlays(session, context, request.vm, xml.value());
   const Domain domain(session.call("virDomainCreateXML", [&] {
     return virDomainCreateXML(session.connection(), xml.value().c_str(), VIR_DOMAIN_NONE);
   }));
   if (!domain) {
     const std::string why = last_error("cannot create the domain").message;
     const StartError error = classify_start_error(last_error_code(), virGetLastErrorDomain(), why);
-    return resolve_failed_start(session, context, request, error, why);
+    return resolve_failed_start(session, context, request, error,
+                                removed ? why : why + "; " + removed.error().message);
   }
   // A remaining grant would allow another start after the VM has stopped.
   const Status revoked = context.grants.revoke(request.vm, request.op);

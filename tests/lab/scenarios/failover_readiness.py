@@ -5,6 +5,9 @@ vm1 runs on n1. The spare node n2 has only a copy of one disk, including the mar
 a bridge and an ISO at first, and then has a hung mount. The stopped VM `picky` needs huge pages, a
 secret and a libvirt network. The disk of the stopped VM `twin` is a symbolic link to that of vm1,
 which raises an alarm. When n1 loses power, vm1 must start on n3 at the first attempt.
+
+vm1 also has two <transient/> disks: a scratch disk of which each node has its own file, and one on
+the shared storage, whose overlay n1 leaves behind. Neither may prevent the failover.
 """
 
 import os
@@ -22,6 +25,7 @@ from clusterlab.wait import wait_until  # noqa: E402
 
 BRIDGE = "rare0"
 ISO = "/run/install.iso"
+SCRATCH = "/run/scratch/disk"
 SECRET = "0b6c9d2e-4f1a-4c3b-9e57-1d2a3b4c5d6e"
 # The machine must have less than this memory in free huge pages.
 PICKY = f"""<domain type='qemu'><name>picky</name><uuid>5d3c1a00-0000-4000-8000-000000000001</uuid>
@@ -59,15 +63,25 @@ def provide(node):
     node.run(["truncate", "-s", "1M", ISO])
 
 
+def provide_scratch(node):
+    node.run(["install", "-d", "-m", "755", os.path.dirname(SCRATCH)])
+    node.run(["truncate", "-s", "1M", SCRATCH])
+
+
 def body(scenario):
     cluster = scenario.cluster
     directory = os.path.join(cluster.topology.shared_directory, "data")
     os.mkdir(directory)
+    base = guests.make_image(os.path.join(cluster.topology.shared_directory, "base"), "raw")
     devices = (
         guests.disk_element(guests.make_image(os.path.join(directory, "disk"), "raw"), "vdb")
+        + guests.disk_element(SCRATCH, "vdc", driver="", extra="<transient/>")
+        + guests.disk_element(base, "vdd", extra="<transient/>")
         + f"<disk type='file' device='cdrom'><source file='{ISO}'/><target dev='hdc'/></disk>"
         + f"<interface type='bridge'><source bridge='{BRIDGE}'/><model type='virtio'/>"
           "<mac address='52:54:00:00:31:01'/></interface>")
+    for name in ("n1", "n2", "n3"):
+        provide_scratch(cluster.node(name))
     provide(cluster.node("n1"))
     provide(cluster.node("n2"))
     with scenario.witness() as witness:
@@ -91,7 +105,17 @@ def body(scenario):
         starts = notices.select(events(cluster, "n2", since), "vm_starting")
         expect([event["node"] for event in starts] == ["n3"], f"only n3 was tried: {starts}")
         witness.records.wait_write("vm1", disk="vdb", new_boot=True, deadline=60)
+        check_restart_move(scenario, directory)
     scenario.require_no_duplicates(witness)
+
+
+def check_restart_move(scenario, directory):
+    scenario.step("vm1 leaves a drained node by a restart, as libvirt cannot migrate its overlays")
+    cluster = scenario.cluster
+    cluster.node("n2").run(["umount", directory])
+    wait_until(lambda: "n2" in vms(cluster, "n2")["vm1"]["readiness"]["ready"], 15.0, "n2 is ready")
+    cluster.ctl("n2", "node", "drain", "n3", "--force")
+    wait_vms(cluster, "n2", {"vm1": "n2"})
 
 
 def check_copy(scenario, directory):

@@ -140,6 +140,9 @@ TEST_CASE("running devices: the overlay of a transient disk is neither recorded 
   CHECK(changes_from(declared, live).empty());
   CHECK(has(domain::running_domain(declared, live, true, {}).value(),
             "//disk[driver/@type='raw' and source/@file='/base' and not(backingStore/source)]"));
+  CHECK(domain::transient_overlays(declared) == std::vector<std::string>{"/base.TRANSIENT-g"});
+  const std::string lasting = "<disk type='file'><source file='/a'/><target dev='vda'/></disk>";
+  CHECK(domain::transient_overlays(domain_with(lasting, kOneCpu)).empty());
 }
 
 TEST_CASE("running devices: an added disk loses the settings that the declaration contradicts") {

@@ -72,7 +72,7 @@ std::optional<Notice> check_restart(const ClusterState& state, const VmId& id, c
     return notice::restart_daemon_down(vm.name, node_name(state, host->node));
   }
   if (!host || !state.nodes.at(host->node).maintenance) return std::nullopt;
-  // The VM cannot start on a drained node again, so without another node it would only stop.
+  // The VM starts on a drained node only beside its affinity group, and may otherwise only stop.
   // The free room that check_constraints() sees may be reserved for another VM that is moving.
   for (const auto& [other_id, other] : state.vms) {
     const auto there = other.restart_requested ? active_on(other) : std::nullopt;

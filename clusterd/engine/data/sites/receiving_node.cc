@@ -40,14 +40,30 @@ using PlanCounts = std::map<NodeId, std::size_t>;  // for each member that may r
 
 // How well a node suits all replicas of a plan. Smaller values are better.
 struct ReceivingFitness {
-  // The number of replicas for which the node is excluded, whether it is unfit for any work with
-  // disks, and whether it is a last resort for another reason. Only these take the role from a
-  // node, because the next one may be unable to use the journal.
-  std::tuple<std::size_t, bool, bool> handicap;
+  // The number of replicas that the node cannot write, which is all of them without the journal;
+  // the number for which it is excluded; whether its journal fails steadily; whether it is unfit
+  // for any work with disks; and whether it is a last resort for another reason. Only these take
+  // the role from a node, because a handover interrupts the replication and ends a test.
+  std::tuple<std::size_t, std::size_t, bool, bool, bool> handicap;
+  bool is_recovering = false;  // its journal has failed until a moment ago
   std::uint32_t rank = 0;
 };
 
-ReceivingFitness receiving_fitness(const ClusterState& state, const PlanState& plan, NodeId id) {
+// Returns the phase of the node's condition for the journal of the plan, or nullopt if it has none.
+std::optional<ConditionPhase> journal_fault(const ClusterState& state, const std::string& name,
+                                            NodeId id) {
+  const auto declared = state.config.recovery_plans.find(name);
+  if (declared != state.config.recovery_plans.end() && !declared->second.storage_adapter.empty()) {
+    return std::nullopt;
+  }
+  const NodeConditions& conditions = state.nodes.at(id).conditions;
+  const auto found = conditions.find({ConditionKind::journal, state.sites.plans.at(name).site});
+  return found == conditions.end() ? std::nullopt : std::optional(found->second.phase);
+}
+
+ReceivingFitness receiving_fitness(const ClusterState& state, const std::string& name, NodeId id) {
+  const PlanState& plan = state.sites.plans.at(name);
+  std::size_t replicas = 0;
   const PlacementNode node(state, id, state.time);
   std::size_t excluded = 0;
   bool is_last_resort = false;
@@ -55,6 +71,7 @@ ReceivingFitness receiving_fitness(const ClusterState& state, const PlanState& p
   for (const auto& [vm_id, member] : plan.vms) {
     const VmState* vm = replica_of(state, plan, vm_id);
     if (vm == nullptr) continue;
+    ++replicas;
     const Fitness one = fitness({state, *vm}, node, NodePurpose::receive, Detail::omit);
     if (one.fit == Fit::excluded) {
       ++excluded;
@@ -63,7 +80,12 @@ ReceivingFitness receiving_fitness(const ClusterState& state, const PlanState& p
     if (one.fit == Fit::last_resort) is_last_resort = true;
     rank |= one.rank;
   }
-  return {{excluded, !is_fit_for_disk_work(state, id), is_last_resort}, rank};
+  const auto fault = journal_fault(state, name, id);
+  const bool is_recovering = fault == ConditionPhase::recovering;
+  return {{fault && !is_recovering ? replicas : excluded, excluded, fault == ConditionPhase::active,
+           !is_fit_for_disk_work(state, id), is_last_resort},
+          is_recovering,
+          rank};
 }
 
 bool is_unsteady(const ClusterState& state, NodeId node) {
@@ -71,20 +93,24 @@ bool is_unsteady(const ClusterState& state, NodeId node) {
 }
 
 // Returns whether the plan has a receiving node, and no other node suits it better.
-bool keeps_receiving(const ClusterState& state, const PlanState& plan, const PlanCounts& counts) {
+bool keeps_receiving(const ClusterState& state, const std::string& name, const PlanCounts& counts) {
+  const PlanState& plan = state.sites.plans.at(name);
   if (!plan.receiving_node || !counts.contains(plan.receiving_node->node)) return false;
-  const auto own = receiving_fitness(state, plan, plan.receiving_node->node).handicap;
+  const auto own = receiving_fitness(state, name, plan.receiving_node->node).handicap;
   return own == decltype(own)() || std::ranges::none_of(counts, [&](const auto& other) {
-           return receiving_fitness(state, plan, other.first).handicap < own;
+           // After a common outage, the receiving node may merely not have checked again yet.
+           const ReceivingFitness theirs = receiving_fitness(state, name, other.first);
+           return theirs.handicap < own && !theirs.is_recovering;
          });
 }
 
 // Precondition: `counts` is not empty.
-NodeId best_receiving_node(const ClusterState& state, const PlanState& plan,
+NodeId best_receiving_node(const ClusterState& state, const std::string& name,
                            const PlanCounts& counts) {
   const auto rank = [&](const auto& node) {
-    const auto [handicap, own_rank] = receiving_fitness(state, plan, node.first);
-    return std::tuple(handicap, own_rank, is_unsteady(state, node.first), node.second);
+    const auto [handicap, is_recovering, own_rank] = receiving_fitness(state, name, node.first);
+    return std::tuple(handicap, is_recovering, own_rank, is_unsteady(state, node.first),
+                      node.second);
   };
   return std::ranges::min_element(counts, {}, rank)->first;
 }
@@ -114,15 +140,15 @@ std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state) 
   std::vector<std::string> unassigned;
   for (const auto& [name, plan] : state.sites.plans) {
     if (counts.empty() || !needs_receiving_node(plan)) continue;
-    if (keeps_receiving(state, plan, counts)) {
+    if (keeps_receiving(state, name, counts)) {
       ++counts.at(chosen[name] = plan.receiving_node->node);
     } else {
       unassigned.push_back(name);
     }
   }
-  // No plan moves merely to even out the counts: the other node may be unable to use the journal.
+  // No plan moves merely to even out the counts, because a handover interrupts the replication.
   for (const std::string& name : unassigned) {
-    ++counts.at(chosen[name] = best_receiving_node(state, state.sites.plans.at(name), counts));
+    ++counts.at(chosen[name] = best_receiving_node(state, name, counts));
   }
   return chosen;
 }
@@ -215,6 +241,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportPoints& body) {
       if (entry.state.vms.at(id).holders.empty()) note_replaced_disks(entry.state, id, sources);
     }
   }
+  note_plan_change(entry.state);
   demand_durable(entry.state);
   return std::nullopt;
 }

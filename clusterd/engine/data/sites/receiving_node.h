@@ -19,8 +19,9 @@ namespace clusterd {
 [[nodiscard]] bool awaits_journal(const ClusterState& state, const std::string& plan,
                                   const PlanMember& member);
 // Returns the node that is to take or to keep the role, for each plan that needs one. That is a
-// synced member that can open the most replicas, preferably a fit one, and then the one with the
-// fewest plans. Takes O(members of all plans), times the nodes for a plan whose node changes.
+// synced member that can use the journal and open the most replicas, preferably a fit one, and then
+// the one with the fewest plans. Takes O(members of all plans), times the nodes for a plan whose
+// node changes.
 [[nodiscard]] std::map<std::string, NodeId> choose_receiving_nodes(const ClusterState& state);
 // Returns why the role is neither performed nor free, or nullopt.
 [[nodiscard]] std::optional<Notice> receiving_node_blocker(const ClusterState& state,

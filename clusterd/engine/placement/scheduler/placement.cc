@@ -12,9 +12,9 @@
 #include "clusterd/base/overloaded.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/placement_detail.h"
+#include "clusterd/engine/placement/scheduler/relocations.h"
 #include "clusterd/engine/placement/scheduler/restart_moves.h"
 #include "clusterd/engine/vm/constraints/start_retry.h"
-#include "clusterd/engine/vm/devices/partial_disks.h"
 #include "clusterd/engine/vm/health/io_errors.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
 #include "clusterd/notices/conditions.h"
@@ -284,11 +284,13 @@ class Plan {
       (groups_[i].guaranteed() ? guaranteed : preemptible).push_back(i);
     }
     place(guaranteed);
+    std::erase_if(guaranteed, [this](std::size_t i) { return is_left_on_drained_node(i); });
     if (has_unplaced(guaranteed)) search_for(guaranteed, Mode::normal);
     if (has_unplaced(guaranteed)) place_degraded(guaranteed);
     place(guaranteed);
     place(preemptible);
     place_doubtful();
+    place_on_drained_nodes();
     for (const std::size_t i : start_order(groups_)) record_result(groups_[i], choices_[i]);
     return std::move(result_);
   }
@@ -323,7 +325,12 @@ class Plan {
     IoErrorBlockers disks(state_, input_.now);
     for (auto& [id, one] : requests_) {
       const auto from = one.lost_holder ? std::nullopt : moving_from(state_, *one.state);
-      if (!from) continue;
+      if (!from) {
+        const auto node = drained_node_of_group(one);
+        if (node && !is_split(one.relations->group, *node))
+          await_group(one.relations->group, *node);
+        continue;
+      }
       const bool stopping = one.state->operation.has_value();
       if (one.demand.cause == Cause::io_error) one.shunned = disks.failing(id, *from);
       if (stopping) one.shunned.insert(*from);
@@ -335,26 +342,47 @@ class Plan {
     }
   }
 
+  // Returns the drained node on which the VM may start beside its affinity group.
+  [[nodiscard]] std::optional<NodeId> drained_node_of_group(const PlacementRequest& one) const {
+    if (one.relations->group.empty()) return std::nullopt;
+    for (const PlacementNode& node : input_.nodes) {
+      if (!node.state->maintenance) continue;
+      if (may_join_drained_group(state_, *one.relations, one.demand.vm, node.id, input_.now)) {
+        return node.id;
+      }
+    }
+    return std::nullopt;
+  }
+
+  // Returns whether a member of the affinity group stays on another node than `node`.
+  [[nodiscard]] bool is_split(const std::vector<VmId>& group, NodeId node) const {
+    const Assignments present(state_);
+    return std::ranges::any_of(group, [&](const VmId& id) {
+      return std::ranges::any_of(present.stays_on(id), [&](NodeId at) { return at != node; });
+    });
+  }
+
   // The members that still run on `from` will follow, so the whole group needs room elsewhere. They
   // tie the others to `from` until then, so none of those starts yet.
   void await_group(const std::vector<VmId>& group, NodeId from) {
+    const bool drained = state_.nodes.contains(from) && state_.nodes.at(from).maintenance;
     std::optional<Notice> reason;
     for (const VmId& id : group) {
       const auto member = state_.vms.find(id);
       if (member == state_.vms.end()) continue;
       const VmState& vm = member->second;
       if (vm.operation || !should_run(vm) || !may_be_active_on(state_, vm, from)) continue;
-      const auto rules = resolved(state_, vm);
-      if (!rules || rules->migration == MigrationPolicy::never) continue;
-      // A paused guest, or one with the overlays of an instant restore, may not follow for long.
-      if (vm.holders.begin()->second.state != DomainState::running) continue;
-      if (overlay_blocker(state_, id)) continue;
+      if (!active_on(vm) || departure_blocker(state_, id)) continue;
+      if (drained && has_failed_to_migrate(state_, id)) continue;
       input_.assignments.leaves(id);
       reason = notice::evacuation_waits_for_group(vm.name);
     }
+    // A member that has left has decided the node, and the rest may be unable to follow it.
+    if (!reason || (drained && is_split(group, from))) return;
     for (const VmId& id : group) {
       const auto waiting = requests_.find(id);
-      if (reason && waiting != requests_.end()) waiting->second.demand.wait_reason = reason;
+      if (waiting == requests_.end()) continue;
+      own_waits_.try_emplace(id, std::exchange(waiting->second.demand.wait_reason, reason));
     }
   }
 
@@ -430,6 +458,7 @@ class Plan {
     };
     for (std::size_t i = 0; i < groups_.size(); ++i) {
       if (choices_[i].node() || std::ranges::none_of(groups_[i].members, has_findings)) continue;
+      if (is_left_on_drained_node(i)) continue;
       const Mode mode =
           groups_[i].guaranteed() && groups_[i].ran_before() ? Mode::degraded : Mode::normal;
       const auto second = choose(input_, groups_[i], mode, Detail::omit);
@@ -439,6 +468,52 @@ class Plan {
       }
       take(i, std::get<Chosen>(second).node, mode);
     }
+  }
+
+  // Returns whether the group has no node, and the rest of its affinity group is on a drained one.
+  // A relocation neither preempts nor relaxes a constraint, so they would not follow it anywhere.
+  [[nodiscard]] bool is_left_on_drained_node(std::size_t i) const {
+    if (choices_[i].node()) return false;
+    const PlacementRequest& leader = groups_[i].members.front();
+    const auto node = drained_node_of_group(leader);
+    return node && !is_split(leader.relations->group, *node);
+  }
+
+  // A VM that has no other node starts beside the members that remain on a drained node.
+  void place_on_drained_nodes() {
+    for (std::size_t i = 0; i < groups_.size(); ++i) {
+      if (choices_[i].node() || groups_[i].impossible) continue;
+      const PlacementRequest& leader = groups_[i].members.front();
+      const auto node = drained_node_of_group(leader);
+      if (!node) continue;
+      // The drain would stop it again and again, to follow the others to a node where it fails.
+      const bool fails = !leader.state->failures.starts.nodes.empty();
+      if (fails && leader.demand.cause == Cause::maintenance &&
+          is_split(leader.relations->group, *node))
+        continue;
+      for (const VmId& id : leader.relations->group) input_.assignments.stays(id);
+      PlacementGroup group = without_waits_for_group(groups_[i]);
+      PlacementNode target(state_, *node, input_.now);
+      target.excluded.reset();
+      const Mode mode = group.guaranteed() && group.ran_before() ? Mode::degraded : Mode::normal;
+      if (group_fitness(input_, group, checked_members(input_, group), target, mode, Detail::omit)
+              .reason) {
+        continue;
+      }
+      groups_[i] = std::move(group);
+      take(i, *node, mode);
+    }
+  }
+
+  // Returns the requested members of the group, as they were before await_group().
+  [[nodiscard]] PlacementGroup without_waits_for_group(const PlacementGroup& group) const {
+    std::vector<PlacementRequest> members = group.members;
+    std::erase_if(members, [](const PlacementRequest& one) { return one.companion; });
+    for (PlacementRequest& one : members) {
+      const auto own = own_waits_.find(one.demand.vm);
+      if (own != own_waits_.end()) one.demand.wait_reason = own->second;
+    }
+    return make_group(std::move(members));
   }
 
   [[nodiscard]] bool has_unplaced(const std::vector<std::size_t>& groups) const {
@@ -614,6 +689,7 @@ class Plan {
   std::map<VmId, PlacementRequest> requests_;
   std::map<VmId, Placement> undeclared_;
   std::map<VmId, NoCandidate> doubtful_;
+  std::map<VmId, std::optional<Notice>> own_waits_;  // that await_group() has replaced
   std::vector<PlacementGroup> groups_;
   std::vector<Choice> choices_;  // by group
   bool searched_ = false;        // the exact search was used, so starts may need preemptions

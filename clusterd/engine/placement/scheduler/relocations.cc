@@ -306,7 +306,12 @@ class RelocationPlanner {
     PlacementInput input(state_, now_);
     for (const Placement& start : starts_) {
       if (waits_for(start, WaitKind::fencing)) continue;
-      if (moving_from(state_, state_.vms.at(start.vm))) reserve(input, start);
+      const auto* chosen = std::get_if<Chosen>(&start.result);
+      if (chosen != nullptr && state_.nodes.at(chosen->node).maintenance) joining_.insert(start.vm);
+      const auto* waits = std::get_if<Waits>(&start.result);
+      const bool awaits_group =
+          waits != nullptr && waits->reason == notice::evacuation_waits_for_group;
+      if (awaits_group || moving_from(state_, state_.vms.at(start.vm))) reserve(input, start);
     }
     keep_groups_together(input);
     const auto decide_all = [&](auto is_selected) {
@@ -383,8 +388,10 @@ class RelocationPlanner {
   }
 
   void decide(PlacementInput& input, RelocationRequest& one) {
-    if (auto reason = relocation_blocker(state_, one.relocation.vm, one)) {
-      one.relocation.result = NoCandidate{std::move(reason), {}};
+    auto blocker = relocation_blocker(state_, one.relocation.vm, one);
+    if (!blocker) blocker = failing_group_member(input, one.relocation);
+    if (blocker) {
+      one.relocation.result = NoCandidate{std::move(blocker), {}};
       return;
     }
     const std::vector<const Placement*> rivals =
@@ -398,6 +405,7 @@ class RelocationPlanner {
       input.give_back(start->vm, start_size(*start), *direct_node(start->result));
     }
     if (auto* none = std::get_if<NoCandidate>(&place)) {
+      if (!none->reason) none->reason = staying_group_member(input, one.relocation);
       one.relocation.result = std::move(*none);
       return;
     }
@@ -414,12 +422,55 @@ class RelocationPlanner {
     schedule(one.relocation, to);
   }
 
+  // Returns the other members of the affinity group that are active on a drained source.
+  [[nodiscard]] std::vector<VmId> drained_partners(const PlacementInput& input,
+                                                   const Relocation& relocation) const {
+    if (!state_.nodes.at(relocation.from.node).maintenance) return {};
+    std::vector<VmId> partners = input.relations.of(relocation.vm).group;
+    std::erase_if(partners, [&](const VmId& id) {
+      const auto member = state_.vms.find(id);
+      return id == relocation.vm || member == state_.vms.end() ||
+             active_on(member->second) != relocation.from;
+    });
+    return partners;
+  }
+
+  // A VM is not stopped while a member whose migration has failed is still on the drained node,
+  // because it would start beside that member again.
+  [[nodiscard]] std::optional<Notice> failing_group_member(const PlacementInput& input,
+                                                           const Relocation& relocation) const {
+    if (relocation.live || relocation.cause == Cause::io_error) return std::nullopt;
+    for (const VmId& id : drained_partners(input, relocation)) {
+      if (!has_failed_to_migrate(state_, id)) continue;
+      return notice::evacuation_waits_for_group(state_.vms.at(id).name);
+    }
+    return std::nullopt;
+  }
+
+  // Returns the member that keeps the whole affinity group on a drained node, with the remedy.
+  [[nodiscard]] std::optional<Notice> staying_group_member(const PlacementInput& input,
+                                                           const Relocation& relocation) const {
+    for (const VmId& id : drained_partners(input, relocation)) {
+      const VmState& member = state_.vms.at(id);
+      if (member.operation || !should_run(member)) continue;
+      const auto reason = departure_blocker(state_, id);
+      if (reason) return notice::relocation_group_stays(member.name, *reason);
+    }
+    return std::nullopt;
+  }
+
   // An evacuated node still accepts VMs. A VM that stopped there before the live migrations of its
-  // affinity group have completed would start beside them again.
+  // affinity group have completed would start beside them again. Nor may a VM leave a drained node
+  // in the plan that starts a member beside it, because `apply` would reject one of the two.
   [[nodiscard]] std::optional<Notice> group_blocker(const PlacementInput& input,
                                                     const Relocation& relocation) const {
+    const std::vector<VmId>& group = input.relations.of(relocation.vm).group;
+    for (const VmId& other : group) {
+      if (!joining_.contains(other)) continue;
+      return notice::relocation_waits_for_group_start(state_.vms.at(other).name);
+    }
     if (relocation.live || relocation.cause != Cause::evacuation) return std::nullopt;
-    for (const VmId& other : input.relations.of(relocation.vm).group) {
+    for (const VmId& other : group) {
       const auto member = state_.vms.find(other);
       if (member == state_.vms.end() || !member->second.holders.contains(relocation.from)) continue;
       const auto rules = resolved(state_, member->second);
@@ -443,6 +494,8 @@ class RelocationPlanner {
   bool reserve(PlacementInput& input, const Placement& start) const {
     const auto node = direct_node(start.result);
     if (!node || input.assignments.is_planned(start.vm)) return false;
+    // A VM that waits to start on a drained node must not keep its affinity group there.
+    if (state_.nodes.at(*node).maintenance) return false;
     if (may_be_active_on(state_, state_.vms.at(start.vm), *node)) return false;
     input.take(start.vm, start_size(start), *node);
     return true;
@@ -557,6 +610,7 @@ class RelocationPlanner {
   IoErrorBlockers disks_;
   std::vector<RelocationRequest> requests_;
   std::set<VmId> leaving_;
+  std::set<VmId> joining_;  // the VMs that start now beside their affinity group on a drained node
   FlatMap<NodeId, std::uint32_t> busy_;
   RelocationPlan plan_;
 };
@@ -595,6 +649,18 @@ std::variant<RelocationRequest, NoCandidate> command_request(const ClusterState&
 RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                 const std::vector<Placement>& starts) {
   return RelocationPlanner(state, now, starts).run();
+}
+
+std::optional<Notice> departure_blocker(const ClusterState& state, const VmId& vm) {
+  auto request = command_request(state, vm, std::nullopt);
+  auto* none = std::get_if<NoCandidate>(&request);
+  return none == nullptr ? std::nullopt : std::move(none->reason);
+}
+
+bool has_failed_to_migrate(const ClusterState& state, const VmId& vm) {
+  const VmState& known = state.vms.at(vm);
+  const auto rules = known.migration.failed == 0 ? std::nullopt : resolved(state, known);
+  return rules && rules->migration == MigrationPolicy::live;
 }
 
 std::variant<Chosen, NoCandidate> find_destination(const ClusterState& state, const VmId& vm,

@@ -47,6 +47,13 @@ struct RelocationPlan {
 [[nodiscard]] RelocationPlan plan_relocations(const ClusterState& state, ClusterTime now,
                                               const std::vector<Placement>& starts = {});
 
+// Returns why the VM cannot leave its node, whatever the target is. Precondition: the VM is active.
+[[nodiscard]] std::optional<Notice> departure_blocker(const ClusterState& state, const VmId& vm);
+
+// Returns whether a live migration of the VM has failed, so that another VM must not stay down
+// until it has left. Precondition: the VM is in the state.
+[[nodiscard]] bool has_failed_to_migrate(const ClusterState& state, const VmId& vm);
+
 // Returns the target for migrating a VM: `to` if it is given and suitable, or else the best node.
 // The constraints of a start apply, and a live migration also needs a compatible CPU. Precondition:
 // the VM is active.

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/scheduler/placement_detail.h"
@@ -75,6 +76,7 @@ bool RoomModel::is_movable(const VmId& id, const VmState& vm) const {
   if (declaration == nullptr) return false;
   const auto* policy = effective_value(state.config, *declaration, &VmPolicy::migration);
   if (policy != nullptr && *policy != MigrationPolicy::live) return false;
+  if (has_transient_disk(effective_domain(vm, *declaration).devices)) return false;
   if (pinned_.contains(id) || !input_.relations.of(id).group.empty()) return false;
   return !is_migrating_out(vm) && !overlay_blocker(state, id);
 }

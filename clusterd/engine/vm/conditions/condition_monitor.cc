@@ -4,12 +4,48 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/vm/conditions/conditions.h"
 
 namespace clusterd {
 namespace {
 
 constexpr Duration kSteadyFault{120000};
+
+// Returns the need for a usable `journal_dir`. It names a few journals that must be there, which
+// reveals a directory of the same name that is not on the shared storage.
+Need journal_need(const ClusterState& state, const std::string& site) {
+  constexpr std::size_t kMaxJournals = 8;
+  std::vector<std::string> journals;
+  for (const auto& [name, plan] : state.sites.plans) {
+    const auto declared = state.config.recovery_plans.find(name);
+    const bool is_sending = plan.is_owner() && !plan.operation && !plan.receiving_node;
+    if (plan.site != site || is_sending || declared == state.config.recovery_plans.end() ||
+        !declared->second.storage_adapter.empty()) {
+      continue;
+    }
+    for (const auto& [id, member] : plan.vms) {
+      if (journals.size() == kMaxJournals) break;
+      const bool has_journal = member.has_point && member.origin != ReplicaOrigin::handed_over;
+      const bool is_used = is_replica(member.disks) || member.disks == DiskRole::activating;
+      if (has_journal && is_used) journals.push_back(id.str());
+    }
+  }
+  return {NeedKind::directory,
+          state.config.sites.at(site).journal_dir,
+          {{need_detail::kJournalSite, site}, {need_detail::kJournals, joined(journals, " ")}}};
+}
+
+// Returns how much later than usual a fault becomes a condition. A receiving node waits until the
+// others have checked the journal too, so that an outage of its storage does not move the role.
+Duration raise_delay(const StepContext& context, const ConditionKey& key) {
+  const auto receives = [&](const auto& plan) {
+    return plan.second.site == key.subject && plan.second.receiving_node == context.self_boot();
+  };
+  const bool waits = key.kind == ConditionKind::journal &&
+                     std::ranges::any_of(context.state().sites.plans, receives);
+  return waits ? kResourceCheckInterval + kResourceCheckTimeout : Duration(0);
+}
 
 }  // namespace
 
@@ -35,18 +71,38 @@ void ConditionMonitor::on(const ResourcesChecked& event) {
       lost_uplinks_.erase(need);
     }
   }
+  for (const auto& [site, need] : journal_checks_) {
+    const auto checked = event.results.find(need);
+    if (checked == event.results.end()) continue;
+    const ResourceResult& result = checked->second;
+    if (result.cause == CheckCause::none) {
+      journal_faults_.erase(site);
+    } else if (result.cause != CheckCause::undetermined) {
+      journal_faults_[site] =
+          result.detail.empty() ? std::string(yaml_value(result.cause)) : result.detail;
+    }
+  }
 }
 
 // A journal is on shared storage, which may hang, so only the checker's process may measure it.
 void ConditionMonitor::watch_journals(StepContext& context) {
+  const ClusterState& state = context.state();
   CheckResources request{{}, std::exchange(journals_, {})};
-  for (const auto& [name, site] : context.state().config.sites) {
-    if (site.journal_dir.empty()) continue;
-    // The detail keeps this need apart from those of VMs, which ReadinessMonitor requests.
-    const Need need{NeedKind::directory, site.journal_dir, {{need_detail::kUsage, "journal"}}};
+  const auto watch = [&](const Need& need) {
     const Digest key = key_of(need);
     if (journals_.insert(key).second && request.forget.erase(key) == 0) request.check.insert(need);
+    return key;
+  };
+  journal_checks_.clear();
+  for (const auto& [name, site] : state.config.sites) {
+    if (site.journal_dir.empty()) continue;
+    // The detail keeps this need apart from those of VMs, which ReadinessMonitor requests.
+    watch({NeedKind::directory, site.journal_dir, {{need_detail::kUsage, "journal"}}});
+    if (is_quorum_node(state, context.self().node)) continue;  // it never receives
+    journal_checks_[name] = watch(journal_need(state, name));
   }
+  std::erase_if(journal_faults_,
+                [this](const auto& fault) { return !journal_checks_.contains(fault.first); });
   if (!request.check.empty() || !request.forget.empty()) context.emit(std::move(request));
 }
 
@@ -64,6 +120,8 @@ ConditionMonitor::Faults ConditionMonitor::current_faults(const StepContext& con
   for (const auto& [need, shortage] : shortages_) {
     faults.try_emplace({ConditionKind::disk_space, shortage.mount_point}, shortage.detail);
   }
+  for (const auto& [site, detail] : journal_faults_)
+    faults[{ConditionKind::journal, site}] = detail;
   auto failed_needs = lost_uplinks_;
   for (const auto& [key, bridge] : bridges_) {
     const auto probed = observed_.find({ConditionKind::guest_network, bridge});
@@ -96,7 +154,7 @@ void ConditionMonitor::Track::observe(const std::string* fault, Instant now) {
   if (onsets.size() == kFlaps) raised = flapping = true;
 }
 
-void ConditionMonitor::Track::advance(StepContext& context) {
+void ConditionMonitor::Track::advance(StepContext& context, Duration delay) {
   if (present && flapping) {
     // A fault that has become permanent is active, and flaps again with its next onset.
     flapping = context.now() < changed + kSteadyFault;
@@ -106,7 +164,7 @@ void ConditionMonitor::Track::advance(StepContext& context) {
   const ConditionSettings& settings = context.state().config.cluster.conditions;
   const Duration hold =
       flapping ? std::max(kFlapWindow, settings.clear_after) : settings.clear_after;
-  const Instant due = changed + (present ? settings.raise_after : hold);
+  const Instant due = changed + (present ? settings.raise_after + delay : hold);
   if (context.now() < due) return context.wake_at(due);
   raised = present;
   flapping = false;
@@ -128,7 +186,7 @@ void ConditionMonitor::reconcile(StepContext& context, const ReadinessMonitor& r
   for (auto& [key, track] : tracks_) {
     const auto fault = faults.find(key);
     track.observe(fault == faults.end() ? nullptr : &fault->second, context.now());
-    track.advance(context);
+    track.advance(context, raise_delay(context, key));
     if (!track.raised || current.size() == kMaxConditions) continue;
     if (policy_of(state.config.cluster.conditions, key) == ConditionPolicy::ignore) continue;
     using enum ConditionPhase;

@@ -20,7 +20,8 @@ class ConditionMonitor {
   // Proposes ReportConditions while the conditions differ from the state.
   void reconcile(StepContext& context, const ReadinessMonitor& readiness);
 
-  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_, s.journals_);
+  CLUSTERD_FIELDS(s.observed_, s.lost_uplinks_, s.bridges_, s.tracks_, s.shortages_, s.journals_,
+                  s.journal_checks_, s.journal_faults_);
 
  private:
   using Faults = std::map<ConditionKey, std::string>;
@@ -34,8 +35,9 @@ class ConditionMonitor {
     std::string detail;
 
     void observe(const std::string* fault, Instant now);
-    // Applies the timeouts that have passed, and requests a step for the next one.
-    void advance(StepContext& context);
+    // Applies the timeouts that have passed, and requests a step for the next one. `delay` is
+    // added to `raise_after`.
+    void advance(StepContext& context, Duration delay);
 
     CLUSTERD_FIELDS(s.present, s.changed, s.onsets, s.raised, s.flapping, s.detail);
   };
@@ -50,7 +52,9 @@ class ConditionMonitor {
   std::map<Digest, std::string> bridges_;
   std::map<ConditionKey, Track> tracks_;
   std::map<Digest, SpaceShortage> shortages_;  // by need
-  std::set<Digest> journals_;                  // the needs that measure each `journal_dir`
+  std::set<Digest> journals_;                  // the needs that measure or check each `journal_dir`
+  std::map<std::string, Digest> journal_checks_;       // by site, the need that checks it
+  std::map<std::string, std::string> journal_faults_;  // by site
 };
 
 }  // namespace clusterd

@@ -26,6 +26,7 @@ bool uses_network(const ClusterState& state, const VmState& vm, const std::strin
 // Returns whether the cluster responds to the condition with at least `least`.
 bool responds(const ClusterState& state, const ConditionKey& key, ConditionPolicy least) {
   if (key.kind == ConditionKind::storage || key.kind == ConditionKind::libvirt) return false;
+  if (key.kind == ConditionKind::journal) return false;
   return policy_of(state.config.cluster.conditions, key) >= least && !is_widespread(state, key);
 }
 
@@ -47,6 +48,8 @@ ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey&
       return or_overridden(settings.external);
     case ConditionKind::disk_space:
       return or_overridden(settings.disk_space);
+    case ConditionKind::journal:
+      return ConditionPolicy::alert;
     case ConditionKind::storage:
     case ConditionKind::libvirt:
       break;
@@ -69,6 +72,7 @@ bool is_widespread(const ClusterState& state, const ConditionKey& key) {
 
 bool affects(const ClusterState& state, const ConditionKey& key, const VmState& vm) {
   if (key.kind == ConditionKind::guest_network) return uses_network(state, vm, key.subject);
+  if (key.kind == ConditionKind::journal) return false;
   if (key.kind != ConditionKind::storage) return true;
   return uses_storage(state, vm, key.subject);
 }

@@ -8,7 +8,8 @@
 
 namespace clusterd {
 
-// Returns the configured policy. That of `storage` and `libvirt` is always `avoid`.
+// Returns the configured policy. That of `storage` and `libvirt` is always `avoid`, and that of
+// `journal` is always `alert`.
 [[nodiscard]] ConditionPolicy policy_of(const ConditionSettings& settings, const ConditionKey& key);
 
 // Returns whether at least two nodes of the ring have the condition, and more than half of them.

@@ -230,6 +230,22 @@ std::optional<Exclusion> relation_exclusion(const ClusterState& state, const VmR
   return elsewhere;
 }
 
+bool may_join_drained_group(const ClusterState& state, const VmRelations& relations, const VmId& vm,
+                            NodeId node, ClusterTime now) {
+  const auto excluded = node_exclusion(state, node, now);
+  if (!excluded || excluded->kind != ExclusionKind::maintenance) return false;
+  const NodeState& record = state.nodes.at(node);
+  if (is_shutting_down(record) || record.power || node_problem(state, node)) return false;
+  return std::ranges::any_of(relations.group, [&](const VmId& id) {
+    const auto other = state.vms.find(id);
+    if (id == vm || other == state.vms.end() || other->second.operation) return false;
+    const VmState& member = other->second;
+    const bool stays_up = should_run(member) || desired(member) == DesiredState::unmanaged;
+    return stays_up && member.holders.size() == 1 &&
+           active_on(member) == NodeBoot{node, record.boot};
+  });
+}
+
 // ---- soft rules, and dependencies --------------------------------------------------------------
 
 std::uint64_t violated_preferences(const VmRelations& relations, const Assignments& assignments,

@@ -143,6 +143,12 @@ class Assignments {
                                                           const VmId& vm, NodeId node,
                                                           Detail detail);
 
+// Returns whether the node accepts no VMs only because it is drained, and another member of the
+// VM's affinity group still runs there. The VM may then start on it: the node is not empty in any
+// case, and the VM cannot run apart from its group.
+[[nodiscard]] bool may_join_drained_group(const ClusterState& state, const VmRelations& relations,
+                                          const VmId& vm, NodeId node, ClusterTime now);
+
 // ---- soft rules, which placement and rebalancing weigh ------------------------------------------
 
 // Returns how many preferred affinities and anti-affinities the VM would violate on the node. A

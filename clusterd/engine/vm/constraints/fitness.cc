@@ -315,12 +315,18 @@ FlatSet<NodeId> unfit_nodes(const PlacementVm& vm, std::span<const PlacementNode
 
 std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm, NodeId node,
                                            ClusterTime now, NodePurpose purpose, Fit tolerated) {
-  if (auto no = node_exclusion(state, node, now)) return no;
   const auto known = state.vms.find(vm);
+  if (auto no = node_exclusion(state, node, now)) {
+    const bool joins = no->kind == ExclusionKind::maintenance && purpose == NodePurpose::start &&
+                       known != state.vms.end() &&
+                       may_join_drained_group(state, Relations(state.config).of(vm), vm, node, now);
+    if (!joins) return no;
+  }
   const auto rules = known == state.vms.end() ? std::nullopt : resolved(state, known->second);
   if (!rules) return Exclusion{node, ExclusionKind::undeclared, notice::placement_vm_undeclared()};
-  Fitness own = fitness({state, known->second, &*rules}, {state, node, now}, purpose, Detail::full,
-                        tolerated);
+  PlacementNode target(state, node, now);
+  target.excluded.reset();
+  Fitness own = fitness({state, known->second, &*rules}, target, purpose, Detail::full, tolerated);
   if (own.reason) return std::move(own.reason);
   const Relations relations = relations_on(state, vm, node);
   const Assignments assignments(state);

@@ -125,6 +125,7 @@ struct Fitness {
 // Returns the first constraint that a guest on `node` would violate, or nullopt: a result of the
 // table that is worse than `tolerated`, then affinity, then capacity. `apply` calls this for every
 // start, so that a wrong plan cannot break a constraint (S4). The VM and the node may be unknown.
+// A drain does not forbid a start that may_join_drained_group() allows.
 [[nodiscard]] std::optional<Exclusion> check_constraints(const ClusterState& state, const VmId& vm,
                                                          NodeId node, ClusterTime now,
                                                          NodePurpose purpose = NodePurpose::start,

@@ -1,10 +1,8 @@
 #include "resource-agents/site/journal/files/delta_log.h"
 
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/vfs.h>
 
 #include <algorithm>
 #include <charconv>
@@ -26,7 +24,6 @@ constexpr std::uint64_t kFileOverhead = 4096;  // bytes that each delta counts b
 constexpr std::uint32_t kMaxTrailer = 4 * kMaxPackedFirmware + 2 * limits::kDomainXml;
 constexpr std::uint64_t kExtentOverhead = 128;  // bytes of a node in a map of changes
 constexpr Duration kUploadSyncPeriod{1000};
-constexpr uid_t kSquashedRoot = 65534;
 
 using Trailer = std::pair<PointRecord, PointFiles>;
 
@@ -131,9 +128,7 @@ Status make_journal_directory(const std::string& path, mode_t mode) {
 
 // The record determines which files root overwrites, so no other user may be able to replace it.
 Status check_journal_trusted(const std::string& path) {
-  struct statfs system {};
-  const bool is_nfs = ::statfs(path.c_str(), &system) == 0 && system.f_type == NFS_SUPER_MAGIC;
-  const auto untrusted = check_path(path, is_nfs ? kSquashedRoot : ::geteuid());
+  const auto untrusted = check_shared_path(path);
   return untrusted ? Status(Error{untrusted->message()}) : ok_status();
 }
 

@@ -75,6 +75,25 @@ TEST_CASE_METHOD(Storage, "path checks: a copy is different storage, with or wit
   CHECK(compare_with(folder.path + "/copy") == CheckCause::different_storage);
 }
 
+TEST_CASE_METHOD(Storage, "path checks: a journal_dir is usable if it has the known journals") {
+  const auto cause = [](const std::string& path, const std::string& journals) {
+    return check_journal_dir({NeedKind::directory, path, {{need_detail::kJournals, journals}}})
+        .cause;
+  };
+  const std::string journal = shared + "/journal";
+  fs::permissions(shared, fs::perms::owner_all);
+  CHECK(cause(journal + "/", "") == CheckCause::none);  // the receiving node creates it
+  CHECK(cause(journal + "/below", "") == CheckCause::missing);
+  CHECK(cause(shared + "/disk", "") == CheckCause::missing);
+  CHECK(cause(journal, "a b") == CheckCause::missing);
+  fs::create_directories(journal + "/b");
+  fs::permissions(journal, fs::perms::owner_all);
+  CHECK(cause(journal, "a") == CheckCause::missing);
+  CHECK(cause(journal, "a b") == CheckCause::none);
+  fs::permissions(journal, fs::perms::all);
+  CHECK(cause(journal, "a b") == CheckCause::no_access);
+}
+
 TEST_CASE_METHOD(Storage, "path checks: a link counts as the storage that it leads to") {
   const auto written = fs::last_write_time(shared + "/disk");
   fs::create_symlink(shared + "/disk", folder.path + "/disk");
@@ -118,6 +137,35 @@ TEST_CASE_METHOD(Storage, "path checks: a marker that is a link or a pipe proves
   }
   CHECK_FALSE(check(shared).identity);
   CHECK_FALSE(fs::exists(folder.path + "/victim"));
+}
+
+TEST_CASE_METHOD(Storage, "path checks: a marker that another node is writing is awaited") {
+  const StorageIdentity first = check(shared).identity.value();
+  std::string content;
+  std::getline(std::ifstream(marker), content);
+  fs::resize_file(marker, 0);
+  int pauses = 0;
+  int written_at = 0;
+  PathChecks second([&] {
+    if (++pauses == written_at) std::ofstream(marker, std::ios::app) << content << '\n';
+  });
+  const auto identity = [&] {
+    return second.check({shared + "/disk", true, false, qemu}).identity;
+  };
+  SECTION("until it has its content") {
+    written_at = 3;
+    CHECK(identity().value().name == first.name);
+    CHECK(pauses == 3);
+  }
+  SECTION("but not forever") {
+    CHECK_FALSE(identity());
+    CHECK(pauses > 0);
+  }
+  SECTION("and not if it has been empty for long") {
+    fs::last_write_time(marker, fs::last_write_time(marker) - std::chrono::hours(1));
+    CHECK_FALSE(identity());
+    CHECK(pauses == 0);
+  }
 }
 
 TEST_CASE_METHOD(Storage, "path checks: only the header of a qcow2 image is followed") {

@@ -551,8 +551,8 @@ TEST_CASE_METHOD(Cluster, "readiness: the space of a journal is watched while it
   Daemon& daemon = daemons.front();
   conditions.reconcile(daemon, daemon.monitor);
   const std::set<Need> checked = daemon.only<CheckResources>().check;
-  REQUIRE(checked.size() == 1);
-  const Digest key = key_of(*checked.begin());
+  REQUIRE(checked.size() == 2);
+  const Digest key = key_of(*checked.rbegin());
   conditions.on(ResourcesChecked{{{key, {.shortage = SpaceShortage{"/srv", "full"}}}}});
   conditions.reconcile(daemon, daemon.monitor);
   daemon.next_step(state().config.cluster.conditions.raise_after);
@@ -561,7 +561,7 @@ TEST_CASE_METHOD(Cluster, "readiness: the space of a journal is watched while it
   CHECK(daemon.only<ReportConditions>().conditions.contains({ConditionKind::disk_space, "/srv"}));
   state().config.sites.clear();
   conditions.reconcile(daemon, daemon.monitor);
-  CHECK(daemon.only<CheckResources>().forget == std::set{key});
+  CHECK(daemon.only<CheckResources>().forget == std::set{key, key_of(*checked.begin())});
 }
 
 TEST_CASE_METHOD(Cluster, "readiness: no probe is expected from a node that is off the bridge") {
