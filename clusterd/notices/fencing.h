@@ -27,13 +27,10 @@ CLUSTERD_NOTICE(boot_not_confirmed_dead, (node), "{node} is not confirmed dead, 
 CLUSTERD_NOTICE(fence_target_replaced, (node),
                 "another machine has joined as {node}; when the old machine is off, run "
                 "`clusterctl node confirm-dead {node}`");
-CLUSTERD_NOTICE(fence_needs_operator, (node),
-                "{node} has no fence device; when it is off, run `clusterctl node confirm-dead "
-                "{node}`");
+CLUSTERD_NOTICE(fence_needs_operator, (node), "{node} has no fence device");
 CLUSTERD_NOTICE(fence_result_ambiguous, (node),
                 "another node failed while {node} was being fenced and may have been powered off "
-                "instead; verify that {node} is off, then run `clusterctl node confirm-dead "
-                "{node}`");
+                "instead");
 CLUSTERD_NOTICE(fence_cancelled_by_operator, (node),
                 "an operator cancelled fencing; to continue, run `clusterctl node fence {node}`");
 CLUSTERD_NOTICE(fence_spares_quorum_node, (node),
@@ -59,6 +56,8 @@ CLUSTERD_NOTICE(fence_wait_after_failure, (wait, last_failure),
 CLUSTERD_NOTICE(fence_wait_confirm_dead, (wait, node),
                 "{wait}; if you have verified that {node} is off, run `clusterctl node "
                 "confirm-dead {node}`");
+// The same in an alarm, whose advice has the command.
+CLUSTERD_NOTICE(fence_wait_for_operator, (wait), "{wait}; an operator can end the wait");
 CLUSTERD_NOTICE(fence_wait_override, (wait, node),
                 "{wait}; to override this, run `clusterctl node fence {node}`");
 CLUSTERD_NOTICE(rejoin_wait, (remaining),

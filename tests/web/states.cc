@@ -1,5 +1,5 @@
 // Usage: web-states STATE [PORT]
-// Serves the real web page for a synthetic cluster state that is too large or too brief for the
+// Serves the real web console for a synthetic cluster state that is too large or too brief for the
 // lab. Prints the port, and runs until its standard input is closed.
 #include <unistd.h>
 
@@ -10,12 +10,14 @@
 
 #include "clusterd/adapters/http/http_server.h"
 #include "clusterd/adapters/qb/main_loop.h"
+#include "clusterd/codec/json_load.h"
 #include "clusterd/codec/json_points.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/health.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/vm.h"
+#include "clusterd/notices/web.h"
 #include "clusterd/runtime/state_cache.h"
 #include "clusterd/web/site.h"
 #include "tests/support/backup_records.h"
@@ -39,7 +41,7 @@ void add_event(ClusterState& state, std::int64_t ago_ms, EventKind kind, const N
   state.history[event.sequence] = event;
 }
 
-// Returns `workers` nodes with `vms` VMs each, and one backup node of the same size.
+// Returns `workers` nodes with `vms` VMs each, and one spare node of the same size.
 ClusterBuilder cluster_of(int workers, int vms) {
   ClusterBuilder cluster;
   ClusterState& state = cluster.state();
@@ -137,13 +139,15 @@ ClusterState with_guest(ClusterState state, LocalView& local) {
   return state;
 }
 
-// n1 was lost a moment ago, and is being fenced.
+// n1 was lost a moment ago, and is being fenced again after a failure.
 void begin_fence(ClusterBuilder& cluster) {
   cluster.lose("n1");
   ClusterState& state = cluster.state();
   add_event(state, 1200, EventKind::node_lost, notice::node_lost("n1"));
   add_event(state, 1100, EventKind::fence_started, notice::fence_started("n1", "n2"));
   NodeState& node = cluster.node_state("n1");
+  node.loss->attempts = 1;
+  node.loss->last_failure = notice::fence_off_not_reported();
   node.power.emplace();
   node.power->id = {Epoch(13), LogIndex(2)};
   node.power->kind = PowerOpKind::fence;
@@ -258,6 +262,22 @@ ClusterState large() {
   return cluster.build();
 }
 
+// An hour with one peak. Unless it is `complete`, it lacks the five minutes that n1 has recorded.
+std::string synthetic_load(bool complete) {
+  constexpr std::uint64_t kTypical[kLoadMetrics] = {400, 3 << 29, 900'000, 300'000, 40'000, 90'000};
+  LoadGraph graph{
+      .start = ClusterTime{kNow - kNow % 30'000 - 119 * 30'000}, .cpus = 2, .memory = gib(4)};
+  for (std::size_t m = 0; m < kLoadMetrics; ++m) {
+    for (std::size_t step = 0; step < kGraphSteps; ++step) {
+      if (!complete && step >= 60 && step < 70) continue;
+      const std::uint64_t tenths = step == 30 ? 25 : 10 + step * (m + 3) % 7 / 2;
+      graph.load.curves[m][step] = kTypical[m] * tenths / 10;
+    }
+  }
+  if (!complete) graph.missing.emplace("n1", notice::load_node_absent("n1"));
+  return load_graph_json(graph);
+}
+
 // `alone`: the serving node, n2, has lost the other nodes and its quorum, so `state` is outdated.
 int serve(ClusterState state, LocalView local, bool alone, const std::string& port) {
   auto loop = qb::MainLoop::create();
@@ -273,6 +293,10 @@ int serve(ClusterState state, LocalView local, bool alone, const std::string& po
   options.listen = "127.0.0.1:" + port;
   options.names = {"n1", "n2"};
   options.get_later = [](const HttpRequest& request, const PostHandler::Respond& respond) {
+    if (request.path.starts_with("/api/") && request.path.ends_with("/load")) {
+      respond({200, "application/json", synthetic_load(request.path.starts_with("/api/v1/nodes"))});
+      return true;
+    }
     if (request.path != "/api/v1/restore-points") return false;
     respond({200, "application/json", synthetic_points()});
     return true;

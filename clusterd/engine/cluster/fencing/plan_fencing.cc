@@ -11,6 +11,7 @@
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/notices/fencing.h"
+#include "clusterd/notices/watchdog.h"
 
 namespace clusterd {
 namespace {
@@ -133,6 +134,14 @@ bool waits_without_fence(const ClusterState& state, NodeId id, ClusterTime now) 
          holds_vms_or_copies(state, {id, node.boot});
 }
 
+// Returns whether this query has reported an "off" that a second one can confirm.
+bool has_found_off(const NodeState& node, const PowerWatch& last) {
+  return last.status == Power::off && !node.facts.may_sleep &&
+         std::ranges::all_of(last.level, [&](const std::string& device) {
+           return is_off_trusted(node, device, node.boot);
+         });
+}
+
 // Queries the power status of a node that has shut down cleanly, or whose fence a limit blocks. A
 // query changes nothing, and two "off" results end the wait (R18).
 void plan_power_watch(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan& plan) {
@@ -141,11 +150,7 @@ void plan_power_watch(const ClusterState& state, NodeId id, ClusterTime now, Pow
   if (!is_absent_and_unconfirmed(state, id) || is_replaced(state, id)) return;
   if (!has_fence_devices(state, id) || !waits_without_fence(state, id, now)) return;
   const PowerWatch last = node.power_watch.value_or(PowerWatch{});
-  const auto is_trusted = [&](const std::string& device) {
-    return is_off_trusted(node, device, node.boot);
-  };
-  const bool hurries = last.status == Power::off && !node.facts.may_sleep &&
-                       std::ranges::all_of(last.level, is_trusted);
+  const bool hurries = has_found_off(node, last);
   ClusterTime due =
       node.power_watch ? last.at + (hurries ? kOffInterval : kPowerQueryInterval) : now;
   if (node.loss) due = std::max(due, node.loss->next_attempt);
@@ -279,6 +284,49 @@ Notice describe_device_wait(const ClusterState& state, NodeId id, ClusterTime no
   return notice::fence_wait_after_failure(next, *loss.last_failure);
 }
 
+// Returns whether a fence that has not failed yet, or the watchdog, is expected to confirm the
+// death of this lost node. An operator's confirmation would then be a needless risk.
+bool is_confirmation_expected(const ClusterState& state, NodeId id, ClusterTime now) {
+  if (!state.is_accepted()) return false;
+  const auto watchdog = describe_watchdog_wait(state, id, now);
+  const bool reset_has_failed =
+      watchdog == notice::watchdog_wait_for_majority && sign_of_life(state, id);
+  if (watchdog && !reset_has_failed && can_confirm_by_watchdog(state, id) &&
+      !fence_policy_blocker(state, id, now)) {
+    return true;
+  }
+  return !power_blocker(state, id, now) && !state.nodes.at(id).loss->last_failure &&
+         !fence_executors(state, id).empty();
+}
+
+Notice describe_death_wait(const ClusterState& state, NodeId id, ClusterTime now,
+                           bool names_command) {
+  const std::string name = node_name(state, id);
+  Notice wait = describe_device_wait(state, id, now);
+  const bool devices_cannot_confirm =
+      wait == notice::fence_needs_operator || wait == notice::fence_result_ambiguous;
+  // Any other blocker has its own command, but an untrusted state also needs this confirmation.
+  bool has_command =
+      !devices_cannot_confirm && state.is_accepted() && power_blocker(state, id, now).has_value();
+  const bool has_devices = has_fence_devices(state, id);
+  const auto watchdog = describe_watchdog_wait(state, id, now);
+  // The members end a lease only if something waits for the confirmation.
+  if (watchdog && (!has_devices || needs_confirmation(state, id))) {
+    wait = has_devices ? notice::fence_wait_with_watchdog(wait, *watchdog) : *watchdog;
+    has_command = has_command && has_devices;
+  }
+  if (!has_command && (devices_cannot_confirm || needs_confirmation(state, id)) &&
+      !is_confirmation_expected(state, id, now)) {
+    wait = names_command ? notice::fence_wait_confirm_dead(wait, name)
+                         : notice::fence_wait_for_operator(wait);
+  }
+  if (const auto others = fences_awaiting(state, id); !others.empty()) {
+    wait = notice::fence_wait_blocks_others(wait, name, others);
+  }
+  const auto heartbeat = sign_of_life(state, id);
+  return heartbeat ? notice::fence_wait_node_isolated(*heartbeat, wait) : wait;
+}
+
 }  // namespace
 
 PowerPlan plan_power(const ClusterState& state, ClusterTime now) {
@@ -319,22 +367,11 @@ LeaseEnds plan_lease_ends(const ClusterState& state, ClusterTime now) {
 }
 
 Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now) {
-  Notice wait = describe_device_wait(state, id, now);
-  // A blocker has its own command, except that an untrusted state also needs this confirmation.
-  bool has_command = state.is_accepted() && power_blocker(state, id, now).has_value();
-  if (const auto watchdog = describe_watchdog_wait(state, id, now)) {
-    const bool has_devices = has_fence_devices(state, id);
-    wait = has_devices ? notice::fence_wait_with_watchdog(wait, *watchdog) : *watchdog;
-    has_command = has_command && has_devices;
-  }
-  if (!has_command && needs_confirmation(state, id)) {
-    wait = notice::fence_wait_confirm_dead(wait, node_name(state, id));
-  }
-  if (const auto others = fences_awaiting(state, id); !others.empty()) {
-    wait = notice::fence_wait_blocks_others(wait, node_name(state, id), others);
-  }
-  const auto heartbeat = sign_of_life(state, id);
-  return heartbeat ? notice::fence_wait_node_isolated(*heartbeat, wait) : wait;
+  return describe_death_wait(state, id, now, /*names_command=*/true);
+}
+
+Notice describe_fence_wait_in_alarm(const ClusterState& state, NodeId id, ClusterTime now) {
+  return describe_death_wait(state, id, now, /*names_command=*/false);
 }
 
 Notice describe_rejoin_wait(const ClusterState& state, NodeId id, ClusterTime now) {
@@ -342,6 +379,8 @@ Notice describe_rejoin_wait(const ClusterState& state, NodeId id, ClusterTime no
   const NodeState& node = state.nodes.at(id);
   const Notice wait = notice::rejoin_wait(std::chrono::ceil<std::chrono::seconds>(
       std::max(node.clean_shutdown->deadline - now, Duration(0))));
+  const bool is_watched = state.config.cluster.confirm_power_off && has_fence_devices(state, id);
+  if (is_watched && (!node.power_watch || has_found_off(node, *node.power_watch))) return wait;
   const bool is_on = node.power_watch && node.power_watch->status == Power::on;
   return (is_on ? notice::rejoin_wait_powered_on : notice::fence_wait_confirm_dead)(
       wait, node_name(state, id));

@@ -29,12 +29,17 @@ struct LeaseEnds {
 // so it has the same reasons, delays and limits as one by a device. Every member evaluates this.
 [[nodiscard]] LeaseEnds plan_lease_ends(const ClusterState& state, ClusterTime now);
 
-// Returns why the node is not confirmed dead yet. If anything waits for that, the result includes
-// the command that ends the wait. The node must be lost.
+// Returns why the node is not confirmed dead yet. If anything waits for that, and neither a fence
+// nor the watchdog is expected to end the wait, the result includes the command that does. The node
+// must be lost.
 [[nodiscard]] Notice describe_fence_wait(const ClusterState& state, NodeId id, ClusterTime now);
 
-// Returns how long the VMs of an absent node wait for it, and the command that ends the wait. The
-// node must have a clean shutdown.
+// Returns the same for the node's alarm, which leaves `confirm-dead` to its advice.
+[[nodiscard]] Notice describe_fence_wait_in_alarm(const ClusterState& state, NodeId id,
+                                                  ClusterTime now);
+
+// Returns how long the VMs of an absent node wait for it. Unless queries of its power are expected
+// to end the wait, the result includes the command that does. The node must have a clean shutdown.
 [[nodiscard]] Notice describe_rejoin_wait(const ClusterState& state, NodeId id, ClusterTime now);
 
 }  // namespace clusterd

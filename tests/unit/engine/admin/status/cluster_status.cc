@@ -193,14 +193,14 @@ TEST_CASE_METHOD(StatusBench, "status: a lost node shows why it is not confirmed
   using enum NodeStatus;
   cluster.run("web", "n1").lose("n1");
   Loss& loss = *n1.loss;
-  CHECK(node() == Node{lost, fence_needs_operator("n1")});
+  const auto with_command = [](const Notice& wait) { return fence_wait_confirm_dead(wait, "n1"); };
+  CHECK(node() == Node{lost, with_command(fence_needs_operator("n1"))});
   state.config.fence_devices["bmc"].agent = "fence_test";
   cluster.node_declaration("n1").fencing = {{"bmc"}};
-  const auto with_command = [](const Notice& wait) { return fence_wait_confirm_dead(wait, "n1"); };
   SECTION("the next attempt is pending") {
-    CHECK(node() == Node{lost, with_command(fence_waits_for_priority(seconds(8)))});
+    CHECK(node() == Node{lost, fence_waits_for_priority(seconds(8))});
     state.config.cluster.priority_delay = Duration(0);
-    CHECK(node() == Node{lost, with_command(fence_attempt_pending(1))});
+    CHECK(node() == Node{lost, fence_attempt_pending(1)});
     loss.attempts = 1;
     loss.last_failure = external_message("timeout");
     CHECK(node() == Node{lost, with_command(fence_wait_after_failure(fence_attempt_pending(2),
@@ -208,13 +208,13 @@ TEST_CASE_METHOD(StatusBench, "status: a lost node shows why it is not confirmed
   }
   SECTION("it may be booting after a cold start") {
     loss.cold_start = true;
-    CHECK(node() == Node{lost, with_command(fence_waits_for_boot(seconds(181)))});
+    CHECK(node() == Node{lost, fence_waits_for_boot(seconds(181))});
   }
   SECTION("a fence is in progress") {
     n1.power = PowerOperation{.kind = PowerOpKind::fence,
                               .target = {NodeId(1), loss.boot},
                               .executor = cluster.host("n2")};
-    CHECK(node() == Node{fencing, with_command(fence_in_progress("n2", nullopt))});
+    CHECK(node() == Node{fencing, fence_in_progress("n2", nullopt)});
     const OperationReport shown = status().operations.at(0);
     CHECK(shown.kind == OperationKind::fence);
     CHECK(shown.node == "n1");
@@ -285,7 +285,8 @@ TEST_CASE_METHOD(StatusBench, "status: a running VM shows what affects it or is 
   }
   SECTION("on a lost node, with reserved capacity") {
     cluster.lose("n1");
-    const Notice lost = vm_node_unconfirmed("n1", fence_needs_operator("n1"));
+    const Notice lost =
+        vm_node_unconfirmed("n1", fence_wait_confirm_dead(fence_needs_operator("n1"), "n1"));
     CHECK(vm() == Vm{unknown, vm_capacity_reserved(lost, "n2")});
   }
   SECTION("in a group") {

@@ -71,13 +71,16 @@ TEST_CASE("fencing plan: the reason for waiting is reported for a lost node") {
     CHECK(why().contains(notice::fence_waits_for_boot));
     lab.must(lab.power(PowerOpKind::power_status, "n1"));
     lab.must(lab.bmc_reports("n1", Power::off));
-    CHECK(why() == notice::fence_wait_confirm_dead(notice::fence_attempt_pending(1), "n1"));
+    CHECK(why() == notice::fence_attempt_pending(1));
   }
   SECTION("it is undeclared, so only its watchdog can fence it") {
     lab.state().config.nodes.erase("n1");
     lab.node_state("n1").watchdog = {lab.host("n1").boot, true, Duration(5000), Duration(5000), 3};
     CHECK(why().contains(notice::watchdog_wait_remaining));
   }
+  CHECK_FALSE(why().contains(notice::fence_wait_confirm_dead));
+  lab.state().disarm = Disarm{};
+  lab.state().config.nodes.erase("n1");
   CHECK(why() == notice::fence_wait_confirm_dead);
 }
 

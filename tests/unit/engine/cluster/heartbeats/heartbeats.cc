@@ -86,7 +86,8 @@ TEST_CASE("heartbeat: confirm-dead is rejected for a lost node that still writes
   CHECK(bench.last_event() == notice::node_isolated_but_alive("n3", seen));
   const StatusReport report = status(bench.state());
   CHECK(report.nodes.at(2).reason ==
-        notice::fence_wait_node_isolated(seen, notice::fence_needs_operator("n3")));
+        notice::fence_wait_node_isolated(
+            seen, notice::fence_wait_confirm_dead(notice::fence_needs_operator("n3"), "n3")));
   CHECK(report.vms.at(0).reason.value().contains(notice::fence_wait_node_isolated));
   CHECK(bench.confirm_dead("n3") == notice::confirm_dead_heartbeat_seen("n3", seen));
   SECTION("--force overrides the heartbeat") {
