@@ -38,6 +38,7 @@
 #include "clusterd/daemon/identity.h"
 #include "clusterd/daemon/libvirt_watch.h"
 #include "clusterd/daemon/link_guard.h"
+#include "clusterd/daemon/load_api.h"
 #include "clusterd/daemon/metrics_frontend.h"
 #include "clusterd/daemon/node_adapters.h"
 #include "clusterd/daemon/sensor_watch.h"
@@ -102,6 +103,7 @@ class Daemon {
   [[nodiscard]] LogFunction on_listener_change();
   [[nodiscard]] LocalView with_daemon_facts(LocalView local) const;
   [[nodiscard]] std::unique_ptr<StateCache> make_cache(Duration timeout) const;
+  [[nodiscard]] console::ReadLoad load_reader() const;
   void wake();
   void run_driver();
   void watch_sleep();
@@ -171,7 +173,8 @@ class Daemon {
       [this](Event event) { control_->relay_alert(std::move(event)); }};
   std::unique_ptr<VmDataWorkers> vm_data_;   // null unless web_actions is set
   std::unique_ptr<web::ActionApi> actions_;  // likewise
-  std::unique_ptr<WebFrontend> web_;         // null if web_listen is `none`
+  std::unique_ptr<LoadApi> load_api_;        // null if web_listen is `none`
+  std::unique_ptr<WebFrontend> web_;         // likewise
   std::unique_ptr<ConsoleService> consoles_;
 };
 
@@ -250,7 +253,8 @@ LocalView Daemon::with_daemon_facts(LocalView local) const {
   if (sensors_->alarm()) local.alarms.push_back(*sensors_->alarm());
   if (space_ && space_->alarm()) local.alarms.push_back(*space_->alarm());
   if (adapters_->hypervisor().stuck_threads() > 0) {
-    local.alarms.push_back(notice::alarm_libvirt_unresponsive());
+    const std::string name = node_name(driver_->controller().state(), local.node);
+    local.alarms.push_back(notice::alarm_libvirt_unresponsive(name));
   }
   local.alarms.insert(local.alarms.end(), link_alarms_.begin(), link_alarms_.end());
   if (link_guard_) link_guard_->add_alarms(local.alarms);
@@ -272,6 +276,10 @@ std::unique_ptr<StateCache> Daemon::make_cache(Duration timeout) const {
   };
   return std::make_unique<StateCache>(loop_, source, timeout,
                                       history_ ? history_->archive() : nullptr, readers_);
+}
+
+console::ReadLoad Daemon::load_reader() const {
+  return [this](const LoadQuery& query) { return adapters_->load_sampler().history(query); };
 }
 
 // Runs the driver after the current callback has returned.
@@ -600,6 +608,9 @@ void Daemon::make_web(const std::string& name) {
     options.web_socket_path = web::kConsoleSocketPath;
     options.redeem = std::bind_front(console::redeem_ticket, settings_.run_dir);
   }
+  load_api_ = std::make_unique<LoadApi>(loop_, driver_->controller(), settings_.console_port,
+                                        load_reader());
+  options.get_later = std::bind_front(&LoadApi::get, load_api_.get());
   web_ = std::make_unique<WebFrontend>(loop_, make_cache(StateCache::kDefaultTimeout), name,
                                        settings_.web_actions, std::move(options),
                                        on_listener_change());
@@ -614,7 +625,7 @@ Result<int> Daemon::run(const NodeIdentity& self, const std::string& name) {
   if (const Status started = control_->start(); !started) return started.error();
   make_web(name);
   consoles_ = std::make_unique<ConsoleService>(loop_, driver_->controller(), *control_, settings_,
-                                               on_listener_change());
+                                               load_reader(), on_listener_change());
   for (const int signal : {SIGTERM, SIGINT}) {
     const Status set = loop_.on_signal(signal, [this] { consume(StopRequested{}); });
     if (!set) return set.error();

@@ -26,7 +26,8 @@ constexpr AlarmType kAlarms[] = {
      "systemctl restart clusterd"},
     {"alarm_node_lost", critical, "FencingStalled", "Follow what happens to {node}",
      "clusterctl history --node {node}"},
-    {"alarm_node_fencing", critical, "FencingStalled", "Follow what happens to {node}",
+    {"alarm_node_fencing", critical, "FencingStalled",
+     "Wait, and do not start its VMs by hand. To follow the fence",
      "clusterctl history --node {node}"},
     {"alarm_node_dead", critical, "NodeLost",
      "Repair {node} unless it returns by itself. To find the cause",
@@ -39,19 +40,22 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl node drain {node}"},
     {"alarm_node_renamed", warning, "NodeRenamed",
      "Rename {node} to {name} in your files, and apply them", "clusterctl apply -f FILE"},
+    {"alarm_node_unavailable", warning, "ReserveLost",
+     "Start {node} or its daemon if necessary, and wait until it has rejoined",
+     "clusterctl wait node {node}"},
     {"alarm_node_degraded", warning, "ReserveLost", "Restore any missing node, and then review",
      "clusterctl rebalance --dry-run"},
     {"alarm_node_cannot_start_vms", warning, "LibvirtUnresponsive", "Run on {node}",
      "clusterctl doctor"},
-    {"alarm_libvirt_unresponsive", warning, "LibvirtUnresponsive", "Run on this node",
+    {"alarm_libvirt_unresponsive", warning, "LibvirtUnresponsive", "Run on {node}",
      "clusterctl doctor"},
     {"alarm_link_down", warning, "LinkDown", "Run on this node", "corosync-cfgtool -s"},
     {"alarm_link_degraded", warning, "LinkDown", "Run on this node and on {node}",
      "ip -statistics link"},
     {"alarm_link_severed", warning, "LinkDown", "Run on {node} and on {peer}",
      "corosync-cfgtool -s"},
-    {"alarm_probe_port_flooded", warning, "LinkDown", "Run on this node",
-     "ss --udp --all --processes"},
+    {"alarm_probe_port_flooded", warning, "LinkDown", "To find the sender, run on this node",
+     "tcpdump -n -i any -c 20 udp dst port {port} and not src port {port}"},
     {"alarm_link_unmeasured", warning, "LinkDown", "Run on this node and on {node}",
      "nft list ruleset"},
     {"alarm_link_control_failed", warning, "LinkDown", "Run on this node",
@@ -85,8 +89,8 @@ constexpr AlarmType kAlarms[] = {
     {"alarm_device_fence_failed", critical, "FenceDeviceBroken", "Test the fence devices",
      "clusterctl fence-test {node}"},
     {"alarm_disk_space_low", warning, "DiskFull", "Run on {node}", "df -h {subject}"},
-    {"alarm_state_disk_full", critical, "DiskFull", "Run on this node",
-     "df --output /var/lib/clusterd"},
+    {"alarm_state_disk_full", critical, "DiskFull",
+     "Free some space. To see how much is left, run on this node", "df -h {directory}"},
     {"alarm_state_unwritable", critical, "DiskFull", "Run on {node}",
      "df --output /var/lib/clusterd"},
     {"alarm_audit_unwritable", warning, "AuditFailing", "Check the disk of this node",
@@ -166,7 +170,8 @@ constexpr AlarmType kAlarms[] = {
     {"vm_defined_on_node", warning, "StrayDefinition", "Run on {node}",
      "virsh undefine --managed-save --keep-nvram --keep-tpm {domain}"},
     // Storage.
-    {"storage_lost", critical, "StorageLost", "Run on {node}", "clusterctl doctor"},
+    {"storage_lost", critical, "StorageLost",
+     "Restore the access to {storage}. To check it, run on {node}", "clusterctl doctor"},
     {"heartbeat_write_failed", warning, "StorageLost", "Run on {node}", "clusterctl doctor"},
     {"disk_io_failing", critical, "VmDiskIo",
      "If the guest does not recover after the storage does", "clusterctl vm restart {vm}"},
@@ -302,23 +307,28 @@ constexpr AlarmType kAlarms[] = {
      "clusterctl explain vm {vm}"},
 };
 
-// The alarm of a lost node has the advice of the outermost of these notices in its reason. Only the
-// engine can decide whether a confirmation is the right step, so its row above does not suggest
-// one.
+// The alarm of a lost node or daemon has the advice of the first of these notices that is in its
+// reason. Only the engine can decide whether a confirmation is the right step, so its row above
+// does not suggest one.
 struct Remedy {
   std::string_view code;
   const char* when;
   const char* command;
 };
-constexpr const char* kIfOff = "Only after you have verified that {node} is powered off";
-constexpr const char* kConfirmDead = "clusterctl node confirm-dead {node}";
+constexpr const char* kRepairNode = "Repair {node} unless it returns by itself. To find the cause";
+constexpr const char* kNodeHistory = "clusterctl history --node {node}";
 constexpr Remedy kRemedies[] = {
     {"fence_wait_node_isolated",
      "{node} is still running. Repair its network, or power it off. Then check",
      "clusterctl status"},
-    {"fence_wait_confirm_dead", kIfOff, kConfirmDead},
-    {"fence_needs_operator", kIfOff, kConfirmDead},
-    {"fence_result_ambiguous", kIfOff, kConfirmDead},
+    {"fence_wait_for_operator", "Only after you have verified that {node} is powered off",
+     "clusterctl node confirm-dead {node}"},
+    {"alarm_link_severed", "Repair the network. To see the links, run on {node}",
+     "corosync-cfgtool -s"},
+    {"fence_not_needed", kRepairNode, kNodeHistory},
+    {"fence_spares_quorum_node", kRepairNode, kNodeHistory},
+    {"daemon_left_for_reset", "Wait until {node} has been fenced or reset. To find the cause",
+     kNodeHistory},
 };
 
 // An effect on the whole cluster has no label in common with its cause, so the more specific causes
@@ -328,19 +338,26 @@ constexpr AlarmCause kCauses[] = {
     {"FenceDeviceBroken", "node", "NodeUnfenceable|FenceDeviceUnreachable"},
     {"NodeUnfenceable", "", "ReserveLost", "limit=fencing"},
     {"NodeUnfenceable", "", "VmsUnprotected", "cause=no_fencing"},
-    {"FencingStalled", "node", "VmDown|LinkDown|WatchdogNotArmed|MirrorDown|MirrorDegraded"},
+    {"FencingStalled", "node",
+     "VmDown|VmDiskIo|LinkDown|WatchdogNotArmed|MirrorDown|MirrorDegraded"},
     {"FencingStalled", "", "ReserveLost|FailureDomainAtRisk"},
-    {"FencingStalled", "", "VmsUnprotected", "cause=blocked|no_fencing|no_other_node|no_quorum"},
+    {"FencingStalled", "", "VmsUnprotected",
+     "cause=blocked|no_fencing|no_other_node|no_quorum|one_copy"},
+    {"FencingStalled", "", "LinkDown", "code=alarm_link_severed"},
     {"NodeLost", "node", "VmDown|LinkDown|WatchdogNotArmed|MirrorDegraded"},
     {"NodeLost", "", "ReserveLost|FailureDomainAtRisk"},
     {"NodeLost", "", "VmsUnprotected", "cause=no_fencing|no_other_node|no_quorum|one_copy"},
     {"RingStalled", "node", "VmDown"},
-    {"DaemonDown", "node", "VmDown|LinkDown|LibvirtUnresponsive|WatchdogNotArmed"},
+    {"DaemonDown", "node",
+     "VmDown|VmDiskIo|LinkDown|LibvirtUnresponsive|WatchdogNotArmed|MirrorDegraded"},
     {"DaemonDown", "", "ReserveLost|FailureDomainAtRisk"},
-    {"DaemonDown", "", "VmsUnprotected", "cause=no_other_node|no_quorum"},
+    {"DaemonDown", "", "VmsUnprotected", "cause=blocked|no_other_node|no_quorum"},
     {"StorageLost", "node", "VmDiskIo|VmDown|LibvirtUnresponsive|NodeCondition"},
     {"StorageLost", "", "VmReadinessUnknown", "", "storage_lost"},
     {"StorageLost", "", "ReserveLost", "limit=capacity", "storage_lost"},
+    {"DiskFull", "", "AuditFailing", "", "alarm_state_disk_full"},
+    {"LibvirtUnresponsive", "node", "LibvirtUnresponsive", "code=alarm_libvirt_unresponsive",
+     "alarm_node_cannot_start_vms"},
     {"LibvirtUnresponsive", "", "VmReadinessUnknown", "cause=timeout|undetermined"},
     {"NodeCondition", "node", "VmNetworkDown"},
     {"MirrorDown", "vm", "VmDown|VmDiskIo|VmUnhealthy|VmAgentSilent"},
@@ -349,7 +366,14 @@ constexpr AlarmCause kCauses[] = {
     {"VmDiskIo", "vm", "VmDown|VmUnhealthy|VmAgentSilent|VmHealthUnknown"},
     {"VmNetworkDown", "vm", "VmUnhealthy"},
     {"VmDown", "vm", "VmNodeNotReady"},
+    {"VmNodeNotReady", "", "VmNodeNotReady", "code=alarm_vm_no_ready_node",
+     "alarm_vm_node_not_ready"},
+    {"VmNodeNotReady", "", "ReserveLost", "limit=capacity", "alarm_vm_no_ready_node"},
     {"VmNodeNotReady", "", "VmsUnprotected", "cause=no_ready_node"},
+    {"ReserveLost", "", "ReserveLost", "code=alarm_reserve_insufficient", "alarm_node_unavailable"},
+    {"ReserveLost", "", "FailureDomainAtRisk", "", "alarm_node_unavailable"},
+    {"ReserveLost", "", "VmsUnprotected", "cause=blocked|no_other_node|no_quorum",
+     "alarm_node_unavailable"},
     {"BackupRepositoryDamaged", "repository", "BackupFailing", "cause=repository_damaged"},
     {"BackupRepositoryUnusable", "repository", "BackupFailing",
      "cause=repository_missing|repository_unreachable|secret_unreadable|wrong_password"},
@@ -438,16 +462,18 @@ std::optional<AlarmAdvice> advice_of(const Notice& alarm) {
   const NoticeTree tree = tree_of(alarm);
   for (const NoticeTree& argument : tree.children) {
     const bool is_list = argument.part->kind == NoticePartKind::list && !argument.children.empty();
-    arguments[argument.name] =
-        std::string_view((is_list ? argument.children[0] : argument).part->text);
+    const NoticePart& value = *(is_list ? argument.children[0] : argument).part;
+    arguments[argument.name] = value.kind == NoticePartKind::number
+                                   ? std::to_string(value.number)
+                                   : std::string(std::string_view(value.text));
   }
-  if (type.runbook != std::string_view("FencingStalled")) return advice_of(type, arguments);
-  for (const NoticePart& part : alarm.parts) {
-    const auto* remedy =
-        std::ranges::find(alarm_rows::kRemedies, part.code, &alarm_rows::Remedy::code);
-    if (remedy == std::end(alarm_rows::kRemedies)) continue;
-    type.when = remedy->when;
-    type.command = remedy->command;
+  const std::string_view runbook = type.runbook;
+  if (runbook != "FencingStalled" && runbook != "DaemonDown") return advice_of(type, arguments);
+  for (const alarm_rows::Remedy& remedy : alarm_rows::kRemedies) {
+    const auto is_named = [&](const NoticePart& part) { return remedy.code == part.code; };
+    if (std::ranges::none_of(alarm.parts, is_named)) continue;
+    type.when = remedy.when;
+    type.command = remedy.command;
     break;
   }
   return advice_of(type, arguments);

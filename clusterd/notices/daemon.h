@@ -42,7 +42,7 @@ CLUSTERD_NOTICE(control_too_many_unread_replies, (), "Too many replies are waiti
 CLUSTERD_NOTICE(http_listen_failed, (setting, cause),
                 "This node is not serving {setting}: {cause}. clusterd will keep trying. Stop the "
                 "process that uses the port (`ss -ltnp`), or change {setting} in clusterd.yaml");
-CLUSTERD_NOTICE(alarm_libvirt_unresponsive, (), "libvirt does not respond on this node");
+CLUSTERD_NOTICE(alarm_libvirt_unresponsive, (node), "libvirt does not respond on {node}");
 CLUSTERD_NOTICE(alarm_link_down, (link, node),
                 "Corosync link {link} from this node to {node} is down");
 CLUSTERD_NOTICE(

@@ -42,4 +42,7 @@ CLUSTERD_NOTICE(limit_search_incomplete, (),
 CLUSTERD_NOTICE(power_loss_needs_operator, (nodes),
                 "a loss of all power on {nodes} needs an operator; see `clusterctl doctor`");
 
+CLUSTERD_NOTICE(alarm_node_unavailable, (node, reason),
+                "Node {node} is missing from the failover reserve{reason:?: %}");
+
 }  // namespace clusterd::notice

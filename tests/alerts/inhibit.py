@@ -6,32 +6,48 @@
 check.py fails if that file is outdated. A warning never inhibits a critical alert.
 """
 
+import functools
 import pathlib
 import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+TABLES = ROOT / "clusterd/notices/alarms.cc"
 CONFIGURATION = ROOT / "etc/prometheus/alertmanager.yml"
 MARKER = "# tests/alerts/inhibit.py generates the rest of this file from the table of alarms.\n"
 
 
 def read_causes():
     """Returns the rows as (cause, equal label, [effect], LABEL=VALUES of the effect, code of the
-    cause), and the severities of each runbook. All but the cause and the effects may be empty."""
-    text = (ROOT / "clusterd/notices/alarms.cc").read_text()
-    severities = {}
-    for severity, runbook in re.findall(r'\{"\w+",\s+(warning|critical),\s+"(\w+)"', text):
-        severities.setdefault(runbook, set()).add(severity)
-    table = re.search(r"kCauses\[\] = \{\n(.*?)\n\};", text, re.S)[1]
+    cause). All but the cause and the effects may be empty."""
+    table = re.search(r"kCauses\[\] = \{\n(.*?)\n\};", TABLES.read_text(), re.S)[1]
     rows = [[*re.findall(r'"([^"]*)"', row), "", ""]
             for row in re.findall(r"\{(.*?)\}", table, re.S)]
     return [(cause, equal, effects.split("|"), only, code)
-            for cause, equal, effects, only, code, *_ in rows], severities
+            for cause, equal, effects, only, code, *_ in rows]
+
+
+@functools.cache
+def read_alarms():
+    """Returns (code, severity, runbook, {argument}) for each alarm that a daemon can raise."""
+    headers = "".join(path.read_text() for path in TABLES.parent.glob("*.h"))
+    arguments = dict(re.findall(r"^CLUSTERD_NOTICE\(\s*(\w+),\s*\(([^)]*)\)", headers, re.M))
+    rows = re.findall(r'\{"(\w+)",\s+(warning|critical),\s+"(\w+)"', TABLES.read_text())
+    return [(code, severity, runbook, set(re.findall(r"\w+", arguments[code])))
+            for code, severity, runbook in rows if code in arguments]
+
+
+def severities(runbooks, equal, only):
+    """Returns the severities of the alarms of these runbooks that have the label `equal`, and that
+    can match `only`, which is LABEL=VALUE|VALUE. Both may be empty."""
+    label, _, values = only.partition("=")
+    return {severity for code, severity, runbook, arguments in read_alarms()
+            if runbook in runbooks and {equal, label} <= arguments | {"", "code"}
+            and (label != "code" or code in values.split("|"))}
 
 
 def inhibit_rules():
     """Yields each rule as (source matchers, target matchers, equal labels)."""
-    rows, severities = read_causes()
-    for cause, equal, effects, only, code in rows:
+    for cause, equal, effects, only, code in read_causes():
         # Alertmanager takes a label that both alerts lack for equal.
         source = [f'alertname="Clusterd{cause}"', *([f'{equal}!=""'] if equal else [])]
         target = [f'alertname=~"Clusterd({"|".join(effects)})"']
@@ -40,11 +56,12 @@ def inhibit_rules():
         if only:
             target.append('{}=~"{}"'.format(*only.split("=")))
         labels = ["cluster", *([equal] if equal else [])]
-        inhibited = set().union(*(severities.get(one, ()) for one in effects))
-        if severities[cause] == {"critical"} or inhibited == {"warning"}:
+        inhibiting = severities([cause], equal, code and f"code={code}")
+        inhibited = severities(effects, equal, only)
+        if inhibiting == {"critical"} or inhibited == {"warning"}:
             yield source, target, labels
             continue
-        if "critical" in severities[cause]:
+        if "critical" in inhibiting:
             yield [*source, 'severity="critical"'], target, labels
         if "warning" in inhibited:
             yield source, [*target, 'severity="warning"'], labels
@@ -63,7 +80,10 @@ def problems(alerts):
     """Yields the reasons why the file would not inhibit these alerting rules as intended."""
     if CONFIGURATION.read_text() != configuration():
         yield f"{CONFIGURATION.name} is outdated; run tests/alerts/inhibit.py"
-    for cause, equal, effects, only, _ in read_causes()[0]:
+    for cause, equal, effects, only, code in read_causes():
+        for name, match in [(cause, code and f"code={code}"), *((one, only) for one in effects)]:
+            if not severities([name], equal, match):
+                yield f"no alarm of Clusterd{name} has the labels that the row of {cause} needs"
         needed = [(cause, equal), *((one, label) for one in effects
                                     for label in (equal, only.partition("=")[0]))]
         for name, label in needed:

@@ -1,9 +1,11 @@
 // Evaluates the conditions of `expect` and `until`.
 #include <algorithm>
+#include <utility>
 
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/model/api/names.h"
+#include "clusterd/notices/alarms.h"
 #include "tests/scenario/pattern.h"
 #include "tests/scenario/player.h"
 #include "tests/sim/describe.h"
@@ -22,6 +24,16 @@ std::string list_notices(const std::vector<Notice>& notices) {
   std::string text;
   for (const Notice& notice : notices) text += "\n    " + pattern_of(notice);
   return text.empty() ? " none" : text;
+}
+
+// Keeps the alarm that an operator reads first, and those of the problems that need expanding.
+void keep_first_alarm(std::vector<Notice>& alarms) {
+  constexpr std::size_t kShown = 3;
+  const std::vector<AlarmGroup> groups = group_alarms(alarms);
+  alarms.clear();
+  for (std::size_t i = 0; i < groups.size(); ++i) {
+    if (i == 0 || i >= kShown) alarms.push_back(groups[i].alarms.front());
+  }
 }
 
 // Checks that at least one notice matches.
@@ -66,6 +78,7 @@ std::string Player::check(Words condition) const {
                ? ""
                : fmt::format("it is {} ms", error.count());
   }
+  if (first == "quiet") return check_quiet();
   if (first == "settled") return cluster().unsettled();
   if (first == "reserve" && word(condition, 1) == "holds") return check_reserve();
   if (first == "tolerates" || first == "reported" || first == "domain")
@@ -143,6 +156,42 @@ std::string Player::check_current(const Words& condition) const {
     return actual == joined(condition, 1) ? "" : "the status has '" + actual + "'";
   }
   return "no daemon responds";
+}
+
+// watch-alarms [first] [CODE...]
+void Player::watch_alarms(const Words& words) {
+  const auto [watch, is_new] = watches_.try_emplace(&cluster());
+  watch->second = {.expected = {words.begin() + 1, words.end()}, .unexpected = {}, .sampled = {}};
+  if (is_new) sample_alarms(cluster());
+}
+
+// Many false alarms last only from one log entry to the next, so the state is polled often.
+void Player::sample_alarms(sim::SimCluster& watched) {
+  watched.env().queue.after(std::chrono::milliseconds(1),
+                            [this, &watched] { sample_alarms(watched); });
+  AlarmWatch& watch = watches_.at(&watched);
+  for (std::uint32_t n = 1; n <= watched.options().nodes; ++n) {
+    const sim::SimNode& at = watched.node(n);
+    if (!at.responsive()) continue;
+    const ClusterState& state = at.state();
+    if (std::exchange(watch.sampled, state.position.index) == state.position.index) return;
+    const Reserve capacity = reserve_of(state, state.time);
+    std::vector<Notice> alarms =
+        report_current_status(state, at.local(), state.time, &capacity).alarms;
+    if (!watch.expected.empty() && watch.expected.front() == "first") keep_first_alarm(alarms);
+    for (Notice& alarm : alarms) {
+      const std::string code(alarm.code());
+      if (std::ranges::count(watch.expected, code) == 0) watch.unexpected.emplace(code, alarm);
+    }
+    return;
+  }
+}
+
+std::string Player::check_quiet() const {
+  if (!watches_.contains(&cluster())) throw Failure("`watch-alarms` is missing");
+  std::vector<Notice> raised;
+  for (const auto& [code, alarm] : watches_.at(&cluster()).unexpected) raised.push_back(alarm);
+  return raised.empty() ? "" : "these were raised:" + list_notices(raised);
 }
 
 std::string Player::check_reserve() const {

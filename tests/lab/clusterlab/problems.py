@@ -4,8 +4,14 @@ import json
 import threading
 
 from .system import LabError
+from .wait import wait_until
 
 INTERVAL = 0.3
+# The other nodes notice the silence of a node before Corosync removes it.
+NODE_FAILURE = ("alarm_link_down", "alarm_node_lost", "alarm_node_fencing", "alarm_node_dead",
+                "alarm_node_unavailable", "monitor_node_state")
+# All nodes of a lab share the processors of one machine, so this alarm is true on a busy one.
+BUSY_MACHINE = "alarm_node_overloaded"
 
 
 def causes(problems):
@@ -18,14 +24,17 @@ def causes(problems):
 
 class ProblemWatch:
     """A context manager that queries `health` on one node, and fails at its end if that has
-    reported a cause that the test did not expect at the time."""
+    reported a cause that the test did not expect at the time. Each such cause is also logged when
+    it appears, so one run shows them all."""
 
-    def __init__(self, scenario, node, *expected):
+    def __init__(self, scenario, node, *expected, interval=INTERVAL):
         self.samples = 0
         self.seen = set()  # the codes of all causes
         self._scenario = scenario
         self._node = node
         self._expected = set(expected)
+        self._interval = interval
+        self._present = set()  # the unexpected codes of the last sample
         self._unexpected = {}
         self._lock = threading.Lock()
         self._end = threading.Event()
@@ -57,13 +66,20 @@ class ProblemWatch:
             result = self._node.run(["clusterctl", "health", "--json"], check=False)
             found = causes(json.loads(result.stdout)["problems"])
             self.samples += 1
-            for cause in found:
-                self.seen.add(cause["code"])
-                if cause["code"] not in self._expected and cause["code"] not in self._unexpected:
-                    self._unexpected[cause["code"]] = cause["message"]
-                    self._scenario.step(f"    unexpected: {cause['code']}: {cause['message']}")
+            messages = {cause["code"]: cause["message"] for cause in found}
+            self.seen.update(messages)
+            before, self._present = self._present, set(messages) - self._expected - {BUSY_MACHINE}
+            for code in sorted(self._present - before):
+                self._unexpected.setdefault(code, messages[code])
+                self._scenario.step(f"    unexpected: {code}: {messages[code]}")
             return found
 
+    def wait_quiet(self, deadline, *codes):
+        """Waits until only the causes with these codes remain, and then tolerates only them."""
+        wait_until(lambda: {cause["code"] for cause in self.sample()} <= {*codes, BUSY_MACHINE},
+                   deadline, "the intended problems have ended", self._interval)
+        self.expect(*codes)
+
     def _watch(self):
-        while not self._end.wait(INTERVAL):
+        while not self._end.wait(self._interval):
             self.sample()

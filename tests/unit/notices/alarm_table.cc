@@ -2,10 +2,14 @@
 #include "clusterd/notices/alarms.h"
 
 #include <regex>
-#include <set>
 
+#include "clusterd/notices/audit.h"
 #include "clusterd/notices/backup_status.h"
+#include "clusterd/notices/daemon.h"
+#include "clusterd/notices/disks.h"
 #include "clusterd/notices/fencing.h"
+#include "clusterd/notices/links.h"
+#include "clusterd/notices/readiness.h"
 #include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
 #include "tests/support/catch.h"
@@ -68,7 +72,7 @@ TEST_CASE("alarms: a confirmation is advised only if the engine asks for it") {
     return advice_of(notice::alarm_node_lost("n1", reason))->command ==
            "clusterctl node confirm-dead n1";
   };
-  const Notice confirm = notice::fence_wait_confirm_dead(kNoReason, "n1");
+  const Notice confirm = notice::fence_wait_for_operator(kNoReason);
   CHECK(advises(confirm));
   CHECK_FALSE(advises(kNoReason));
   CHECK_FALSE(advises(notice::fence_wait_node_isolated(kNoReason, confirm)));
@@ -102,15 +106,42 @@ TEST_CASE("alarms: the same alarm about several objects is one group, unless its
 }
 
 TEST_CASE("alarms: the table of causes has no cycle, and hides no danger to data") {
-  std::set<std::string> causes{"VmDuplicate", "VmHeld", "FencedNodeAlive", "VmDisksUnsafe"};
+  const auto is_among = [](std::string_view value, std::string_view alternatives) {
+    return ("|" + std::string(alternatives) + "|").find("|" + std::string(value) + "|") !=
+           std::string::npos;
+  };
+  std::vector<AlarmCause> causes;
+  for (const char* name : {"VmDuplicate", "VmHeld", "FencedNodeAlive", "VmDisksUnsafe"}) {
+    causes.push_back({name, "", ""});
+  }
   for (const AlarmCause& row : alarm_causes()) {
-    causes.emplace(row.cause);
-    const std::string effects = "|" + std::string(row.effects) + "|";
-    for (const std::string& cause : causes) {
-      CAPTURE(row.cause, cause);
-      CHECK(effects.find("|" + cause + "|") == effects.npos);
+    causes.push_back(row);
+    for (const AlarmCause& earlier : causes) {
+      CAPTURE(row.cause, earlier.cause);
+      const bool is_other_alarm = !earlier.code.empty() && row.only.starts_with("code=") &&
+                                  !is_among(earlier.code, row.only.substr(5));
+      CHECK((is_other_alarm || !is_among(earlier.cause, row.effects)));
     }
   }
+}
+
+TEST_CASE("alarms: one fault is one group, although several checks find it") {
+  const Notice reserve = notice::alarm_reserve_insufficient("capacity", kNoReason);
+  const std::vector<Notice> alarms = GENERATE_COPY(
+      std::vector{notice::alarm_state_disk_full("/var/lib/clusterd"),
+                  notice::alarm_config_history_unwritable("I/O error")},
+      std::vector{notice::alarm_node_cannot_start_vms("n2", kNoReason),
+                  notice::alarm_libvirt_unresponsive("n2")},
+      std::vector{notice::alarm_node_lost("n2", kNoReason), notice::alarm_link_severed("n1", "n2")},
+      std::vector{notice::alarm_node_daemon_down("n1", kNoReason),
+                  notice::disk_io_hung("a", "vda", "n1"),
+                  notice::alarm_vms_unprotected(1, "blocked")},
+      std::vector{notice::alarm_vm_node_not_ready(Names{"a"}, std::nullopt, Names{"n2"}, "file",
+                                                  "missing", kNoReason),
+                  notice::alarm_vm_no_ready_node("a", std::vector<Notice>{}), reserve});
+  const std::vector<AlarmGroup> groups = group_alarms(std::vector(alarms.rbegin(), alarms.rend()));
+  REQUIRE(groups.size() == 1);
+  CHECK(groups[0].alarms.front() == alarms.front());
 }
 
 TEST_CASE("alarms: advice names only arguments that its alarm has") {
@@ -126,6 +157,7 @@ TEST_CASE("alarms: advice names only arguments that its alarm has") {
   }
   CHECK(advice_of(notice::alarm_node_lost("$(id)", kNoReason))->command ==
         "clusterctl history --node NODE");
+  CHECK(advice_of(notice::alarm_probe_port_flooded(5404, "0"))->command.ends_with(" 5404"));
 }
 
 }  // namespace alarm_table_test

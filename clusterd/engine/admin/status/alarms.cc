@@ -6,12 +6,16 @@
 #include "clusterd/engine/admin/status/condition_status.h"
 #include "clusterd/engine/admin/status/firmware_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
+#include "clusterd/engine/admin/status/settled_state.h"
+#include "clusterd/engine/cluster/fencing/plan_fencing.h"
 #include "clusterd/engine/cluster/heartbeats/storage_status.h"
 #include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/engine/placement/migration/drain.h"
+#include "clusterd/engine/placement/protection/coverage.h"
 #include "clusterd/engine/placement/protection/protection.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
+#include "clusterd/engine/placement/protection/tolerance.h"
 #include "clusterd/engine/vm/devices/definition_status.h"
 #include "clusterd/engine/vm/disks/disk_state.h"
 #include "clusterd/engine/vm/mirrors/mirror_status.h"
@@ -19,6 +23,8 @@
 #include "clusterd/model/config/abbreviated_list.h"
 #include "clusterd/notices/backup_status.h"
 #include "clusterd/notices/health.h"
+#include "clusterd/notices/links.h"
+#include "clusterd/notices/protection.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/repair.h"
 #include "clusterd/notices/replica.h"
@@ -47,8 +53,15 @@ void add_integrity_alarms(const StatusReport& report, Alarms& alarms) {
   }
 }
 
+// Returns whether the cluster is one host, and the operator has declared that it has no reserve.
+bool is_single_host(const ClusterState& state) {
+  return state.view.votes.size() == 1 && state.config.nodes.size() == 1 &&
+         state.config.cluster.reserve_host_failures == 0;
+}
+
 // A quorum node needs fencing only if it has libvirt after all.
 bool needs_fencing(const ClusterState& state, const NodeReport& node) {
+  if (is_single_host(state)) return false;
   if (node.role != NodeRole::quorum) return node.declared;
   const NodeState& known = state.nodes.at(node.id);
   return is_reporting(state, {node.id, known.boot}) && !known.facts.no_hypervisor;
@@ -58,17 +71,36 @@ bool lacks_fence_device(const NodeReport& node) {
   return node.fence_devices.empty() && !(node.watchdog && node.watchdog->trusted);
 }
 
-void add_node_alarms(const ClusterState& state, const NodeReport& node, ClusterTime now,
-                     Alarms& alarms) {
+// Returns the reason for the alarm of a lost node. It begins with the cause if this daemon has
+// found the node cut off from another one.
+std::optional<Notice> describe_loss(const ClusterState& state, const LocalView& local,
+                                    const NodeReport& node, ClusterTime now) {
+  if (!state.nodes.at(node.id).loss) return node.reason;
+  const Notice wait = describe_fence_wait_in_alarm(state, node.id, now);
+  for (const Notice& alarm : local.alarms) {
+    if (alarm != notice::alarm_link_severed) continue;
+    for (const auto& [id, other] : state.nodes) {
+      if (alarm == notice::alarm_link_severed(node.name, other.name) ||
+          alarm == notice::alarm_link_severed(other.name, node.name)) {
+        return notice::several_reasons(std::vector{alarm, wait});
+      }
+    }
+  }
+  return wait;
+}
+
+void add_node_alarms(const ClusterState& state, const LocalView& local, const NodeReport& node,
+                     ClusterTime now, Alarms& alarms) {
   const Member* member = member_of(state, node.id);
   if (member != nullptr && member->phase == MemberPhase::unwritable) {
     alarms.push_back(notice::alarm_state_unwritable(node.name, ""));
   } else if (node.state == NodeStatus::daemon_down) {
     alarms.push_back(notice::alarm_node_daemon_down(node.name, node.reason));
-  } else if (node.state == NodeStatus::lost) {
-    alarms.push_back(notice::alarm_node_lost(node.name, node.reason));
-  } else if (node.state == NodeStatus::fencing) {
-    alarms.push_back(notice::alarm_node_fencing(node.name, node.reason));
+  } else if (node.state == NodeStatus::lost || node.state == NodeStatus::fencing) {
+    const std::optional<Notice> reason = describe_loss(state, local, node, now);
+    alarms.push_back(node.state == NodeStatus::lost
+                         ? notice::alarm_node_lost(node.name, reason)
+                         : notice::alarm_node_fencing(node.name, reason));
   }
   if (const auto quarantine = quarantine_notice(state.nodes.at(node.id), now)) {
     alarms.push_back(notice::alarm_node_quarantined(node.name, quarantine));
@@ -191,8 +223,52 @@ void add_reserve_alarms(const StatusReport& report, bool awaits_devices, Alarms&
   }
 }
 
-void add_vm_risks(const VmReport& vm, Alarms& alarms) {
-  if (vm.state == VmStatus::running && vm.health == Health::unknown) {
+// Reports the protection that the cluster will have once the changes in progress have ended. A
+// shortage that they do not cause thus keeps its alarm, and the others raise none.
+void add_protection_alarms(const ClusterState& state, const StatusReport& report,
+                           bool awaits_devices, Alarms& alarms) {
+  if (state.config.nodes.empty() && state.vms.empty()) return;  // before the first `apply`
+  if (is_single_host(state)) return;
+  Alarms current;
+  add_reserve_alarms(report, awaits_devices, current);
+  if (current.empty()) return;
+  const std::optional<ClusterState> settled = settled_state(state, report);
+  const auto keep_current = [&] { alarms.insert(alarms.end(), current.begin(), current.end()); };
+  if (!settled) return keep_current();
+  // No cache has this proof, so it gets little time.
+  const ReserveEffort effort{.all_steps = 20'000'000, .beyond = 0, .remedy_steps = 0};
+  const Reserve capacity = reserve_of(*settled, report.time, effort);
+  if (capacity.proof == Proof::unknown) return keep_current();
+  StatusReport later;
+  later.coverage = coverage_of(*settled, &capacity, report.quorate);
+  if (report.reserve) {
+    later.reserve = report_reserve(*settled, capacity, report.time, report.quorate);
+  }
+  add_reserve_alarms(later, awaits_devices, alarms);
+}
+
+bool is_off(const ClusterState& state, const NodeReport& node) {
+  return node.state == NodeStatus::offline && member_of(state, node.id) == nullptr &&
+         !state.view.daemon_down.contains(node.id);
+}
+
+// Names the nodes that are missing from the reserve while they are stopping or starting.
+void add_unavailable_nodes(const ClusterState& state, const StatusReport& report, Alarms& alarms) {
+  for (const NodeReport& node : report.nodes) {
+    const bool is_changing = node.state == NodeStatus::joining ||
+                             (node.state == NodeStatus::offline && !is_off(state, node));
+    if (is_changing && !is_expected(state.nodes.at(node.id), report.time)) {
+      alarms.push_back(notice::alarm_node_unavailable(node.name, node.reason));
+    }
+  }
+}
+
+void add_vm_risks(const ClusterState& state, const VmReport& vm, ClusterTime now, Alarms& alarms) {
+  const auto is_daemon_restarting = [&] {
+    const std::optional<NodeId> host = node_by_name(state, vm.node);
+    return host && is_expected(state.nodes.at(*host), now);
+  };
+  if (vm.state == VmStatus::running && vm.health == Health::unknown && !is_daemon_restarting()) {
     alarms.push_back(notice::alarm_vm_health_unknown(vm.name, vm.reason));
   }
   if (vm.rto && vm.downtime && vm.downtime->total() > *vm.rto) {
@@ -300,9 +376,7 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
                              report.reserve->limit.cause != LimitCause::no_fence_method;
   for (const NodeReport& node : report.nodes) {
     if (node.state == NodeStatus::dead) alarms.push_back(notice::alarm_node_dead(node.name));
-    const bool is_off = node.state == NodeStatus::offline && member_of(state, node.id) == nullptr &&
-                        !state.view.daemon_down.contains(node.id);
-    if (is_off && (lacks_reserve || node.vms > 0) && !shutdown_notice(state)) {
+    if (is_off(state, node) && (lacks_reserve || node.vms > 0) && !shutdown_notice(state)) {
       alarms.push_back(notice::alarm_node_offline(node.name, node.reason));
     }
   }
@@ -316,8 +390,10 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
     }
   }
   // A disarmed cluster has its own alarm, which is only a warning.
-  if (report.armed) add_reserve_alarms(report, awaits_devices, alarms);
-  for (const VmReport& vm : report.vms) add_vm_risks(vm, alarms);
+  const std::size_t earlier = alarms.size();
+  if (report.armed) add_protection_alarms(state, report, awaits_devices, alarms);
+  if (lacks_reserve && alarms.size() > earlier) add_unavailable_nodes(state, report, alarms);
+  for (const VmReport& vm : report.vms) add_vm_risks(state, vm, report.time, alarms);
   add_readiness_alarms(state, report, alarms);
   add_backup_risks(report.backups, alarms);
   for (const LoadReport::Node& node : report.scheduling.load.nodes) {
@@ -328,13 +404,13 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
   }
 }
 
-void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
-                   StatusReport& report) {
+void report_alarms(const ClusterState& state, const LocalView& local,
+                   const std::set<std::string>& overdue, ClusterTime now, StatusReport& report) {
   Alarms& alarms = report.alarms;
   add_integrity_alarms(report, alarms);
   if (auto disarmed = disarm_notice(state)) alarms.push_back(std::move(*disarmed));
   if (auto shut_down = shutdown_notice(state)) alarms.push_back(std::move(*shut_down));
-  for (const NodeReport& node : report.nodes) add_node_alarms(state, node, now, alarms);
+  for (const NodeReport& node : report.nodes) add_node_alarms(state, local, node, now, alarms);
   for (Notice& alarm : ReadyNodes(state, now).uplink_alarms()) alarms.push_back(std::move(alarm));
   for (Notice& alarm : drain_alarms(state)) alarms.push_back(std::move(alarm));
   report_condition_alarms(state, report);

@@ -4,6 +4,7 @@
 #include <set>
 #include <string>
 
+#include "clusterd/model/api/local_view.h"
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/state.h"
 
@@ -11,8 +12,8 @@ namespace clusterd {
 
 // Appends the alarms to `report`, the most severe first. `report.nodes` and `report.vms` must be
 // complete. `overdue` has the names of the VMs for which is_start_overdue() holds.
-void report_alarms(const ClusterState& state, const std::set<std::string>& overdue, ClusterTime now,
-                   StatusReport& report);
+void report_alarms(const ClusterState& state, const LocalView& local,
+                   const std::set<std::string>& overdue, ClusterTime now, StatusReport& report);
 
 // Appends the alarms that only a synced node can raise, most of which predict the effect of a
 // failure. `report` must be complete, including its reserve and its coverage. Cannot fail.

@@ -173,7 +173,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   for (const auto& [name, mirror] : state.config.mirrors) {
     report.mirrors.push_back(report_mirror(state, local, name));
   }
-  report_alarms(state, overdue, now, report);
+  report_alarms(state, local, overdue, now, report);
   report.disaster_recovery = report_disaster_recovery(state, local, now);
   report_site_alarms(state, local, report);
   report.backups = report_backups(state, local.active, now);
