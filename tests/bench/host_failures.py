@@ -4,8 +4,9 @@
   sudo tests/bench/host_failures.py [--rows REGEX] [--emulated] [--results FILE]
 
 Each row injects its fault into a lab that has followed a tutorial. A client measures the outage,
-and the witness checks that no VM runs twice and that no write is lost. The results are merged into
-FILE, so the rows can run at different times. A crash that FILE lacks runs first, as the baseline.
+and the witness checks that no VM runs twice and that no write is lost. The first alarm must name
+the cause and the action. The results are merged into FILE, so the rows can run at different times.
+A crash that FILE lacks runs first, as the baseline.
 `tests/report FILE` stores the results and updates the documentation.
 
 Exits with 1 if a selected row misses a target.

@@ -62,6 +62,7 @@ def measure(names, scenario):
             _restore(lab)
             trial = Trial(scenario, WRITER, lab.records, deadline=2 * mirrors.DEADLINE)
             ROWS[name](lab, trial)
+            trial.assess_alarms(name)
             if trial.result["outage"] is None:
                 _restore(lab)  # the records are read from the VM's host
             lab.records.check()

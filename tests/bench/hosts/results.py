@@ -6,6 +6,8 @@ A result is a mapping with the `date` of its run. Unless the run has failed, it 
     health_ok  The seconds of the outage in which a node reported `health` as OK.
     lost       The sound hosts that were fenced or reset.
     unmet      The further requirements of the row that were not met.
+    alarms     The code of the `first` alarm that named a cause, or null; the highest number of
+               `problems` at one time; and the requirements of alarms.py that were `unmet`.
     wait       The seconds by which the outage may exceed that of the crash, if the row has a wait.
     pacemaker  The outage with Pacemaker, if the row has one.
 """
@@ -75,20 +77,21 @@ def misses(name, results):
         found.append("`health` was OK for too long")
     if result["lost"]:
         found.append("a sound host was fenced or reset")
-    return found + result["unmet"]
+    return found + result["unmet"] + result.get("alarms", {}).get("unmet", [])
 
 
 def table(results):
     """Yields the cells of each line of the table of all rows, beginning with its heading."""
     yield ["Row", "Fault", "Outage", "Pacemaker", "Limit", "Operator needed", "`health` OK",
-           "Sound hosts lost", "Targets", "Date"]
+           "Sound hosts lost", "First alarm", "Problems", "Targets", "Date"]
     for name, row in ROWS.items():
         result = results.get(name, {})
-        figures = [""] * 6
+        figures = [""] * 8
         if "outage" in result:
             figures = [_seconds(result["outage"]), _seconds(result.get("pacemaker")),
                        _seconds(limit(name, results)), "yes" if result["outage"] is None else "no",
-                       _seconds(result["health_ok"]), str(len(result["lost"]))]
+                       _seconds(result["health_ok"]), str(len(result["lost"])),
+                       *_alarm_cells(result.get("alarms"))]
         outcome = NOT_RUN
         if result:
             missed = misses(name, results)
@@ -105,6 +108,12 @@ def comparison(results):
         return "Needs an operator" if result[key] is None else f"{result[key]:.0f} s"
     return {"Outage after a host crashes": [cell("crash"), cell("crash", "pacemaker")],
             "Outage after its power cords are pulled": [cell("cords")]}
+
+
+def _alarm_cells(alarms):
+    if alarms is None:
+        return ["not checked", ""]
+    return [f"`{alarms['first']}`" if alarms["first"] else "none", str(alarms["problems"])]
 
 
 def _seconds(value):

@@ -275,6 +275,9 @@ ROWS = {
 def measure(names, scenario):
     """Runs the one row in `names`, or "pacemaker" in a PACEMAKER_LAB, and yields (name, result)."""
     name, = names
-    trial = (crash_with_pacemaker(scenario) if name == "pacemaker"
-             else ROWS[name](TutorialLab(scenario)))
+    if name == "pacemaker":
+        trial = crash_with_pacemaker(scenario)
+    else:
+        trial = ROWS[name](TutorialLab(scenario))
+        trial.assess_alarms(name)
     yield name, trial.result

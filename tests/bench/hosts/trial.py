@@ -8,8 +8,11 @@ from clusterlab.notices import select
 from clusterlab.view import events, last_event, status
 from clusterlab.wait import WaitTimeout, wait_until
 
+from .alarms import AlarmSamples, assess
+
 STEADY = 5.0  # seconds for which a guest must serve before its outage has ended
 HEALTH_INTERVAL = 2.0  # more frequent queries would slow the recovery down
+ALARM_INTERVAL, EMULATED_ALARM_INTERVAL = 2.0, 5.0  # likewise
 
 
 class Trial:
@@ -17,8 +20,8 @@ class Trial:
     `deadline` seconds. The Trial raises LabError if a VM runs twice or loses a write. For a guest
     on emulated hosts, which has no network, the caller checks that with its SectorRecords `sector`.
 
-    `result` has the fields of results.py after `observed`. `faulty` has the names of the hosts
-    that may be fenced or reset."""
+    `result` has the fields of results.py after `observed` and `assess_alarms`. `faulty` has the
+    names of the hosts that may be fenced or reset."""
 
     def __init__(self, scenario, vm, sector=None, deadline=240.0):
         self.scenario = scenario
@@ -30,6 +33,8 @@ class Trial:
         self._deadline = deadline
         self._since = None
         self._boots = {}  # host -> the process of the boot that must survive
+        self._alarms = AlarmSamples(scenario, self.faulty,
+                                    EMULATED_ALARM_INTERVAL if sector else ALARM_INTERVAL)
 
     def time(self, inject):
         """Calls `inject()`, and measures only the outage, as for another cluster manager."""
@@ -51,13 +56,17 @@ class Trial:
         event = last_event(cluster, "n1")
         with (self._client() as client,
               HealthCheck(cluster, client, WRITE_GAP, HEALTH_INTERVAL) as health,
-              contextlib.ExitStack() as stack):
+              self._alarms, contextlib.ExitStack() as stack):
             self.scenario.step("the fault begins")
             began = self._since = time.monotonic()
             yield stack
             self._wait_recovery(client)
             self.result["health_ok"] = round(health.seconds_ok(client.outages(self._vm, began)), 1)
             self.result["lost"] = sorted(self._lost_hosts(event) - self.faulty)
+
+    def assess_alarms(self, name):
+        """Compares the alarms that were observed with those that the row `name` must have."""
+        self.result["alarms"] = assess(name, self._alarms.samples)
 
     def repaired(self):
         """Counts the outage only from now on, as for a fault of all hosts."""
