@@ -29,8 +29,8 @@ struct NodeSettings {
   std::string notify;                             // a program to run for each event; empty: none
   std::uint64_t recording_size = 64ULL << 20;     // bytes; 0 disables recording
   std::uint64_t diagnostics_size = 256ULL << 20;  // bytes; 0 disables guest diagnostics
-  std::string web_listen = "127.0.0.1:9466";      // "none" disables the web page
-  std::set<std::string> web_names;                // additional host names of the web page
+  std::string web_listen = "127.0.0.1:9466";      // "none" disables the web console
+  std::set<std::string> web_names;                // additional host names of the web console
   bool detect_hung_io = true;                     // this makes libvirt mark domains as tainted
   std::string scratch_dir = "/var/lib/clusterd-scratch";  // for backup jobs; on a local disk
   std::uint64_t scratch_reserve = 2ULL << 30;             // bytes for each captured disk

@@ -1,5 +1,5 @@
-// Loads the TLS settings and passwords for the metrics and the web page. The file has the format of
-// the Prometheus exporters (exporter-toolkit, docs/web-configuration.md).
+// Loads the TLS settings and passwords for the metrics and the web console. The file has the format
+// of the Prometheus exporters (exporter-toolkit, docs/web-configuration.md).
 #pragma once
 
 #include <string>

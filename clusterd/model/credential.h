@@ -1,4 +1,4 @@
-// The tokens of the HTTP API and the users of the web page (docs/decisions/0105). They are
+// The tokens of the HTTP API and the users of the web console (docs/decisions/0105). They are
 // replicated but are not configuration, so no export contains them and no rollback restores them.
 #pragma once
 
@@ -26,7 +26,7 @@ struct Credential {
   std::string hash{};  // token: its SHA-256 in hexadecimal; user: crypt(5) of the password
   std::optional<ClusterTime> expires{};  // a date, which each node compares with its wall clock
   // `apply` sets the remaining members.
-  OpId id{};              // the entry that has created it; unlike the name, it is never reused
+  OpId id{};              // the entry that has set the hash; unlike the name, it is never reused
   ClusterTime created{};  // a date
   std::string created_by{};
 
@@ -40,13 +40,15 @@ struct Credential {
 using CredentialTable = std::map<std::string, Credential>;
 inline constexpr std::size_t kMaxCredentials = 256;
 
-// Creates or revokes a credential. The client computes the hash, so the daemon never records the
-// token or the password.
+// Creates or revokes a credential, or changes a password. The client computes the hash, so the
+// daemon never records the token or the password.
 struct CredentialCommand {
   std::string name;
   Credential credential{};  // with `revoke`, only its kind is used
   bool revoke = false;
-  CLUSTERD_FIELDS(s.name, s.credential, s.revoke);
+  // To change a password: the present id of the user. Only the hash of `credential` is used.
+  std::optional<OpId> replaces{};
+  CLUSTERD_FIELDS(s.name, s.credential, s.revoke, s.replaces);
 };
 
 // Returns the credentials of one kind as JSON, without their hashes.

@@ -1,4 +1,4 @@
-// The TLS settings and passwords that protect a node's metrics and web page. They contain the
+// The TLS settings and passwords that protect a node's metrics and web console. They contain the
 // server's private key, so they are never replicated or displayed.
 #pragma once
 

@@ -5,10 +5,10 @@
 # libvirt_uri: qemu:///system      # none on a quorum node
 # virt_type: kvm                   # use qemu on a host without KVM
 # metrics_listen: 127.0.0.1:9465
-# web_listen: 127.0.0.1:9466       # the web page; none disables it
+# web_listen: 127.0.0.1:9466       # the web console; none disables it
 # web_actions: false               # logins and actions; they need TLS except on loopback
 # site_listen: "[::]:7443"         # for paired sites; nothing listens until a site is paired
-# console_port: 5404               # TCP, the same on all nodes; 0 disables the relay of screens
+# console_port: 5404               # TCP, the same on all nodes; 0: no screens or graphs of others
 # link_probe_port: 5404            # UDP, the same on all nodes; 0 disables the link probes
 # state_dir: /var/lib/clusterd
 # run_dir: /run/clusterd
@@ -23,12 +23,12 @@
 # scratch_reserve: 2GiB            # space that a backup keeps allocated ahead of the writes to each disk
 
 # These keys are not set by default.
-# web_names: [ha.example.org]      # host names of the web page, besides the node name and addresses
+# web_names: [ha.example.org]      # names of the web console, besides the node name and addresses
 # notify: /etc/clusterd/notify     # runs for each event; see /usr/share/doc/clusterd/examples/notify
 # min_free_space: 50GiB            # the limit for an alarm; by default it depends on the file system
 # watchdog_device: /dev/watchdog   # for self-fencing; `clusterctl cluster setup` adds this key
 
-# TLS and passwords for the web page and the metrics, in the format of the Prometheus exporters:
+# TLS and passwords for the web console and the metrics, in the format of the Prometheus exporters:
 #   web_config: /etc/clusterd/web-config.yml
 
 # Single sign-on through a reverse proxy that sends this secret; see the guide "Grant access":

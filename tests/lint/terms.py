@@ -53,8 +53,17 @@ RETIRED = {
     r"news": "events",
     r"clusterctl (vm (stay|evidence|disable|enable)|node resume)": "the current command",
 }
+# These are matched against the text as it is, in lower case, because identifiers and command lines
+# combine the same words with another meaning, as backup_node_busy and `backup NODE now` do.
+RETIRED_PHRASES = {
+    r"(?<!`)backup nodes?": "spare node",
+    r"(web|status) pages?": "web console",
+    r"(\d+|critical) consequences?|consequences? of (an|the|this) alarm": "related alarm",
+}
+PHRASES = [(re.compile(rf"\b({pattern})\b"), use) for pattern, use in RETIRED_PHRASES.items()]
 PATTERNS = [(re.compile(rf"\b({pattern})\b"), use) for pattern, use in RETIRED.items()]
 ANY = re.compile("|".join(pattern.pattern for pattern, _ in PATTERNS))
+ANY_PHRASE = re.compile("|".join(pattern.pattern for pattern, _ in PHRASES))
 
 # This file, texts by others, and inputs that are not prose.
 EXEMPT = ("tests/lint/terms.py", "LICENSE", "tests/fuzz/corpus/", "tests/formats/",
@@ -65,16 +74,20 @@ BINARY = (".png", ".rec")
 def retired_terms(line):
     """Returns (term, replacement) for each retired term in one line."""
     words = re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", line).lower()
-    if not ANY.search(words):
-        return []
-    return [(found[0], use) for pattern, use in PATTERNS for found in pattern.finditer(words)]
+    text = line.lower()
+    checks = [(PATTERNS, words)] if ANY.search(words) else []
+    checks += [(PHRASES, text)] if ANY_PHRASE.search(text) else []
+    return [(found[0], use) for patterns, subject in checks for pattern, use in patterns
+            for found in pattern.finditer(subject)]
 
 
 def selftest():
     retired = ["// Nobody runs it.", "void look_anew();", "struct SetAside {};", "kMostEvents",
-               "n1 is proven dead", "lab_arbiter.py", "clusterctl vm disable web"]
+               "n1 is proven dead", "lab_arbiter.py", "clusterctl vm disable web",
+               "two backup nodes", "The Web page", "8 consequences"]
     current = ["look up the name", "lookup", "clang-tidy", "the header", "this", "at most 3",
-               "recommended", "the user nobody", "systemctl disable"]
+               "recommended", "the user nobody", "systemctl disable", "backup_node_busy",
+               "`backup NODE now`", "the consequences of a change"]
     wrong = [line for line in retired if not retired_terms(line)]
     wrong += [line for line in current if retired_terms(line)]
     for line in wrong:

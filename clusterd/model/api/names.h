@@ -1,4 +1,4 @@
-// The public names of enumerators, as JSON, metrics, clusterctl and the web page show them. They
+// The public names of enumerators, as JSON, metrics, clusterctl and the web console show them. They
 // are stable (docs/reference/states.md).
 #pragma once
 

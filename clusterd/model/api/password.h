@@ -1,4 +1,4 @@
-// The passwords of the web page's users, and their change (docs/decisions/0143).
+// The passwords of the web console's users, and their change (docs/decisions/0143).
 #pragma once
 
 #include <optional>
@@ -27,12 +27,12 @@ namespace clusterd {
 // has the id `current`, so it can undo neither a revocation nor another change.
 [[nodiscard]] inline CredentialCommand password_change(std::string user, OpId current,
                                                        std::string hash) {
-  return {std::move(user), {.kind = CredentialKind::user, .hash = std::move(hash), .id = current}};
+  return {std::move(user), {.kind = CredentialKind::user, .hash = std::move(hash)}, false, current};
 }
 
-// Returns whether the command has the form of password_change(). A creation has no id.
+// Returns whether the command has the form of password_change().
 [[nodiscard]] inline bool is_password_change(const CredentialCommand& command) {
-  return !command.revoke && command.credential.id != OpId{};
+  return !command.revoke && command.replaces;
 }
 
 // Returns whether `request` changes the password of `principal`, which every role may do. The front
@@ -41,7 +41,7 @@ namespace clusterd {
                                                const ControlRequest& request) {
   const auto* command = std::get_if<CredentialCommand>(&request);
   return command != nullptr && is_password_change(*command) &&
-         principal.credential == command->credential.id;
+         principal.credential == command->replaces;
 }
 
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// Selects VMs of a status report for display, in the same way for clusterctl and the web page.
+// Selects VMs of a status report for display, in the same way for clusterctl and the web console.
 #pragma once
 
 #include <string>

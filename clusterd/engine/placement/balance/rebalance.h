@@ -3,7 +3,7 @@
 //
 // The algorithm is a greedy local search that minimizes these costs, most important first:
 // 1. Violated `prefer` rules, including the position in `prefer.nodes`.
-// 2. VMs on backup nodes, which should stay empty.
+// 2. VMs on spare nodes, which should stay empty.
 // 3. The measured load of overloaded nodes (measured_load.h), as far as there are fresh samples.
 // 4. Load imbalance: the sum of the squared memory and vCPU allocations of the worker nodes. The
 //    squares make one node at 90 % more expensive than two at 45 %.

@@ -84,7 +84,7 @@ struct Placement {
 // Places all demands together. Of several demands for one VM, the first one counts.
 //
 // VMs that should run and may be active only on lost nodes are placed without a demand. Capacity is
-// reserved for them, so that a new start cannot take the backup node while fencing is in progress
+// reserved for them, so that a new start cannot take the spare node while fencing is in progress
 // (R27). They are returned as Waits or NoCandidate, with Cause::node_lost.
 //
 // VMs are placed in this order:

@@ -47,7 +47,7 @@ struct WhatIfBench {
   }
 };
 
-// Three workers with three VMs each, and one backup node.
+// Three workers with three VMs each, and one spare node.
 WhatIfBench three_plus_one() {
   WhatIfBench bench;
   for (const char* name : {"n1", "n2", "n3"}) bench.cluster.node(name, {.memory = gib(32)});
@@ -63,7 +63,7 @@ using Lines = std::vector<std::string>;
 
 }  // namespace
 
-TEST_CASE("forecast: the VMs of a failed node start on the backup node") {
+TEST_CASE("forecast: the VMs of a failed node start on the spare node") {
   const WhatIfBench bench = three_plus_one();
   const Forecast forecast = bench.down({"n1"});
   CHECK(actions_of(bench.cluster.build(), forecast) ==
@@ -81,7 +81,7 @@ TEST_CASE("forecast: a VM whose disks block its start is unplaced") {
   CHECK(unplaced_in(bench.cluster.build(), forecast) == Lines{"vm2"});
 }
 
-TEST_CASE("forecast: one backup node can take the VMs of three nodes") {
+TEST_CASE("forecast: one spare node can take the VMs of three nodes") {
   const WhatIfBench bench = three_plus_one();
   CHECK(bench.down({"n1", "n2"}).feasible);
   const Forecast all = bench.down({"n1", "n2", "n3"});

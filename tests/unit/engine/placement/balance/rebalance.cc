@@ -86,7 +86,7 @@ TEST_CASE("a violated preference justifies a migration regardless of load", "[re
   CHECK(recommended(apart) == Lines{"a n1>n2 preference"});
 }
 
-TEST_CASE("backup nodes are emptied, except for VMs that prefer them", "[rebalance]") {
+TEST_CASE("spare nodes are emptied, except for VMs that prefer them", "[rebalance]") {
   ClusterBuilder cluster;
   cluster.node("n1").node("n2").backup("n3");
   PlacementRules rules;

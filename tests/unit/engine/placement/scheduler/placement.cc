@@ -17,7 +17,7 @@ ClusterBuilder three_nodes() {
   return ClusterBuilder().node("n1").node("n2").node("n3");
 }
 
-// Three workers with three VMs each, and the backup node n4, which can run all nine.
+// Three workers with three VMs each, and the spare node n4, which can run all nine.
 ClusterBuilder classic() {
   ClusterBuilder cluster = three_nodes();
   cluster.backup("n4", {.memory = gib(36)});
@@ -85,12 +85,12 @@ Notice lacks_memory(std::uint64_t needed, std::uint64_t free) {
 
 }  // namespace
 
-TEST_CASE("placement: the VMs of a dead node go to the backup node") {
+TEST_CASE("placement: the VMs of a dead node go to the spare node") {
   const ClusterState state = classic().record_death("n1").build();
   CHECK(plan_of(state) == Places{{"n1a", "n4"}, {"n1b", "n4"}, {"n1c", "n4"}});
 }
 
-TEST_CASE("placement: the VMs of two or three dead nodes also fit on the backup node") {
+TEST_CASE("placement: the VMs of two or three dead nodes also fit on the spare node") {
   ClusterBuilder cluster = classic().record_death("n1").record_death("n2");
   CHECK(plan_of(cluster.build()).size() == 6);
   cluster.record_death("n3");
@@ -99,7 +99,7 @@ TEST_CASE("placement: the VMs of two or three dead nodes also fit on the backup 
   for (const auto& [vm, where] : plan) CHECK(where == "n4");
 }
 
-TEST_CASE("placement: when the backup node is full, recovery spreads over the workers") {
+TEST_CASE("placement: when the spare node is full, recovery spreads over the workers") {
   ClusterBuilder cluster = classic();
   cluster.node_state("n4").facts.total.memory = gib(4);
   cluster.node_state("n3").facts.total.memory = gib(128);
@@ -113,7 +113,7 @@ TEST_CASE("placement: the VMs of a node that is not confirmed dead only get a re
   CHECK(reasons_of(state, "n1a") == std::vector{notice::start_waits_for_fencing("n1")});
 }
 
-TEST_CASE("placement: a new start of higher priority cannot steal the reserved backup node") {
+TEST_CASE("placement: a new start of higher priority cannot steal the reserved spare node") {
   ClusterBuilder cluster = classic();
   for (const char* worker : {"n1", "n2", "n3"}) {
     cluster.node_state(worker).facts.total.memory = gib(12);
@@ -138,7 +138,7 @@ TEST_CASE("placement: nothing is reserved for a VM that may still run on another
   CHECK(plan_of(state).count("n1a") == 0);
 }
 
-TEST_CASE("placement: a new VM takes a worker, and the backup node only if no worker fits") {
+TEST_CASE("placement: a new VM takes a worker, and the spare node only if no worker fits") {
   ClusterBuilder cluster = classic().vm("new").vm("huge", {.memory = gib(60)});
   cluster.node_state("n4").facts.total.memory = gib(256);
   cluster.vm("wide", {.memory = gib(60)});
@@ -148,7 +148,7 @@ TEST_CASE("placement: a new VM takes a worker, and the backup node only if no wo
   CHECK(plan.at("wide") == "n4");
 }
 
-TEST_CASE("placement: a worker comes before the backup node even against a soft rule") {
+TEST_CASE("placement: a worker comes before the spare node even against a soft rule") {
   ClusterBuilder cluster = ClusterBuilder().node("n1").backup("n2").vm("a", {.on = "n1"});
   VmOptions options;
   options.placement.prefer.anti_affinity = {"a"};

@@ -95,7 +95,7 @@ TEST_CASE("groups: further members follow the one that runs") {
   }
 }
 
-TEST_CASE("groups: a recovery skips a backup node that is too small for the whole group") {
+TEST_CASE("groups: a recovery skips a spare node that is too small for the whole group") {
   ClusterBuilder cluster = ClusterBuilder().node("n1").node("n2");
   cluster.backup("n3", {.memory = gib(6)});
   cluster.vm("a", affinity_with({"b"})).vm("b").vm("single");

@@ -246,7 +246,7 @@ TEST_CASE("degraded mode: preemption is tried first") {
   CHECK(places(cluster.build()) == Places{{"web", "n2 after ci"}});
 }
 
-TEST_CASE("degraded mode: a backup node sized for six VMs recovers nine") {
+TEST_CASE("degraded mode: a spare node sized for six VMs recovers nine") {
   ClusterBuilder cluster;
   for (const char* host : {"n1", "n2", "n3"}) {
     cluster.node(host, {.memory = gib(12)});

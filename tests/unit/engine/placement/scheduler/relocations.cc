@@ -160,7 +160,7 @@ TEST_CASE("migration: starts and state reports for a migrating VM are rejected")
   CHECK(lab.vm().holders.size() == 2);
 }
 
-TEST_CASE("relocations: the VMs of a drained node go to the workers and then to the backup node") {
+TEST_CASE("relocations: the VMs of a drained node go to the workers and then to the spare node") {
   ClusterBuilder builder = three_and_a_backup();
   builder.vm("a", {.on = "n1", .memory = gib(40)}).vm("b", {.on = "n1", .memory = gib(40)});
   builder.vm("c", {.on = "n1", .memory = gib(40)}).vm("d", {.on = "n1", .memory = gib(40)});
