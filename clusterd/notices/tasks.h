@@ -8,6 +8,8 @@ namespace clusterd::notice {
 CLUSTERD_NOTICE(task_accepted, (task, kind, subject),
                 "Task {task} ({kind} of {subject}) is accepted. Follow it with "
                 "`clusterctl task wait {task}`");
+CLUSTERD_NOTICE(task_requested, (task, kind, subject),
+                "Task {task} ({kind} of {subject}) was requested");
 CLUSTERD_NOTICE(task_ended, (task, kind, subject, outcome),
                 "Task {task} ({kind} of {subject}) has ended with the result \"{outcome}\"");
 CLUSTERD_NOTICE(task_cancelling, (task, kind, subject),

@@ -81,6 +81,9 @@ std::string format_longest_phase(const FailoverCosts& costs) {
                      format_duration(longest->duration), longest->depends_on);
 }
 
+constexpr const char* kDowntimeNote =
+    "The downtime ends when the VM runs again. Its guest needs additional time to boot.\n";
+
 Table downtime_table(const FailoverReport& record, Duration detection) {
   Table vms({"VM", "FROM", "TO", "DOWNTIME"});
   for (const FailoverReport::Vm& vm : record.vms) {
@@ -147,7 +150,8 @@ std::string format_failover(const FailoverReport& record, Duration detection, co
     text += fmt::format("Live migrations that were needed to make room for {}: {}\n", vm.vm,
                         vm.migrations);
   }
-  text += format_longest_phase(costs) + "\n" + downtime_table(record, detection).str();
+  text += format_longest_phase(costs) + kDowntimeNote + "\n";
+  text += downtime_table(record, detection).str();
   return verbose ? text + format_failover_details(record, costs) : text;
 }
 
@@ -167,8 +171,8 @@ std::string format_failover_report(const FailoverReport& record, Duration detect
   text += "\n## Lost nodes\n\n";
   for (const FailoverReport::Node& lost : record.lost)
     text += format_lost_node(lost, record.done) + "\n";
-  return fmt::format("{}## VMs\n\n{}\n{}", text, downtime_table(record, detection).markdown(),
-                     format_timeline(record, events));
+  return fmt::format("{}## VMs\n\n{}\n{}\n{}", text, downtime_table(record, detection).markdown(),
+                     kDowntimeNote, format_timeline(record, events));
 }
 
 Commands failover_commands() {

@@ -12,8 +12,8 @@ namespace clusterd {
 void open_failover(ClusterState& state, const FlatSet<NodeId>& lost, ClusterTime ring,
                    NodeId planner) {
   FailoverRecord failover;
-  failover.id = state.position.epoch.value;
-  while (state.failovers.contains(failover.id)) ++failover.id;
+  // trim_failovers() always keeps the newest record.
+  failover.id = state.failovers.empty() ? 1 : state.failovers.rbegin()->first + 1;
   failover.epoch = state.position.epoch;
   failover.ring = ring;
   failover.wall = differing_date(state, ring);

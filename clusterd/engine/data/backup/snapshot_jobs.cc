@@ -180,7 +180,7 @@ std::optional<Notice> on(ApplyContext& entry, const SnapshotCommandEntry& body) 
   state.backups.jobs[entry.id] = BackupJob{task, true, state.time, std::nullopt, body.command};
   entry.task = open_task(state, task_kind(task), request.vm, id);
   record(state, EventKind::command, std::nullopt, id,
-         task_notice(notice::task_accepted, *find_task(state, *entry.task)));
+         task_notice(notice::task_requested, *find_task(state, *entry.task)));
   demand_durable(state);
   return std::nullopt;
 }

@@ -224,7 +224,7 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeCommandEntry& body) {
   entry.task = open_task(state, creates ? TaskKind::create_volume : TaskKind::delete_volume,
                          order.volume.str());
   record(state, EventKind::command, std::nullopt, std::nullopt,
-         task_notice(notice::task_accepted, *find_task(state, *entry.task)));
+         task_notice(notice::task_requested, *find_task(state, *entry.task)));
   // The minor of a mirror is used again by other mirrors.
   const bool existed = creates && !pool->second.mirrors && has_existed(state, order.source);
   state.volumes.jobs[entry.id] = {.order = std::move(order),
