@@ -111,7 +111,7 @@ clusterd_program(placement_bench tests/bench/placement.cc ALONE DEPENDS engine n
 clusterd_program(plan_file_bench tests/bench/plan_file.cc ALONE DEPENDS codec config engine)
 set_target_properties(placement_bench plan_file_bench PROPERTIES EXCLUDE_FROM_ALL ON)
 
-# Tests the web page in a real browser, with synthetic states that are large or rare.
+# Tests the web console in a real browser, with synthetic states that are large or rare.
 function(clusterd_web_tests)
   clusterd_program(web-states tests/web/states.cc ALONE
     DEPENDS runtime web adapters_http adapters_qb LIBS Threads::Threads)

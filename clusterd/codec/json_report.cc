@@ -4,12 +4,14 @@
 #include <iterator>
 #include <tuple>
 
+#include "clusterd/codec/json_load.h"
 #include "clusterd/codec/json_object.h"
 #include "clusterd/codec/json_points.h"
 #include "clusterd/codec/json_schemas.h"
 #include "clusterd/model/api/failover_phases.h"
 #include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/cluster/node_name.h"
+#include "clusterd/notices/alarm_fingerprint.h"
 #include "clusterd/notices/alarms.h"
 
 namespace clusterd {
@@ -302,15 +304,19 @@ namespace {
 struct ListedAlarm {
   Notice alarm;
   std::size_t group = 0;
-  std::vector<std::string> down{};
+  std::string problem;
+  std::vector<std::string> down;
+  std::optional<std::string> fingerprint;
 };
 
 std::vector<ListedAlarm> list_by_group(const std::vector<Notice>& alarms) {
   std::vector<ListedAlarm> listed;
   std::size_t number = 0;
   for (AlarmGroup& group : group_alarms(alarms)) {
+    auto fingerprint = fingerprint_of(group);
     for (Notice& alarm : group.alarms) {
-      listed.push_back({std::move(alarm), number, std::exchange(group.down, {})});
+      listed.push_back({std::move(alarm), number, group.id, std::exchange(group.down, {}),
+                        std::exchange(fingerprint, {})});
     }
     ++number;
   }
@@ -322,6 +328,18 @@ void describe_listed_alarm(JsonObject& out, const ListedAlarm& listed) {
   out("group", listed.group,
       "The alarms of one problem have the same number. The first of them is the cause.");
   out("down", listed.down, "In the first alarm of a group: its VMs that are not running.");
+  out("problem", listed.problem, "The id of the group, which does not change while it lasts.");
+  out("fingerprint", listed.fingerprint,
+      "In the first alarm of a group that can be acknowledged: its present extent.");
+}
+
+void describe_acknowledged(JsonObject& out, const AcknowledgedProblem& problem) {
+  out("problem", problem.record.problem);
+  out("reason", problem.record.reason);
+  out("by", problem.record.by);
+  out("until", problem.record.until);
+  out("alarms", each(problem.alarms, describe_alarm),
+      "The cause first. Empty if the problem has ended, or has become worse and is raised again.");
 }
 
 }  // namespace
@@ -425,6 +443,8 @@ static void describe(JsonObject& out, const StatusReport& report) {
   });
   out("alarms", each(list_by_group(report.alarms), describe_listed_alarm),
       "Ordered by group. The groups with a critical alarm come first.");
+  out("acknowledged", each(report.acknowledged, describe_acknowledged),
+      "The warnings that an operator has accepted for a time. They are not among `alarms`.");
   out("nodes", report.nodes);
   out("vms", report.vms);
   out("operations", report.operations);
@@ -499,6 +519,8 @@ static void describe(JsonObject& out, const SnapshotReport& report) {
   out("running", snapshot.running, "The guest was active.");
   out("quiesced", snapshot.quiesced, "Its file systems were frozen.");
   out("disks", targets, "By the targets that they had.");
+  out("reverted_disks", report.reverted,
+      "The disks that a revert writes, by their present targets.");
   out("later_disks", report.later, "The writable disks that a revert leaves as they are.");
   out("tag", snapshot.tag(), "The name of the snapshot inside the images.");
 }
@@ -810,6 +832,7 @@ std::string api_schemas() {
   add(FailoverList{});
   add(StorageReport{});
   add(RestorePointList{});
+  add(LoadGraph{});
   add(SnapshotListReport{});
   return components.dump();
 }

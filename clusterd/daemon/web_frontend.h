@@ -1,4 +1,4 @@
-// WebFrontend: serves the status page and the HTTP API from a copy of the state. Main loop only.
+// WebFrontend: serves the web console and the HTTP API from a copy of the state. Main loop only.
 #pragma once
 
 #include <functional>
@@ -43,8 +43,9 @@ class WebFrontend {
   }
 
   http::HttpServerOptions with_points(http::HttpServerOptions options) {
-    options.get_later = [this](const HttpRequest& request, const PostHandler::Respond& respond) {
-      if (!PointApi::serves(request.path)) return false;
+    options.get_later = [this, others = options.get_later](const HttpRequest& request,
+                                                           const PostHandler::Respond& respond) {
+      if (!PointApi::serves(request.path)) return others && others(request, respond);
       bool has_state = false;
       cache_->read([&](const StateCache::Source& source, ReserveWatch&) {
         has_state = true;

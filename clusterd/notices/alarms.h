@@ -1,6 +1,6 @@
 // The table of alarms: the severity, the runbook, the remedy and the cause of everything that can
 // be wrong. The status, the metrics, the alerts, Alertmanager's inhibit rules, `clusterctl health`
-// and the web page all follow from it (decision 0141).
+// and the web console all follow from it (decision 0141).
 #pragma once
 
 #include <cstdint>
@@ -45,6 +45,14 @@ struct AlarmType {
 // its row, and the arguments that identify its subject, such as `vm`. Cannot fail.
 [[nodiscard]] std::map<std::string, std::string> alarm_labels(const Notice& alarm);
 
+// Removes the labels that distinguish the instances of one problem, such as `vm`. Returns the name
+// of that object, or an empty string if there is none.
+std::string remove_object_labels(std::map<std::string, std::string>& labels);
+
+// Returns a text that identifies an alarm with these labels. It omits the severity and the runbook,
+// which a later version may change.
+[[nodiscard]] std::string text_of_labels(const std::map<std::string, std::string>& labels);
+
 // An active alarm whose runbook is `cause` explains those whose runbooks are in `effects`.
 struct AlarmCause {
   std::string_view cause;
@@ -72,6 +80,9 @@ struct AlarmAdvice {
 
 // One problem: its alarm, the same alarm about other objects, and the alarms that these explain.
 struct AlarmGroup {
+  // A name such as "vm_without_backup", which is the same on all nodes and whenever the problem
+  // recurs. It is the code of the first alarm, with a hash of its labels other than the object.
+  std::string id;
   std::vector<Notice> alarms;                       // in that order; never empty
   AlarmSeverity severity = AlarmSeverity::warning;  // the highest among them
   std::vector<std::string> also;  // the other objects that have the same alarm as the first

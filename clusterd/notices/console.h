@@ -30,7 +30,7 @@ CLUSTERD_NOTICE(console_node_unreachable, (node, port, error),
 CLUSTERD_NOTICE(console_failed, (error), "cannot open the screen: {error}");
 CLUSTERD_NOTICE(console_needs_display, (),
                 "the graphical console needs a desktop, but neither DISPLAY nor WAYLAND_DISPLAY is "
-                "set: run clusterctl with --host on your workstation, or use the web page");
+                "set: run clusterctl with --host on your workstation, or use the web console");
 CLUSTERD_NOTICE(console_serial_needs_libvirt, (),
                 "The serial console needs access to libvirt, which normally only root has. An "
                 "operator can open the screen with --graphical");

@@ -7,6 +7,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/model/api/password.h"
 #include "clusterd/model/api/permission.h"
+#include "clusterd/model/vm/readiness.h"
 #include "clusterd/notices/access.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/render.h"
@@ -303,11 +304,25 @@ void ActionApi::submit(Principal principal, ControlRequest request, Command comm
   commands_.emplace(id, std::move(command));
   restart_timer(id);
   // The gateway may reply after this object's destruction, so the callback uses only the loop.
-  const auto forward = [this, id, &loop = ports_.loop](const ControlReply& reply) {
-    loop.post([this, id, reply] { on_reply(id, reply); });
+  const int rechecks = std::holds_alternative<RestoreRequest>(request) ? kRechecksAfterRestore : 0;
+  const auto forward = [=, this, &loop = ports_.loop](const ControlReply& reply) {
+    loop.post([=, this] {
+      on_reply(id, reply);
+      if (!reply.more && reply.code == ReplyCode::done) repeat_checks(principal, rechecks);
+    });
   };
   commands_.at(id).client =
       ports_.gateway.submit(std::move(principal), std::move(request), forward);
+}
+
+// The client has its response already. The audit trail records a failure, after which the nodes
+// still repeat their checks within kResourceCheckInterval.
+void ActionApi::repeat_checks(const Principal& principal, int rounds) {
+  if (rounds == 0) return;
+  const auto next = [=, this](const HttpResponse& response) {
+    if (response.status == 200) repeat_checks(principal, rounds - 1);
+  };
+  submit(principal, ClusterCommand{ClusterCommandKind::recheck}, {{}, next, {}, principal.name});
 }
 
 void ActionApi::restart_timer(std::uint64_t id) {

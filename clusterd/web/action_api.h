@@ -46,7 +46,7 @@ class ActionApi {
 
  private:
   struct Command {
-    ActionTarget target;  // without an action for the change of a password
+    ActionTarget target;  // without an action for the change of a password, and for a recheck
     PostHandler::Respond respond;
     OpId after;  // the last log entry before the command
     std::string user;
@@ -71,6 +71,7 @@ class ActionApi {
   [[nodiscard]] bool has_room_for(const Principal& principal) const;
   void plan_restore(const Principal& principal, const RestoreRequest& wanted, Command command);
   void submit(Principal principal, ControlRequest request, Command command);
+  void repeat_checks(const Principal& principal, int rounds);
   void restart_timer(std::uint64_t id);
   void on_reply(std::uint64_t id, const ControlReply& reply);
   void respond_with_task(const Command& command, const ControlReply& reply, Duration waited);

@@ -25,7 +25,8 @@ Tone alarm_tone(const Json& alarm) {
 
 Json alarm_entry(const Json& alarm) {
   Json advice = alarm.at("advice");
-  if (!advice.is_null()) advice["runbook"] = alarm.at("runbook");
+  if (!advice.is_null())
+    advice.update({{"runbook", alarm.at("runbook")}, {"acknowledge", nullptr}});
   return {{"code", alarm.at("code")},
           {"message", alarm.at("message")},
           {"severity", alarm.at("severity")},
@@ -37,6 +38,9 @@ Json alarm_entry(const Json& alarm) {
 Json alarm_group_entry(const std::vector<const Json*>& alarms) {
   const Json& first = *alarms.front();
   Json entry = alarm_entry(first);
+  if (!first.at("fingerprint").is_null() && !entry.at("advice").is_null()) {
+    entry["advice"]["acknowledge"] = first.at("problem");
+  }
   Json related = Json::array();
   std::size_t alike = 0;
   for (const Json* alarm : std::span(alarms).subspan(1)) {
@@ -48,7 +52,7 @@ Json alarm_group_entry(const std::vector<const Json*>& alarms) {
   const std::size_t others = alarms.size() - 1;
   std::string summary = alike == 0 ? "" : fmt::format("{} more of this kind", alike);
   if (others > alike)
-    add_to_list(summary, count_text(others - alike, "consequence", "consequences"));
+    add_to_list(summary, count_text(others - alike, "related alarm", "related alarms"));
   Json::array_t down = first.at("down").get<Json::array_t>();
   const std::size_t unnamed = down.size() - std::min(down.size(), kMaxDownNames);
   down.resize(down.size() - unnamed);
@@ -77,6 +81,17 @@ const Json& cause_of(const Json& alarm, const std::vector<const Json*>& causes) 
 bool is_or_contains(const Json& value, const std::string& name) {
   return value == name ||
          (value.is_array() && std::find(value.begin(), value.end(), name) != value.end());
+}
+
+bool has_argument(const Json& alarm, const std::string& argument, const std::string& name) {
+  const auto value = alarm.at("args").find(argument);
+  return value != alarm.at("args").end() && is_or_contains(*value, name);
+}
+
+// The alarm about a task calls its VM `subject`.
+bool is_about(const Json& alarm, const std::string& key, const std::string& name) {
+  return has_argument(alarm, key, name) || has_argument(alarm, key + "s", name) ||
+         (key == "vm" && has_argument(alarm, "subject", name));
 }
 
 constexpr std::string_view kLinkBegin = "<a href=\"";
@@ -141,6 +156,30 @@ Json alarms_view(const Json& alarms) {
       {"omitted_alarms", listed == groups.size() ? Json() : Json(groups.size() - listed)}};
 }
 
+Json acknowledged_view(const Json& status, const std::string& key, const std::string& name) {
+  Json rows = Json::array();
+  for (const Json& problem : status.at("acknowledged")) {
+    Json::array_t alarms = problem.at("alarms").get<Json::array_t>();
+    std::erase_if(alarms,
+                  [&](const Json& one) { return !key.empty() && !is_about(one, key, name); });
+    if (alarms.empty() && !key.empty()) continue;
+    const std::string id = problem.at("problem");
+    const std::string until = text_at(problem, "until");
+    rows.push_back(
+        {{"problem", id},
+         {"message", alarms.empty() ? id + " has ended, or is raised again because it is worse"
+                                    : text_at(alarms.front(), "message")},
+         {"others",
+          alarms.size() <= 1 ? "" : count_text(alarms.size() - 1, "more alarm", "more alarms")},
+         {"reason", problem.at("reason")},
+         {"by", problem.at("by")},
+         {"until", day_of(until) + " " + clock_of(until)}});
+  }
+  if (rows.empty()) return nullptr;
+  return {{"text", count_text(rows.size(), "acknowledged warning", "acknowledged warnings")},
+          {"rows", rows}};
+}
+
 Json alarms_about(const Json& status, const std::string& key, const std::string& name) {
   Json found = Json::array();
   std::vector<const Json*> causes;  // of the current group, until one of them has been added
@@ -149,16 +188,11 @@ Json alarms_about(const Json& status, const std::string& key, const std::string&
     if (std::exchange(group, alarm.at("group")) != alarm.at("group")) causes = {&alarm};
     const bool is_cause = !causes.empty() && causes.front()->at("code") == alarm.at("code");
     if (is_cause) causes.push_back(&alarm);
-    const auto names = [&](const std::string& argument) {
-      const auto value = alarm.at("args").find(argument);
-      return value != alarm.at("args").end() && is_or_contains(*value, name);
-    };
-    // The alarm about a task calls its VM `subject`.
-    if (!names(key) && !names(key + "s") && !(key == "vm" && names("subject"))) continue;
+    if (!is_about(alarm, key, name)) continue;
     if (!causes.empty() && !is_cause) found.push_back(cause_of(alarm, causes));
     causes.clear();
     found.push_back(alarm);
-    if (!names(key + "s")) continue;
+    if (!has_argument(alarm, key + "s", name)) continue;
     // The advice of the status names only the first element of a list.
     Json arguments = alarm.at("args");
     arguments[key + "s"] = name;

@@ -25,19 +25,27 @@ constexpr File kFiles[] = {{"/page.css", "text/css; charset=utf-8"},
                            {"/actions.js", "text/javascript; charset=utf-8"},
                            {"/login.js", "text/javascript; charset=utf-8"},
                            {"/vms.js", "text/javascript; charset=utf-8"},
+                           {"/load.js", "text/javascript; charset=utf-8"},
                            {"/console.js", "text/javascript; charset=utf-8"},
                            {"/icon.svg", "image/svg+xml"}};
 constexpr const char* kStream = "/api/v1/events";
 
-// Serves only the modules of noVNC's library, and not its own pages. The single dot excludes "..".
-std::optional<HttpResponse> novnc_module(const std::string& path) {
+// Returns nullopt if the Debian package of the script is not installed.
+std::optional<HttpResponse> installed_script(const std::string& path) {
+  std::ostringstream text;
+  if (!(text << std::ifstream("/usr/share" + path).rdbuf())) return std::nullopt;
+  return HttpResponse{200, "text/javascript; charset=utf-8", text.str()};
+}
+
+// Serves only Chart.js and the modules of noVNC's library, and not the pages of noVNC. The single
+// dot excludes "..".
+std::optional<HttpResponse> library_script(const std::string& path) {
+  if (path == "/javascript/chart.js/chart.min.js") return installed_script(path);
   const bool in_library = path.starts_with("/novnc/core/") || path.starts_with("/novnc/vendor/");
   if (!in_library || !path.ends_with(".js") || path.find('.') != path.rfind('.')) {
     return std::nullopt;
   }
-  std::ostringstream text;
-  if (!(text << std::ifstream("/usr/share" + path).rdbuf())) return std::nullopt;
-  return HttpResponse{200, "text/javascript; charset=utf-8", text.str()};
+  return installed_script(path);
 }
 
 // Returns "nodeConfirmDead" for "/api/v1/nodes/{name}/confirm-dead".
@@ -86,7 +94,7 @@ Site::Site(std::string node, TakeSnapshot take_snapshot, bool with_actions)
 HttpResponse Site::get(const HttpRequest& request) {
   if (Page::shows_status(request.path)) return page_.get(request, take_snapshot_());
   if (auto runbook = page_.runbook(request.path)) return std::move(*runbook);
-  if (auto script = novnc_module(request.path)) return std::move(*script);
+  if (auto script = library_script(request.path)) return std::move(*script);
   for (const File& file : kFiles) {
     if (request.path != file.path) continue;
     return {200, file.type, std::string(asset(file.path.substr(file.path.rfind('/') + 1)))};
@@ -97,7 +105,7 @@ HttpResponse Site::get(const HttpRequest& request) {
   }
   if (request.path == kStream) return open_stream(request);
   if (!request.path.starts_with("/api/")) {
-    return {404, "text/plain; charset=utf-8", "Not found. The status page is at /\n"};
+    return {404, "text/plain; charset=utf-8", "Not found. The web console is at /\n"};
   }
   return std::visit(overloaded{[](const HttpResponse& error) { return error; },
                                [&](const ControlRequest& query) {

@@ -134,7 +134,7 @@ Json snapshots_view(const Json& status, const Json& list) {
          {"date", day_of(time) + " " + clock_of(time)},
          {"age", age_text(*snapshot, time_of_status(status), "time")},
          {"unfrozen", snapshot->at("running") == true && snapshot->at("quiesced") == false}});
-    for (const char* key : {"disks", "later_disks"}) {
+    for (const char* key : {"disks", "reverted_disks", "later_disks"}) {
       view[key] = joined(snapshot->at(key).get<std::vector<std::string>>());
     }
     views.push_back(std::move(view));
@@ -185,9 +185,12 @@ Json backups_view(const Json& status) {
     repositories.push_back(std::move(row));
   }
   const std::size_t all = status.at("vms").size();
+  Tone worst = no_policy.empty() ? Tone::ok : Tone::warn;
+  if (!sorted.empty()) worst = std::min(worst, std::get<0>(sorted.front()));
   return {{"text", fmt::format("{} of {} backed up on schedule.",
                                all - status.at("coverage").at("without_backup").size(),
                                count_text(all, "VM is", "VMs are"))},
+          {"problem", worst <= Tone::warn ? Json{{"tone", css_class(worst)}} : Json()},
           {"has_rows", !rows.empty()},
           {"rows", rows},
           {"groups", groups},

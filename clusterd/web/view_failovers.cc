@@ -56,11 +56,11 @@ std::string phase_text(std::optional<std::int64_t> at) {
 
 Json fence_row(const Json& lost, std::int64_t installed, std::int64_t now, const Axis& axis) {
   const auto fenced = ms_of(lost, "fenced_ms");
-  std::string when = phase_text(fenced);
+  std::string when = fenced ? duration_text(*fenced) : "not confirmed dead";
   if (const auto found_off = ms_of(lost, "found_off_ms"); found_off && *found_off < 0) {
     when += fmt::format(" (found powered off at {})", duration_text(*found_off));
   }
-  return {{"subject", text_at(lost, "node") + " confirmed dead"},
+  return {{"subject", text_at(lost, "node") + (fenced ? " confirmed dead" : " lost")},
           {"bars", Json::array({axis.bar("fence", installed, fenced.value_or(now))})},
           {"when", when}};
 }

@@ -109,7 +109,9 @@ Json glance_view(const Json& status, const Json& storage) {
       {"nodes", nodes_glance(status)},
       {"reserve", reserve_view(status.at("cluster").at("reserve"))},
       {"storage", storage_glance(status, storage)},
-      {"backups", backups.is_null() ? Json() : backups.at("text")},
+      {"backups", backups.is_null()
+                      ? Json()
+                      : Json{{"text", backups.at("text")}, {"problem", backups.at("problem")}}},
       {"sites", sites_glance(status)},
       {"tasks", tasks_glance(status)}};
 }

@@ -104,12 +104,14 @@ Json disaster_recovery_view(const Json& status) {
   Json sites = recovery.at("sites");
   for (Json& site : sites) {
     const bool reachable = site.at("reachable");
-    site["tone"] = css_class(reachable                     ? Tone::ok
-                             : site.at("reason").is_null() ? Tone::warn
-                                                           : Tone::bad);
+    const bool pairing = site.at("pairing");
+    site["tone"] = css_class(reachable                                ? Tone::ok
+                             : pairing || site.at("reason").is_null() ? Tone::warn
+                                                                      : Tone::bad);
     site["label"] = reachable                     ? "is reachable"
+                    : pairing                     ? "is being paired"
                     : site.at("reason").is_null() ? "has an unknown state"
-                                                  : "is not reachable";
+                                                  : "is unreachable";
   }
   Json plans = Json::array();
   for (const Json& plan : recovery.at("plans")) plans.push_back(recovery_plan_view(plan));

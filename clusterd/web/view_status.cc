@@ -186,6 +186,34 @@ Json headline_advice(const Headline& headline, const Json& alarms) {
   return repeats ? Json() : advice;
 }
 
+std::size_t count_acknowledged(const Json& status, const std::string& runbook) {
+  std::size_t count = 0;
+  for (const Json& problem : status.at("acknowledged")) {
+    for (const Json& alarm : problem.at("alarms")) {
+      if (alarm.at("runbook") == "Clusterd" + runbook) ++count;
+    }
+  }
+  return count;
+}
+
+// Describes a change that raises no alarm, although it has not given its protection yet.
+std::optional<std::string> change_in_progress(const Json& status) {
+  for (const Json& node : status.at("nodes")) {
+    if (node.at("state") == "joining") return "Node " + text_at(node, "name") + " is joining";
+  }
+  for (const Json& mirror : status.at("mirrors")) {
+    if (mirror.at("state") == "healthy") continue;
+    return "Mirror " + text_at(mirror, "name") + " has no confirmed second copy yet";
+  }
+  for (const Json& site : status.at("disaster_recovery").at("sites")) {
+    if (site.at("pairing") == true) return "Site " + text_at(site, "name") + " is being paired";
+  }
+  for (const Json& plan : status.at("disaster_recovery").at("plans")) {
+    if (plan.at("state") != "ok") return "Plan " + text_at(plan, "name") + " is not protected yet";
+  }
+  return std::nullopt;
+}
+
 // Returns the most urgent condition.
 Headline cluster_headline(const Json& status, const Totals& totals) {
   using enum Tone;
@@ -225,16 +253,21 @@ Headline cluster_headline(const Json& status, const Totals& totals) {
     return headline_about(totals.dead_nodes, warn, "node_dead", "dead; all VMs are running");
   }
   if (!status.at("alarms").empty()) return alarms_headline(status.at("alarms"));
-  if (const std::size_t violated = status.at("violations").size(); violated > 0) {
+  if (const std::size_t violated = status.at("violations").size();
+      violated > count_acknowledged(status, "VmRuleViolated")) {
     return {warn, "rules_violated",
             count_text(violated, "violation of a placement rule is",
                        "violations of placement rules are") +
                 " not repaired yet"};
   }
-  if (!totals.unverified_vms.empty()) {
+  if (!totals.unverified_vms.empty() && count_acknowledged(status, "VmReadinessUnknown") == 0) {
     return headline_about(totals.unverified_vms, warn, "readiness_unverified",
                           "not verified to start on another node");
   }
+  for (const Json& problem : status.at("acknowledged")) {
+    if (!problem.at("alarms").empty()) return {ok, "acknowledged", "All warnings are acknowledged"};
+  }
+  if (const auto change = change_in_progress(status)) return {busy, "changing", *change};
   return {ok, "healthy", "The cluster is healthy"};
 }
 
@@ -327,7 +360,8 @@ Json summary_view(const Json& status) {
           {"blocked_by", contains_notice(alarms, blocker) ? Json() : blocker},
           {"detail", detail},
           {"advice", headline_advice(headline, alarms)},
-          {"alarms", alarms_view(alarms)}};
+          {"alarms", alarms_view(alarms)},
+          {"acknowledged", acknowledged_view(status)}};
 }
 
 Json operations_view(const Json& status) {
@@ -455,7 +489,7 @@ Json reserve_view(const Json& reserve) {
   }
   const Json& limit = reserve.at("limit");
   const Json& capacity = reserve.at("capacity");
-  const bool limited_by_capacity = limit.at("code") == "capacity";
+  const bool has_more_capacity = capacity.at("tolerated") > tolerated;
   Json pips = Json::array();
   for (std::size_t i = 0; i < std::max(required, tolerated); ++i) {
     pips.push_back(i < tolerated ? "have" : "lack");
@@ -489,7 +523,7 @@ Json reserve_view(const Json& reserve) {
       {"limit", limit},
       // The reason includes advice, and every cluster has some limit.
       {"limit_text", tolerated < required ? limit.at("reason").at("message") : limit.at("code")},
-      {"capacity_text", limited_by_capacity ? "" : failures(capacity)},
+      {"capacity_text", has_more_capacity ? failures(capacity) : ""},
       {"blocking", blocking},
       {"remedy", reserve.at("remedy")},
       {"advice", reserve.at("ok") ? Json() : advice_view("alarm_reserve_insufficient")}};

@@ -24,6 +24,7 @@ Json pool_view(const Json& pool, std::size_t volumes, bool synced) {
                                                                             : Tone::ok;
   Json view = pool;
   view.update({{"tone", css_class(tone)},
+               {"fails", fails},
                {"reached_by", names("reached_by")},
                {"unchecked", names("unchecked")},
                {"volumes", count_text(volumes, "volume", "volumes")},

@@ -219,6 +219,7 @@ Json vm_view(const Json& status, const Json& explanation) {
   Json view = vm;
   view.update(table_row(vm));
   view["alarms"] = alarms_view(alarms);
+  view["acknowledged"] = acknowledged_view(status, "vm", name);
   view["advice"] = alarms.empty() ? unalarmed_advice(vm) : Json();
   view["has_health"] = enum_at<Health>(vm, "health") != Health::none;
   view["downtime"] = downtime.is_null() ? "" : duration_text(downtime.at("total"));
@@ -245,8 +246,10 @@ Json node_view(const Json& status, const std::string& name) {
     const bool current = status.at("cluster").at("synced") &&
                          (state == NodeStatus::online || state == NodeStatus::maintenance);
     for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
+    node["outdated"] = !current;
     const Json alarms = alarms_about(status, "node", name);
     node["alarms"] = alarms_view(alarms);
+    node["acknowledged"] = acknowledged_view(status, "node", name);
     node["further_reasons"] = unalarmed_reasons(Json::array({node.at("reason")}), alarms);
     node["has_storages"] = !node.at("storages").empty();
     node["has_conditions"] = !node.at("conditions").empty();

@@ -50,18 +50,32 @@ export async function openPage(browser, origin, address = "/", options = {}) {
   return page;
 }
 
-// Returns the serious accessibility violations that axe-core finds. The page's content security
-// policy forbids external scripts, so axe-core is injected through the debugging protocol.
+// Returns all accessibility violations that axe-core finds. The page's content security policy
+// forbids external scripts, so axe-core is injected through the debugging protocol.
 export async function violations(page) {
   await page.evaluate(axe);
   const found = await page.evaluate(() => globalThis.axe.run());
   return found.violations
-    .filter(({ impact }) => impact === "serious" || impact === "critical")
     .map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join(" ").slice(0, 300)}`);
 }
 
-// Throws if the page is inaccessible or too wide, or has clipped text, a narrow column of sentences
-// or Markdown's backticks.
+// Returns the ordinary words that a line break has split. Paths and addresses may be split.
+function splitWords() {
+  const split = [];
+  const texts = document.createTreeWalker(document.querySelector("main"), NodeFilter.SHOW_TEXT);
+  const range = document.createRange();
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/(?<!\S)[A-Za-z]{2,14}(?!\S)/g)) {
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) split.push(word[0]);
+    }
+  }
+  return split;
+}
+
+// Throws if the page is inaccessible or too wide, or has clipped text, a split word, a narrow column
+// of sentences or Markdown's backticks.
 export async function checkLayout(page, label) {
   assert.deepEqual(await violations(page), [], label);
   const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
@@ -72,6 +86,7 @@ export async function checkLayout(page, label) {
       (one.matches(".reason") && one.clientWidth < 300)))
     .map((one) => one.outerHTML));
   assert.deepEqual(cramped, [], label);
+  assert.deepEqual(await page.evaluate(splitWords), [], label);
   assert.doesNotMatch(await page.locator("body").innerText(), /`/, label);
 }
 

@@ -52,7 +52,18 @@ async function checkOverview(browser, state, code, subjects, firstAlarm) {
   });
 }
 
-// Follows the navigation to each section, and then opens `others`.
+async function checkDialogs(page, state) {
+  await page.locator("#change-password").click();
+  await page.locator("#login [name=new_password]").waitFor();
+  await inspect(page, `${state}-password`);
+  await page.keyboard.press("Escape");
+  await page.evaluate(() => { setLogin(null); });
+  await page.locator("#log-in").click();
+  await page.locator("#login-close").waitFor();
+  await inspect(page, `${state}-login`);
+}
+
+// Follows the navigation to each section, and then opens `others` and the dialogs.
 async function checkEveryPage(browser, state, others) {
   await serving(state, async (origin) => {
     const page = await openPage(browser, origin);
@@ -69,6 +80,8 @@ async function checkEveryPage(browser, state, others) {
       assert.doesNotMatch(await page.locator("main").innerText(), /epoch|coordinator/i, path);
       await inspect(page, state + path.replace(/\?.*/, "").replaceAll("/", "-"));
     }
+    await page.goto(origin);
+    await checkDialogs(page, state);
     await page.emulateMedia({ colorScheme: "dark" });
     await page.goto(origin);
     await checkLayout(page, `${state}, dark`);
@@ -200,6 +213,8 @@ async function backups(browser) {
     assert.equal(await cell("app1", "test").getAttribute("class"), "warn");
     assert.equal(await page.locator("#backups [data-code=no_policy] a").count(), 3);
     await picture(page, "web-backups");
+    await page.goto(origin);
+    assert.equal(await page.locator("#glance-backups .shape.bad").count(), 1);
     await page.goto(`${origin}/tasks`);
     assert.equal(await page.locator("#tasks [data-task] rect[width='37%']").count(), 1);
     await page.finish();
@@ -343,6 +358,66 @@ async function silentNode(browser) {
   });
 }
 
+async function loadGraphs(browser) {
+  await serving("healthy", async (origin) => {
+    const page = await openPage(browser, origin, "/vms/db2");
+    const load = await (await fetch(`${origin}/api/v1/vms/db2/load`)).json();
+    const drawn = () => page.locator("#load canvas").nth(3).waitFor();
+    const notes = () => page.locator("#load p")
+      .evaluateAll((all) => all.map((one) => one.dataset.code));
+    const checkCaptions = async () => {
+      const lines = await page.locator("#load li")
+        .evaluateAll((all) => all.map((one) => ({ ...one.dataset })));
+      assert.equal(lines.length, 6);
+      for (const { key, current, peak } of lines) {
+        assert.deepEqual([Number(current), Number(peak)], [load[key].at(-1), load[key][30]], key);
+      }
+    };
+    await drawn();
+    await checkCaptions();
+    assert.deepEqual(await notes(), ["legend", "load_node_absent"]);
+    // Whether each graph has a blue line before the gap, and in it.
+    const painted = await page.locator("#load canvas").evaluateAll((all) => all.map((canvas) => {
+      const points = Chart.getChart(canvas).getDatasetMeta(0).data;
+      return [50, 65].map((step) => canvas.getContext("2d")
+        .getImageData(points[step].x - 2, 0, 4, canvas.height).data
+        .some((red, i, pixels) => i % 4 === 0 && pixels[i + 3] > 128 && pixels[i + 2] - red > 100));
+    }));
+    assert.deepEqual(painted, Array(4).fill([true, false]));
+    await inspect(page, "load");
+    const { y, height } = await page.locator("#load").boundingBox();
+    const clip = { x: 40, y, width: 1200, height };
+    await picture(page, "web-load", { fullPage: true, clip });
+    const lineColor = () => Object.values(Chart.instances)[0].data.datasets[0].borderColor;
+    const light = await page.evaluate(lineColor);
+    await page.emulateMedia({ colorScheme: "dark" });
+    await page.waitForFunction(
+      (old) => Object.values(Chart.instances)[0].data.datasets[0].borderColor !== old, light);
+    await inspect(page, "load-dark");
+
+    await page.goto(`${origin}/nodes/n1`);
+    await drawn();
+    assert.deepEqual(await notes(), ["legend"]);
+    const ended = { ...load, cpus: load.cpus.map((value, step) => (step < 100 ? value : null)) };
+    await page.route("**/load", (route) => route.fulfill({ json: ended }));
+    await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+    await page.locator("#load [data-key=cpus][data-current=''][data-peak='1']").waitFor();
+    await page.route("**/load", (route) => route.abort());
+    await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+    await page.locator("#load [data-code=no_response]").waitFor();
+    assert.equal(await page.locator("#load figure").count(), 0, "outdated graphs are shown");
+
+    await page.unroute("**/load");
+    await page.route("**/chart.min.js", (route) => route.fulfill({ status: 404 }));
+    await page.goto(`${origin}/vms/db2`);
+    await page.locator("#load [data-code=library_missing]").waitFor();
+    await checkCaptions();
+    await picture(page, "load-without-library");
+    await page.finish(/status of 404|ERR_FAILED|willReadFrequently/);
+    console.log("healthy: the graphs show gaps, and their values also without the library");
+  });
+}
+
 async function firstPaint(browser) {
   await serving("large", async (origin) => {
     const page = await openPage(browser, origin);
@@ -381,7 +456,7 @@ try {
   await checkDetails(browser, "standby", "/confirm/plans/shop/failover",
     ["#points div:has-text('shop2')", "[name=confirm]", "#confirm [data-needs=administrator]"]);
   await checkDetails(browser, "healthy", "/confirm/vms/db2/revert?snapshot=before-upgrade",
-    ["#outcome [data-code=powered_off]", "#outcome [data-code=data_lost]",
+    ["#outcome [data-code=powered_off]", "#outcome [data-code=data_lost][data-disks=vda]",
       "[name=snapshot][value=before-upgrade]"]);
   await checkDetails(browser, "outage", "/confirm/vms/db2/restore?repository=vault&point=p0",
     ["#outcome [data-code=data_lost]", "#outcome [data-code=incomplete]",
@@ -401,8 +476,11 @@ try {
   await checkOverview(browser, "backups", "alarms", "", "backup_never_succeeded");
   await checkOverview(browser, "standby", "alarms", "", "alarm_replica_late");
   await checkOverview(browser, "large", "node_dead", "n1", "alarm_node_dead");
-  await checkEveryPage(browser, "healthy", ["/nodes/n1", "/confirm/vms/db2/snapshot"]);
-  await checkEveryPage(browser, "outage", ["/vms/db2", "/vms/mail"]);
+  await checkEveryPage(browser, "healthy",
+    ["/nodes/n1", "/confirm/vms/db2/snapshot", "/runbooks/README"]);
+  await checkEveryPage(browser, "outage", ["/vms/db2", "/vms/mail",
+    "/confirm/nodes/n1/confirm-dead", "/confirm/vms/db2/migrate"]);
+  await loadGraphs(browser);
   await alarmGroups(browser);
   await causeOfFailedVm(browser);
   await backups(browser);

@@ -552,7 +552,7 @@ bool HttpServer::respond(MHD_Connection* to, const char* url) {
     cache_.insert(request, change, prepared);
     return send(to, prepared);
   } catch (const std::exception& error) {
-    options_.log("Cannot serve the web page " + request.path + ": " + error.what());
+    options_.log("Cannot serve the web console " + request.path + ": " + error.what());
     return reject(to, 500, "failed", "internal error: see the log of clusterd");
   }
 }

@@ -18,6 +18,7 @@
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
+#include "clusterd/model/vm/readiness.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/backup.h"
 #include "clusterd/notices/ctl.h"
@@ -173,11 +174,8 @@ void append_notices(ControlReply& reply, const ControlReply& other) {
   reply.notices.insert(reply.notices.end(), other.notices.begin(), other.notices.end());
 }
 
-// Admission control rejects the start of a restored VM until the other nodes have found its disks.
-// The node that wrote them records their storage in the first round, and the others compare theirs
-// in the second one (R33).
 void await_readiness(const Options& options, ControlReply& reply) {
-  for (int round = 0; round < 2; ++round) {
+  for (int round = 0; round < kRechecksAfterRestore; ++round) {
     const ControlReply checked = send_request(options, ClusterCommand{ClusterCommandKind::recheck});
     if (checked.code != ReplyCode::done) return append_notices(reply, checked);
   }

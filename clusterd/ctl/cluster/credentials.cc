@@ -144,7 +144,7 @@ Command credential_command(CredentialKind kind, const char* help, const char* cr
 Commands credential_commands() {
   return {credential_command(CredentialKind::token, "Manage the tokens of the HTTP API",
                              "Create a token, and print it once"),
-          credential_command(CredentialKind::user, "Manage the users of the web page",
+          credential_command(CredentialKind::user, "Manage the users of the web console",
                              "Create a user, with a password from the prompt or standard input")};
 }
 

@@ -43,7 +43,7 @@ int list_snapshots(const Options& options) {
   if (!report.synced) print_error(render(notice::ctl_wait_state_outdated()));
   Table table({"VM", "SNAPSHOT", "TIME", "STATE", "CONSISTENCY", "BY", "DESCRIPTION"});
   std::string problems;
-  for (const auto& [vm, snapshot, state, reason, later] : report.snapshots) {
+  for (const auto& [vm, snapshot, state, reason, later, reverted] : report.snapshots) {
     table.add({vm, snapshot.name, format_time(snapshot.date), std::string(yaml_value(state)),
                consistency_of(snapshot), or_dash(snapshot.by), or_dash(snapshot.description)});
     if (state != SnapshotStatus::unusable) continue;
@@ -107,7 +107,7 @@ void await_reverted_vm(const Options& options, ControlReply& reply) {
 int revert_to_snapshot(const Options& options) {
   const auto fetched = fetch_named_snapshot(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
-  const auto& [vm, snapshot, state, reason, later] = std::get<SnapshotReport>(fetched);
+  const auto& [vm, snapshot, state, reason, later, reverted] = std::get<SnapshotReport>(fetched);
   if (reason) return reject(options, notice::snapshot_not_ready(vm, snapshot.name, reason));
   const Notice warning = notice::revert_warning(vm, format_time(snapshot.date));
   if (!later.empty() && !options.json) print_error(render(notice::revert_keeps_disks(later)));

@@ -11,6 +11,7 @@
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/api/backup_report.h"
 #include "clusterd/model/api/load_report.h"
 #include "clusterd/model/api/migration_report.h"
@@ -407,6 +408,12 @@ struct ResourceReport {
   CLUSTERD_FIELDS(s.name, s.agent, s.exclusive, s.duplicate, s.holders);
 };
 
+struct AcknowledgedProblem {
+  Acknowledgement record;
+  std::vector<Notice> alarms;  // the cause first; empty if the problem has ended or become worse
+  CLUSTERD_FIELDS(s.record, s.alarms);
+};
+
 struct StatusReport {
   std::string name;
   std::string uuid;
@@ -440,11 +447,13 @@ struct StatusReport {
   Scheduling scheduling;
   std::vector<TaskReport> tasks;      // the open ones, and then those that have ended last
   std::vector<MirrorReport> mirrors;  // by name
+  // All that have not expired. Their alarms are not among `alarms`.
+  std::vector<AcknowledgedProblem> acknowledged;
   CLUSTERD_FIELDS(s.name, s.uuid, s.initialized, s.quorate, s.synced, s.epoch, s.coordinator,
                   s.members, s.armed, s.wait_for_all, s.blocked_by, s.alarms, s.reserve, s.nodes,
                   s.vms, s.operations, s.config_version, s.feature_level, s.time, s.undeclared,
                   s.coverage, s.resources, s.backups, s.disaster_recovery, s.scheduling, s.tasks,
-                  s.mirrors);
+                  s.mirrors, s.acknowledged);
 };
 
 enum class ActionKind : std::uint8_t {
@@ -502,7 +511,7 @@ struct ForecastReport {
   std::vector<std::string> power_loss{};    // as in ReserveReport, for the failed nodes
 };
 
-// Why a migration is recommended: to follow the VM's node preference, to vacate a backup node, to
+// Why a migration is recommended: to follow the VM's node preference, to vacate a spare node, to
 // even out the allocations, or to relieve a node whose measured load is too high.
 enum class RebalanceReason : std::uint8_t { preference, backup, load, overload };
 constexpr RebalanceReason enum_last(RebalanceReason) {

@@ -97,10 +97,11 @@ struct SnapshotReport {
   std::string vm;
   DiskSnapshot snapshot;  // without its firmware files
   SnapshotStatus state = SnapshotStatus::ready;
-  std::optional<Notice> reason{};    // why it is not ready
-  std::vector<std::string> later{};  // the targets of the VM's writable disks that it lacks
+  std::optional<Notice> reason{};       // why it is not ready
+  std::vector<std::string> later{};     // the targets of the VM's writable disks that it lacks
+  std::vector<std::string> reverted{};  // the present targets of those that it has
 
-  CLUSTERD_FIELDS(s.vm, s.snapshot, s.state, s.reason, s.later);
+  CLUSTERD_FIELDS(s.vm, s.snapshot, s.state, s.reason, s.later, s.reverted);
 };
 
 struct SnapshotListReport {

@@ -27,6 +27,10 @@ namespace clusterd {
 // A check that has taken this long has the result CheckCause::timeout until it returns.
 inline constexpr Duration kResourceCheckTimeout{3000};
 inline constexpr Duration kResourceCheckInterval{30000};
+// Admission control rejects the start of a restored VM until the other nodes have found its disks.
+// The node that wrote them records their storage in the first round of checks, and the others
+// compare theirs in the second one (R33).
+inline constexpr int kRechecksAfterRestore = 2;
 inline constexpr std::size_t kMaxNeedProblems = 3;     // that a node reports for one VM
 inline constexpr std::size_t kMaxDiskAliases = 8;      // that a node reports for one VM
 inline constexpr std::size_t kNeedDetail = 200;        // bytes

@@ -263,7 +263,7 @@ class Sites:
                                 if process.name in self.vms}, TIMEOUT)
 
     def wait_readdressed(self):
-        """Waits until each guest serves its web page at its address of the recovery site."""
+        """Waits until each guest responds to HTTP at its address of the recovery site."""
         for vm, guest in self.guests(self.recovery).items():
             node = next(p.node for p in self.recovery.qemu_processes() if p.name == vm)
             url = f"http://{RECOVERY_NETWORK}.{guest.address.rpartition('.')[2]}/healthz"

@@ -3,7 +3,7 @@
 """`clusterctl vm console --graphical` with the real remote-viewer on a virtual X server.
 
 The VMs run on n3. vm1 has a screen without a listener, as after some restores. The screen of vm2
-can reset its guest, and vm3 has none. web_actions.py tests the console of the web page.
+can reset its guest, and vm3 has none. web_actions.py tests the screen in the web console.
 """
 
 import contextlib

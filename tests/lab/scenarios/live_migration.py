@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # capability: Live migration
-"""Draining a node whose guests serve web pages, and failures during a live migration.
+"""Draining a node whose guests run web servers, and failures during a live migration.
 
 A VM with an active block job is not migrated. Two VMs then leave n1 one at a time without a
 restart, and the test measures how long their web servers are unreachable. Finally migrations are
@@ -39,6 +39,9 @@ def body(scenario):
         initialize_and_wait(cluster, HOMES, workers=["n1"], backup="n4", vms_per_node=2,
                             migration=FAST,
                             settings="limits: { parallel_migrations_per_node: 1 }")
+        wait_until(lambda: all((vm["readiness"] or {}).get("ready") == list(cluster.nodes)
+                               for vm in vms(cluster, "n2").values()),
+                   DEADLINE, "every node has identified the loop devices")
         block_job_prevents_migration(scenario, cluster)
         drain(scenario, cluster)
         rebalance(scenario, cluster)

@@ -94,7 +94,7 @@ def expect_reported_everywhere(cluster, name):
     expect(cluster.metrics(name).value("clusterd_ring_delivers") == 0, f"the metric on {name}")
     page = cluster.node(name).run(
         ["busybox", "wget", "-q", "-O", "-", f"http://127.0.0.1:{configs.WEB_PORT}/"]).stdout
-    expect('data-code="ring_stalled"' in page, f"the headline of the web page on {name}")
+    expect('data-code="ring_stalled"' in page, f"the headline of the web console on {name}")
 
 
 if __name__ == "__main__":

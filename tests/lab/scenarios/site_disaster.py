@@ -19,7 +19,7 @@ RPO = 15
 HOMES = {"vm1": "n1", "vm2": "n2", "vm3": "n3"}
 AFTER = {"vm1": "vm3", "vm2": "vm1"}  # differs from the order of the names
 WEB = "{ probes: [ { name: web, http: { port: 80, path: /healthz, body: ok } } ] }"
-# After a move, the web page of a guest fails its check for this many seconds.
+# After a move, the web server of a guest fails its check for this many seconds.
 WARM_UP = 10
 SLOW_START = ("until [ -e /www/healthz ]; do sleep 0.2; done; echo wait > /www/healthz;"
               f" (sleep {WARM_UP}; echo ok > /www/healthz) > /dev/null 2>&1 & {READDRESS}")

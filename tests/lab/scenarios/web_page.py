@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The web page of every node in a real browser, during a failover.
+"""The web console of every node in a real browser, during a failover.
 
 First, hostile HTTP clients must not disturb Corosync or the daemon on n1. Then the page is opened
 on each node, and its what-if forecast must equal that of clusterctl. Finally n2 loses power, and

@@ -188,7 +188,7 @@ TEST_CASE("yaml forms: node settings accept the same forms, in one document") {
   CHECK(std::get<ConfigErrors>(load("run_dir: /a\n---\nrun_dir: /b\n")).at(0).place.line == 3);
 }
 
-TEST_CASE("yaml forms: an empty key does not turn off the protection of the web page") {
+TEST_CASE("yaml forms: an empty key does not turn off the protection of the web console") {
   const Tree tree;
   ConfigErrors errors;
   const char* text = GENERATE("basic_auth_users:\n", "tls_server_config:\n");

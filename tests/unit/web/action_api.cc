@@ -115,6 +115,12 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
       on_reply({ReplyCode::rejected, {*denial}});
       return {};
     }
+    if (const auto* command = std::get_if<ClusterCommand>(&request);
+        command && command->kind == ClusterCommandKind::recheck) {
+      ++rechecks;
+      on_reply({});
+      return {};
+    }
     if (principal.name == ignored_user) {
       ++ignored;
       return {};
@@ -157,6 +163,7 @@ class Console final : public RequestGateway, public Audit, public web::VmData {
   std::atomic<int> minutes = 0;
   std::atomic<int> denials = 0;
   std::atomic<int> planned_restores = 0;
+  std::atomic<int> rechecks = 0;
   std::string ignored_user;  // whose requests get no reply; set it before the first request
   std::atomic<int> ignored = 0;
   std::atomic<ReplyCode> outcome = ReplyCode::done;
@@ -251,6 +258,14 @@ HttpForm to_http(ControlRequest& request) {
             return {"/vms/" + restore.vm + "/restore",
                     {{"repository", "vault"}, {"point", "p"}, {"confirm", restore.vm}}};
           },
+          [](AcknowledgeAlarm& alarm) -> HttpForm {
+            alarm.period = std::chrono::hours(12);
+            return {"/alarms/" + alarm.problem + "/acknowledge",
+                    {{"fingerprint", alarm.fingerprint}, {"reason", alarm.reason}, {"for", "12h"}}};
+          },
+          [](UnacknowledgeAlarm& alarm) -> HttpForm {
+            return {"/alarms/" + alarm.problem + "/unacknowledge"};
+          },
           [](ExportConfiguration&) -> HttpForm { return {"/vms/own/yaml"}; },
           [](OpenConsole& screen) -> HttpForm { return {"/vms/" + screen.vm + "/console"}; },
           [](auto&) { return HttpForm{}; }},
@@ -294,6 +309,8 @@ TEST_CASE("actions: not even an administrator can add an option or omit a confir
       {"/vms/own/migrate", "to=n2"},
       {"/vms/own/migrate", std::string(2000, '[') + std::string(2000, ']')},
       {"/vms/own/revert", ""},
+      {"/alarms/vm_drift/acknowledge", R"({"fingerprint": "1-1."})"},
+      {"/alarms/vm_drift/acknowledge", R"({"fingerprint": "1-1.", "reason": "r", "for": "400d"})"},
       {"/vms/own/restore", R"({"repository": "vault", "point": "p", "confirm": "other"})"},
       {"/vms/own/restore", R"({"repository": "vault", "confirm": "own"})"},
       {"/vms/own/restore", R"({"point": "p", "confirm": "own"})"},
@@ -324,6 +341,20 @@ TEST_CASE("actions: only an administrator can have a point read, or receive the 
   };
   CHECK(yaml("operator").empty());
   CHECK(yaml("administrator") == "the YAML of own");
+}
+
+TEST_CASE("actions: the nodes repeat their checks after a restore, unless it has failed") {
+  Console console;
+  const auto rechecks_after_restore = [&] {
+    console.post("/vms/own/restore", bearer("administrator"),
+                 R"({"repository": "vault", "point": "p", "confirm": "own"})");
+    // The loop works in order, so each further command waits for one round of checks.
+    for (int i = 0; i < 3; ++i) console.post("/vms/own/stop", bearer("administrator"));
+    return console.rechecks.exchange(0);
+  };
+  CHECK(rechecks_after_restore() == kRechecksAfterRestore);
+  console.outcome = ReplyCode::rejected;
+  CHECK(rechecks_after_restore() == 0);
 }
 
 TEST_CASE("actions: the response names the new task, and an unknown result is no rejection") {

@@ -141,7 +141,7 @@ TEST_CASE("web advice: the alarms about a VM include lists, its tasks and its ow
   CHECK(alarms_about(status, "node", "a").empty());
 }
 
-TEST_CASE("web advice: a warning is not red, unless it has a critical consequence") {
+TEST_CASE("web advice: a warning is not red, unless it has a critical related alarm") {
   const Json none = Json::object();
   const Json entries =
       alarms_view(Json::array({alarm("cause", none), alarm("effect", none, 0, "critical"),

@@ -176,7 +176,8 @@ SnapshotListReport report_snapshots(const ClusterState& state, const std::option
       SnapshotReport one{owner.name, snapshot, status, reason};
       one.snapshot.firmware.clear();
       for (const auto& [target, device] : written_devices(state, owner)) {
-        if (snapshot.complete && !covers_disk(snapshot, *device)) one.later.push_back(target);
+        if (!snapshot.complete) break;
+        (covers_disk(snapshot, *device) ? one.reverted : one.later).push_back(target);
       }
       report.snapshots.push_back(std::move(one));
     }

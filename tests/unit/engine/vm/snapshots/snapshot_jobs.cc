@@ -202,6 +202,8 @@ TEST_CASE_METHOD(Snapshots, "snapshots: a revert writes only their disks, and ke
   take("later");
   devices()["disk/vdc"] = {"/san/c"};
   CHECK(report_snapshots(state(), web).snapshots.at(0).later == std::vector<std::string>{"vdc"});
+  CHECK(report_snapshots(state(), web).snapshots.at(0).reverted ==
+        std::vector<std::string>{"vda", "vdb"});
   const OpId id = begin(kRevert);
   CHECK(state().partial_disks == std::set<std::string>{"/san/b", "/srv/a"});
   CHECK(request(kRevert, "later") == notice::restore_in_progress);
