@@ -47,6 +47,18 @@ void LinkReader::read(std::function<void(const Result<corosync::KnetLinks>&)> do
   });
 }
 
+PeerAddresses::PeerAddresses(const corosync::KnetLinks& links, NodeId self, NodeId peer,
+                             std::uint16_t port) {
+  for (const corosync::LinkPath& path : links.connected) {
+    const auto own = links.endpoints.find({self, path.link});
+    const auto other = links.endpoints.find(path);
+    if (path.node != peer || own == links.endpoints.end() || other == links.endpoints.end())
+      continue;
+    pairs_.emplace_back(corosync::socket_address(own->second.address, 0),
+                        corosync::socket_address(other->second.address, port));
+  }
+}
+
 ConsoleListener::ConsoleListener(Loop& loop, LinkReader& links, std::uint16_t port, Hooks hooks)
     : loop_(loop), links_(links), port_(port), hooks_(std::move(hooks)) {
   if (port_ != 0) listen();
@@ -107,7 +119,8 @@ void ConsoleListener::accept_from(const corosync::KnetLinks& links) {
     const std::string address = numeric_address(from);
     const auto report = [this, address](const Error& error) { hooks_.on_error(error.in(address)); };
     const auto serve = [this, socket, report, key = links.key](const Wakeup& cancel) {
-      const Status served = console::serve_screen(std::move(*socket), key, hooks_.open, cancel);
+      const Status served =
+          console::serve_peer(std::move(*socket), key, hooks_.open, hooks_.read_load, cancel);
       if (!served) report(served.error());
     };
     if (!is_link_address(links, address)) {

@@ -1,5 +1,6 @@
-// ConsoleListener: serves the screens of this node's VMs to the other daemons, which have
-// authorized their users. Main loop only. Like an HttpListener, it never fails.
+// ConsoleListener: serves the screens of this node's VMs, and the load that it has recorded, to the
+// other daemons, which have authorized their users. Main loop only. Like an HttpListener, it never
+// fails.
 #pragma once
 
 #include <list>
@@ -22,10 +23,33 @@ class LinkReader {
   Worker worker_;
 };
 
+// The addresses at which one node reaches another one: a pair for each connected Corosync link.
+class PeerAddresses {
+ public:
+  PeerAddresses(const corosync::KnetLinks& links, NodeId self, NodeId peer, std::uint16_t port);
+
+  // Connects over each link in the order of their numbers, until `send(socket)` succeeds. Returns
+  // its result, or the last error. It blocks.
+  template <class Response, class Send>
+  [[nodiscard]] Result<Response> request(const Wakeup& cancel, const Send& send) const {
+    Result<Response> response = Error{"no Corosync link is connected"};
+    for (const auto& [from, to] : pairs_) {
+      auto socket = console::connect_to_peer(from, to, cancel);
+      response = socket ? send(std::move(socket).value()) : Result<Response>(socket.error());
+      if (response) break;
+    }
+    return response;
+  }
+
+ private:
+  std::vector<std::pair<sockaddr_storage, sockaddr_storage>> pairs_;
+};
+
 class ConsoleListener {
  public:
   struct Hooks {
     console::OpenScreen open;                                // on the thread of a console
+    console::ReadLoad read_load;                             // likewise
     std::function<void(const Error&)> on_error;              // on any thread
     std::function<void(const std::string& line)> on_change;  // as for an HttpListener
   };

@@ -37,32 +37,23 @@ struct RemoteScreen {
   std::string name;  // of `node`
   std::uint16_t port;
 
-  // Tries the links in the order of their numbers.
   console::Opened operator()(const console::ScreenRequest& request, const Wakeup& cancel) const {
     if (!read) return notice::console_failed(read.error().message);
     const corosync::KnetLinks& links = read.value();
     if (port == 0 || links.key.empty()) return notice::console_relay_disabled(name);
-    Error error{"no Corosync link is connected"};
-    for (const corosync::LinkPath& path : links.connected) {
-      const auto own = links.endpoints.find({self, path.link});
-      if (path.node != node || own == links.endpoints.end()) continue;
-      auto socket = console::connect_to_peer(
-          corosync::socket_address(own->second.address, 0),
-          corosync::socket_address(links.endpoints.at(path).address, port), cancel);
-      auto opened =
-          socket ? console::request_screen(std::move(socket).value(), links.key, request, cancel)
-                 : Result<console::Opened>(socket.error());
-      if (opened) return std::move(opened).value();
-      error = opened.error();
-    }
-    return notice::console_node_unreachable(name, std::to_string(port), error.message);
+    const PeerAddresses peer(links, self, node, port);
+    auto opened = peer.request<console::Opened>(cancel, [&](Descriptor socket) {
+      return console::request_screen(std::move(socket), links.key, request, cancel);
+    });
+    if (opened) return std::move(opened).value();
+    return notice::console_node_unreachable(name, std::to_string(port), opened.error().message);
   }
 };
 
 }  // namespace
 
 ConsoleService::ConsoleService(Loop& loop, const Controller& controller, Control& control,
-                               const config::NodeSettings& settings,
+                               const config::NodeSettings& settings, console::ReadLoad read_load,
                                std::function<void(const std::string& line)> warn)
     : loop_(loop),
       controller_(controller),
@@ -70,7 +61,7 @@ ConsoleService::ConsoleService(Loop& loop, const Controller& controller, Control
       settings_(settings),
       warn_(std::move(warn)),
       listener_(loop, links_, settings.console_port,
-                {std::bind_front(&ConsoleService::open_local, this),
+                {std::bind_front(&ConsoleService::open_local, this), std::move(read_load),
                  std::bind_front(&ConsoleService::log_error, this), warn_}) {}
 
 void ConsoleService::open(ClientId client, const Principal& principal, std::optional<uid_t> uid,

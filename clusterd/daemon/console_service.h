@@ -16,10 +16,11 @@ namespace clusterd::node_daemon {
 
 class ConsoleService {
  public:
-  // Any thread may call `control`. `warn` is called on the loop, also when problem() changes. The
-  // references outlive the service, and the loop does not run after its destruction.
+  // Any thread may call `control` and `read_load`. `warn` is called on the loop, also when
+  // problem() changes. The references outlive the service, and the loop does not run after its
+  // destruction.
   ConsoleService(Loop& loop, const Controller& controller, Control& control,
-                 const config::NodeSettings& settings,
+                 const config::NodeSettings& settings, console::ReadLoad read_load,
                  std::function<void(const std::string& line)> warn);
 
   // Executes an authorized request, and replies to `client`. `uid` is nullopt for an HTTP client.

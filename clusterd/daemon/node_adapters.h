@@ -61,7 +61,7 @@ class NodeAdapters {
   [[nodiscard]] Heartbeat& heartbeat() { return heartbeat_; }
   [[nodiscard]] ResourceChecker& checker() { return checker_; }
   [[nodiscard]] Disks& disks() { return disks_; }
-  [[nodiscard]] LoadSampler& load_sampler() { return load_sampler_; }
+  [[nodiscard]] load_sampler::LibvirtLoadSampler& load_sampler() { return load_sampler_; }
   [[nodiscard]] ResourceAgents& resources() { return resources_; }
   [[nodiscard]] Mirrors& mirrors() { return mirrors_; }
   [[nodiscard]] backup::BackupAdapter& backups() { return backups_; }

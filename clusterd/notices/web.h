@@ -15,6 +15,16 @@ CLUSTERD_NOTICE(api_invalid_time, (name),
 CLUSTERD_NOTICE(api_unknown_storage, (storage), "Storage {storage} is not declared");
 CLUSTERD_NOTICE(api_unknown_point, (point), "Restore point {point} does not exist");
 CLUSTERD_NOTICE(api_busy, (), "Too many requests wait for a repository. Try again later");
+CLUSTERD_NOTICE(api_load_busy, (), "The load is requested too often. Try again later");
+CLUSTERD_NOTICE(
+    load_node_absent, (node),
+    "The load that {node} has recorded is missing, because its daemon is not connected");
+CLUSTERD_NOTICE(load_node_unreachable, (node, port, error),
+                "The load that {node} has recorded is missing: {error}. Check that TCP port {port} "
+                "is open between the nodes");
+CLUSTERD_NOTICE(load_relay_disabled, (node),
+                "The load that {node} has recorded is missing, because `console_port` is 0 or "
+                "Corosync has no key. Open this page on {node}");
 CLUSTERD_NOTICE(api_invalid_body, (),
                 "The body must be a JSON object of strings. A login also needs the content type "
                 "application/json");

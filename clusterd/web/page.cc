@@ -376,7 +376,7 @@ struct Page::Template {
     data root = data_of(view);
     root.set("content_partial", data{std::string(asset(content))});
     for (const std::string name : {"advice", "alarm", "alarms", "buttons", "events", "forecast",
-                                   "group", "mirrors", "names", "shape"}) {
+                                   "group", "load", "mirrors", "names", "shape"}) {
       root.set(name + "_partial", data{std::string(asset(name + ".html"))});
     }
     return {view.contains("error") ? 404 : 200, "text/html; charset=utf-8", page.render(root)};

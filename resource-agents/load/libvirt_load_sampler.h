@@ -1,5 +1,6 @@
 // LibvirtLoadSampler implements the LoadSampler port with libvirt's bulk statistics and the
 // kernel's pressure stall information. It has its own threads, so a hung QEMU delays nothing else.
+// It also records each sample for the graphs, with the counters of the disks and interfaces.
 #pragma once
 
 #include <functional>
@@ -8,6 +9,7 @@
 #include <string>
 #include <string_view>
 
+#include "clusterd/model/api/load_graph.h"
 #include "clusterd/ports/load_sampler.h"
 #include "clusterd/ports/sink.h"
 
@@ -28,6 +30,8 @@ class LibvirtLoadSampler final : public LoadSampler {
   LibvirtLoadSampler& operator=(const LibvirtLoadSampler&) = delete;
 
   void set_interval(const SetLoadInterval& request) override;
+  // Returns the load of the last hour. Any thread may call it, and it does not wait for libvirt.
+  [[nodiscard]] LoadCurves history(const LoadQuery& query) const;
 
  private:
   class Core;

@@ -66,6 +66,12 @@ try {
   await result("succeeded");
   await page.locator("#vm [data-state=running] a[href='/nodes/n2']").waitFor();
   await inspect(page, "migrated");
+  await page.reload(); // n2 has just begun to measure, so this load was recorded on n3
+  await page.locator("#load canvas").first().waitFor();
+  for (const key of ["cpus", "memory_bytes", "disk_written_bytes_per_second"]) {
+    assert.ok(await page.locator(`#load [data-key=${key}]`).getAttribute("data-peak") > 0, key);
+  }
+  await inspect(page, "load-of-guest");
   await typeColour(screen, "n2", "red");
 
   await page.goto(`${origin}/nodes/n2`);

@@ -22,6 +22,8 @@ constexpr Duration kResponseTimeout{12'000};  // also includes the calls to libv
 constexpr const char* kPurpose = "clusterd console 1";
 constexpr const char* kPriorities = "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK";
 
+using PeerRequest = std::variant<ScreenRequest, LoadQuery>;
+
 Error tls_error(ssize_t code) {
   return {std::string("TLS has failed (") + gnutls_strerror(static_cast<int>(code)) + ")"};
 }
@@ -178,21 +180,35 @@ Result<Opened> request_screen(Descriptor socket, const std::string& secret,
   const Waiter waiter(cancel, kResponseTimeout);
   auto peer = std::make_unique<PeerChannel>(std::move(socket));
   Status sent = peer->authenticate(GNUTLS_CLIENT, secret, waiter);
-  if (sent) sent = peer->send(to_bytes(request), waiter);
+  if (sent) sent = peer->send(to_bytes(PeerRequest(request)), waiter);
   if (!sent) return sent.error();
   const auto rejection = peer->receive<std::optional<Notice>>(waiter);
   if (!rejection) return rejection.error();
   return rejection.value() ? Opened(*rejection.value()) : Opened(std::move(peer));
 }
 
-Status serve_screen(Descriptor socket, const std::string& secret, const OpenScreen& open,
-                    const Wakeup& cancel) {
+Result<LoadCurves> request_load(Descriptor socket, const std::string& secret,
+                                const LoadQuery& query, const Wakeup& cancel) {
+  const Waiter waiter(cancel, kRequestTimeout);
+  PeerChannel peer(std::move(socket));
+  Status sent = peer.authenticate(GNUTLS_CLIENT, secret, waiter);
+  if (sent) sent = peer.send(to_bytes(PeerRequest(query)), waiter);
+  if (!sent) return sent.error();
+  return peer.receive<LoadCurves>(waiter);
+}
+
+Status serve_peer(Descriptor socket, const std::string& secret, const OpenScreen& open,
+                  const ReadLoad& read_load, const Wakeup& cancel) {
   const Waiter waiter(cancel, kRequestTimeout);
   PeerChannel peer(std::move(socket));
   if (Status known = peer.authenticate(GNUTLS_SERVER, secret, waiter); !known) return known;
-  const auto request = peer.receive<ScreenRequest>(waiter);
+  const auto request = peer.receive<PeerRequest>(waiter);
   if (!request) return request.error();
-  const Opened screen = open(request.value(), cancel);
+  if (const auto* query = std::get_if<LoadQuery>(&request.value())) {
+    static_assert(kLoadMetrics * (kGraphSteps + 1) * 9 < Channel::kChunk, "must fit in one record");
+    return peer.send(to_bytes(read_load(*query)), waiter);
+  }
+  const Opened screen = open(std::get<ScreenRequest>(request.value()), cancel);
   std::optional<Notice> rejection;
   if (const auto* cause = std::get_if<Notice>(&screen)) rejection = *cause;
   const Status sent = peer.send(to_bytes(rejection), Waiter(cancel, kRequestTimeout));

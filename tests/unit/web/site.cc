@@ -5,6 +5,8 @@
 #include <nlohmann/json.hpp>
 #include <tuple>
 
+#include "clusterd/codec/json_load.h"
+#include "clusterd/daemon/load_api.h"
 #include "clusterd/daemon/point_api.h"
 #include "clusterd/model/api/names.h"
 #include "clusterd/notices/core.h"
@@ -105,6 +107,7 @@ void check_shape(const Json& document, Json schema, const Json& value, const std
   if (type != "object") {
     CHECK((type == "string"    ? value.is_string()
            : type == "boolean" ? value.is_boolean()
+           : type == "number"  ? value.is_number()
                                : value.is_number_integer()));
     const Json allowed = schema.value("enum", Json::array({value}));
     CHECK(std::find(allowed.begin(), allowed.end(), value) != allowed.end());
@@ -168,6 +171,14 @@ TEST_CASE("web: openapi.json describes every route and every key of its response
     INFO(path);
     CHECK(item.size() == 1);
     if (item.contains("post") || node_daemon::PointApi::serves(path)) continue;
+    if (node_daemon::LoadApi::serves(path)) {
+      LoadGraph graph{.missing = {{"n1", notice::unknown_vm("web1")}}};
+      for (auto& curve : graph.load.curves) curve.back() = 1500;
+      const Json& content = item.at("get").at("responses").at("200").at("content");
+      check_shape(document, content.at("application/json").at("schema"),
+                  Json::parse(load_graph_json(graph)), path);
+      continue;
+    }
     const auto query =
         path == "/api/v1/what-if" ? web::Parameters{{"down", "n2"}} : web::Parameters{};
     const HttpResponse serve_query = fixture.get(with_path_parameters(path), query);

@@ -16,6 +16,10 @@ namespace {
 struct ScreenHost {
   Result<Opened> request(const std::string& own_key, const std::string& client_key,
                          bool privileged) {
+    return request_screen(connect(own_key), client_key, {{}, privileged}, never);
+  }
+
+  Descriptor connect(const std::string& own_key) {
     const Descriptor listener = http::listen_at("127.0.0.1:0").value().socket;
     sockaddr_storage address{};
     socklen_t size = sizeof address;
@@ -31,12 +35,17 @@ struct ScreenHost {
       if (!wanted.privileged) return notice::console_needs_administrator("filesystem");
       return std::make_unique<Channel>(std::move(screen));
     };
+    const auto read_load = [this](const LoadQuery& query) {
+      asked = true;
+      const LoadCurves::Curve full(kGraphSteps, static_cast<std::uint64_t>(query.elapsed.count()));
+      return LoadCurves{{kLoadMetrics, full}};
+    };
     thread.emplace(
         [=, fd = ::accept(listener.get(), nullptr, nullptr)](const Wakeup& cancel) {
-          (void)serve_screen(Descriptor(fd), own_key, open, cancel);
+          (void)serve_peer(Descriptor(fd), own_key, open, read_load, cancel);
         },
         [](const Error&) {});
-    return request_screen(std::move(client), client_key, {{}, privileged}, never);
+    return client;
   }
 
   Wakeup never;
@@ -48,6 +57,16 @@ struct ScreenHost {
 };
 
 }  // namespace
+
+TEST_CASE("console relay: only a daemon with the same key receives the recorded load") {
+  ScreenHost host;
+  const auto load = request_load(host.connect("key"), "key", {{}, Duration(7)}, host.never);
+  REQUIRE(load.ok());
+  CHECK(load.value().curves == std::vector(kLoadMetrics, LoadCurves::Curve(kGraphSteps, 7)));
+  ScreenHost other;
+  CHECK_FALSE(request_load(other.connect("key"), "wrong", {}, other.never).ok());
+  CHECK_FALSE(other.asked);
+}
 
 TEST_CASE("console: a peer without Corosync's key reaches no screen") {
   for (const auto& [own, other] : {std::pair{"new", "old"}, std::pair{"", ""}}) {

@@ -1,5 +1,6 @@
 #include "resource-agents/load/libvirt_load_sampler.h"
 
+#include <algorithm>
 #include <condition_variable>
 #include <mutex>
 #include <vector>
@@ -44,6 +45,8 @@ TEST_CASE("load sampler: the counters of the domain of libvirt's test driver gro
   REQUIRE_FALSE(first.domains.empty());
   const auto& [vm, counters] = *first.domains.begin();
   CHECK(second.domains.at(vm).cpu > counters.cpu);
+  const LoadCurves::Curve cpu = sampler.history({vm, Duration(1)})[LoadMetric::cpu];
+  CHECK(std::ranges::max(cpu) > 0U);
 }
 
 }  // namespace
