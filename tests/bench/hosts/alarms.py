@@ -89,7 +89,9 @@ FAULTS = {
     # The cluster gives the host up, which then no longer reports its storage.
     "storage_one": [Fault([Alarm("storage_lost", names="node", node="n1")],
                           [*STORAGE_HANGS, *lost("n1").causes, *lost("n1").signs])],
-    "storage_all": [Fault([Alarm("storage_lost", names="node")], STORAGE_HANGS)],
+    # The start that has hung in libvirt on n2 ends a moment after the storage has returned.
+    "storage_all": [Fault([Alarm("storage_lost", names="node")], [
+        *STORAGE_HANGS, libvirt_hangs("n2"), Alarm("alarm_vm_stuck", names="vm")])],
     "full_disks": [lost("n1"), Fault(
         [Alarm("alarm_state_disk_full", names="directory")],
         [Alarm("alarm_config_history_unwritable", "alarm_audit_unwritable"),
