@@ -94,6 +94,7 @@ static void describe(JsonObject& out, const PeerSiteReport& site) {
   out("last_contact", site.last_contact);
   out("certificate_expires", site.certificate_expires);
   out("reason", site.reason);
+  out("pairing", site.is_new, "The site is new, so `reason` is the next step and not an alarm.");
   out("refused_plans", site.refused_plans);
 }
 

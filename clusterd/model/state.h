@@ -16,6 +16,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/journal.h"
 #include "clusterd/base/large_struct.h"
+#include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cause.h"
 #include "clusterd/model/cluster/condition.h"
@@ -84,6 +85,9 @@ struct NodeState {
   // When a heartbeat, a resource check or the I/O of a guest last ceased to hang on this node.
   ClusterTime storage_recovered_at;
   std::optional<AnnouncedExit> announced_exit;
+  // The node was added, or its daemon was stopped cleanly, and it has until then to come online.
+  // Only reports use this (decision 0149).
+  std::optional<ClusterTime> expected_until;
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
@@ -91,7 +95,7 @@ struct NodeState {
                   s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
                   s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot,
-                  s.storage_changes, s.storage_recovered_at, s.announced_exit);
+                  s.storage_changes, s.storage_recovered_at, s.announced_exit, s.expected_until);
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
@@ -131,6 +135,7 @@ struct ClusterState {
   std::map<std::string, SharedFileSystem> shared_file_systems;  // by mount point (R38)
   std::vector<Addition> additions;                              // oldest first
   VolumeState volumes;
+  std::vector<Acknowledgement> acknowledgements;  // the next command removes the expired ones
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -144,7 +149,8 @@ struct ClusterState {
                   s.untrusted_since, s.disarm, s.shut_down, s.config, s.nodes, s.vms, s.next_event,
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
-                  s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes);
+                  s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
+                  s.acknowledgements);
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

@@ -20,6 +20,14 @@ CLUSTERD_NOTICE(alarm_site_certificate_expired, (site, expired),
                 "The certificates for site {site} expired at {expired}. Renew them with "
                 "`clusterctl site pair {site} --output FILE`");
 
+// The next step for a site that has just been declared. These are not alarms.
+CLUSTERD_NOTICE(site_awaits_pairing, (site),
+                "Site {site} is not paired yet. Run `clusterctl site pair {site} --output FILE` "
+                "here, or `clusterctl site join FILE` with a file from there");
+CLUSTERD_NOTICE(site_awaits_contact, (site, error),
+                "Site {site} has not responded yet{error:? (%)}. Both sites need the pairing, "
+                "which `clusterctl site join FILE` completes");
+
 // Alarms about plans.
 CLUSTERD_NOTICE(alarm_plan_diverged, (plan, site),
                 "Plan {plan} is not protected: the disks at site {site} have diverged. To "
@@ -49,6 +57,8 @@ CLUSTERD_NOTICE(plan_test_not_complete, (plan, detail),
 CLUSTERD_NOTICE(replica_cycle_failed, (error), "{error}");
 CLUSTERD_NOTICE(replica_link_down, (site), "site {site} is unreachable");
 CLUSTERD_NOTICE(replica_not_accepted, (site), "site {site} has not accepted the VM");
+CLUSTERD_NOTICE(replica_copy_stalled, (since), "the first copy has made no progress since {since}");
+CLUSTERD_NOTICE(replica_copy_slow, (since), "the first copy began at {since}, and is not complete");
 
 // clusterctl.
 CLUSTERD_NOTICE(ctl_plan_unknown, (plan, declared),

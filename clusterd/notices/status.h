@@ -39,6 +39,7 @@ CLUSTERD_NOTICE(node_powering_on, (confirmation),
 CLUSTERD_NOTICE(node_never_seen, (),
                 "the node has never joined; start Corosync and clusterd there, or remove it from "
                 "corosync.conf");
+CLUSTERD_NOTICE(node_just_added, (), "the node has just been added, and has not joined yet");
 CLUSTERD_NOTICE(node_drained_and_empty, (), "drained; no VMs remain");
 CLUSTERD_NOTICE(node_drained_with_work, (work), "draining; waiting for {work}");
 CLUSTERD_NOTICE(node_drained_with_vms, (vms),

@@ -643,6 +643,7 @@ groups:
       - alert: ClusterdVmRuleViolated
         expr: >
           max by (cluster, vm, rule) (clusterd_vm_rule_violated and on (instance) clusterd:authoritative)
+          unless on (cluster, vm) clusterd_alarm{scope="acknowledged",runbook="VmRuleViolated"}
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -664,6 +665,8 @@ groups:
           max by (cluster, plan, vm)
           (max_over_time(clusterd_replica_state{state="late"}[1m])
           and on (instance) clusterd:authoritative)
+          unless on (cluster, plan)
+          max_over_time(clusterd_alarm{scope="acknowledged",runbook="ReplicaLate"}[2m])
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -673,7 +676,7 @@ groups:
       - alert: ClusterdPlanUnprotected
         expr: >
           max by (cluster, plan)
-          (clusterd_replica_state{state=~"unknown|copying"}
+          (clusterd_replica_state{state="unknown"}
           and on (instance) clusterd:authoritative)
         for: 15m
         labels: { severity: warning }

@@ -3,7 +3,7 @@
 #
 # `baseline` is a healthy cluster of two nodes, in which no alert may fire. In each case, `when`
 # overrides series of the baseline so that the alert fires, and `not` is a similar situation in
-# which it must not fire. null removes a series.
+# which it must not fire. Nor may it fire if `unless` is added to `when`. null removes a series.
 # Samples are 30 s apart, in promtool's notation: "1x99" stays 1, "0+1x99" counts up, and "1 stale"
 # disappears.
 baseline:
@@ -77,6 +77,7 @@ cases:
     labels: { vm: web1 }
     summary: "The backups of VM web1 keep reading its disks in full"
   ClusterdVmRuleViolated:
+    unless: { 'clusterd_alarm{scope="acknowledged",runbook="VmRuleViolated",vm="web1"}': 1 }
     when: { 'clusterd_vm_rule_violated{instance="n1",vm="web1",node="n1",rule="avoid",repair="impossible"}': 1 }
     not: { 'clusterd_vm_rule_violated{instance="n1",vm="web1",node="n1",rule="avoid",repair="migrating"}': "1x4 stale" }
     labels: { vm: web1, rule: avoid }
@@ -87,13 +88,14 @@ cases:
     labels: { vm: web1 }
     summary: "The UEFI variables or TPM state of VM web1 are not fully replicated"
   ClusterdReplicaLate:
+    unless: { 'clusterd_alarm{scope="acknowledged",runbook="ReplicaLate",plan="shop"}': 1 }
     when: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="late"}': 1 }
     not: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="late"}': 1x6 stale }
     labels: { plan: shop, vm: web1 }
     summary: "The replica of VM web1 misses the RPO of plan shop"
   ClusterdPlanUnprotected:
-    when: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="copying"}': 1 }
-    not: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="ok"}': 1 }
+    when: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="unknown"}': 1 }
+    not: { 'clusterd_replica_state{instance="n1",plan="shop",vm="web1",state="copying"}': 1 }
     labels: { plan: shop }
     summary: "Plan shop has a VM without a known recovery point"
   ClusterdFailover:

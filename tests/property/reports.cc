@@ -4,6 +4,7 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/engine/admin/status/cluster_status.h"
+#include "clusterd/engine/vm/mirrors/mirror_status.h"
 #include "clusterd/model/api/names.h"
 #include "tests/support/catch.h"
 #include "tests/support/random_cluster.h"
@@ -75,6 +76,13 @@ void check_mirror(const ClusterState& state, const StatusReport& report) {
   const MirrorReport& mirror = report.mirrors.front();
   if (mirror.state != MirrorCondition::healthy) {
     REQUIRE(mirror.reason);
+    if (is_mirror_settling(state, mirror, report.time)) {
+      // Without a further entry, the alarm follows. A mirror that was complete has no stale copy.
+      REQUIRE_FALSE(is_mirror_settling(state, mirror, report.time + std::chrono::hours(25)));
+      const Mirror& record = state.mirrors.at(mirror.name);
+      REQUIRE((record.is_new || record.phase == MirrorPhase::mirrored));
+      return;
+    }
     REQUIRE(std::ranges::any_of(report.alarms, [](const Notice& alarm) {
       return alarm.code().starts_with("alarm_mirror_");
     }));

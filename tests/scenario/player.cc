@@ -120,6 +120,7 @@ void Player::add_time() {
   commands_["repeat"] = [this](const Words& w) {
     for (std::uint64_t n = number(word(w, 1)); n > 0; --n) run(joined(w, 2));
   };
+  commands_["watch-alarms"] = [this](const Words& w) { watch_alarms(w); };
   commands_["when"] = [this](const Words& w) { when(w); };
   // expect-violation S1 wait 10s: the command must violate the rule, and the scenario continues.
   commands_["expect-violation"] = [this](const Words& w) {

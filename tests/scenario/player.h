@@ -85,6 +85,8 @@ class Player {
   void begin_timeline();
   void bootstrap();
   void mark();
+  void watch_alarms(const Words& words);
+  void sample_alarms(sim::SimCluster& watched);
   void when(const Words& words);
   void on_ordered(const std::string& bytes);
   void operate_device(sim::SimDevice& device, const Words& words);
@@ -107,6 +109,7 @@ class Player {
   [[nodiscard]] std::string check_events(const Words& condition) const;
   [[nodiscard]] std::string check_count(const Words& condition) const;
   [[nodiscard]] std::string check_reserve() const;
+  [[nodiscard]] std::string check_quiet() const;
 
   [[nodiscard]] StatusReport status() const;
   // Returns the newest committed state, else that of any responsive daemon, else nullptr.
@@ -125,6 +128,13 @@ class Player {
     std::string then;
   };
 
+  // The `watch-alarms` command of one cluster.
+  struct AlarmWatch {
+    std::vector<std::string> expected;         // codes
+    std::map<std::string, Notice> unexpected;  // the first alarm with each other code
+    LogIndex sampled;                          // the entry after which the last sample was taken
+  };
+
   const Mode mode_;
   bool keeps_timeline_ = false;
   std::map<std::string, Command> commands_;
@@ -140,6 +150,7 @@ class Player {
   sim::Activity marked_;                 // the counts at the last `mark`
   std::uint64_t marked_event_ = 0;       // the first history event after the last `mark`
   std::optional<Awaited> awaited_;
+  std::map<const sim::SimCluster*, AlarmWatch> watches_;
   ControlReply reply_;  // to the last operator request
 };
 

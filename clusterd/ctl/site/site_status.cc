@@ -11,6 +11,7 @@
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/core/table.h"
 #include "clusterd/ctl/site/site.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/site_status.h"
 
 namespace clusterd::ctl {
@@ -51,7 +52,11 @@ std::string format_site_problems(const DisasterRecoveryReport& recovery, bool co
   };
   for (const RecoveryPlanReport& plan : recovery.plans) add(plan.blocked_by);
   for (const PeerSiteReport& site : recovery.sites) {
-    add(site.reason);
+    if (site.is_new) {
+      text += fmt::format("Note: {}\n", render(site.reason));
+    } else {
+      add(site.reason);
+    }
     for (const Notice& refusal : site.refused_plans) add(refusal);
   }
   for (const RecoveryPlanReport& plan : recovery.plans) {
@@ -66,7 +71,11 @@ std::string format_site_problems(const DisasterRecoveryReport& recovery, bool co
                           text_of(last->kind), format_time(last->ended), render(last->failure));
     }
     for (const Notice& error : plan.after_start_errors) add(error);
-    for (const Notice& problem : plan.problems) add(problem, prefix);
+    for (const Notice& problem : plan.problems) {
+      // The table shows the progress of a first copy.
+      const bool copies = plan.state == ReplicaCondition::copying;
+      if (!copies || !problem.contains(notice::plan_vm_without_point)) add(problem, prefix);
+    }
     add(plan.test_reason);
   }
   return text.empty() ? "" : text + "\n";
@@ -135,6 +144,9 @@ std::string format_disaster_recovery(const DisasterRecoveryReport& recovery, boo
 
 std::string format_plan_summaries(const StatusReport& status, bool colour) {
   std::string text;
+  for (const PeerSiteReport& site : status.disaster_recovery.sites) {
+    if (site.is_new) text += colourize(render(site.reason), Colour::yellow, colour) + "\n";
+  }
   for (const RecoveryPlanReport& plan : status.disaster_recovery.plans) {
     const auto current = std::ranges::count(plan.vms, ReplicaCondition::ok, &ReplicaReport::state);
     const std::string share = fmt::format("{} of {}", current, count_of(plan.vms.size(), "VM"));
@@ -142,7 +154,9 @@ std::string format_plan_summaries(const StatusReport& status, bool colour) {
         fmt::format("Plan {}: {}, {} within the RPO{}{}. See `clusterctl site status`\n", plan.name,
                     format_plan_role(plan),
                     colourize(share, Colour::yellow, colour && plan.state != ReplicaCondition::ok),
-                    plan.state == ReplicaCondition::not_ready ? ", not ready for a failover" : "",
+                    plan.state == ReplicaCondition::not_ready ? ", not ready for a failover"
+                    : plan.state == ReplicaCondition::copying ? ", first copy in progress"
+                                                              : "",
                     plan.operation ? ", " + format_open_operation(plan) : "");
   }
   return text;

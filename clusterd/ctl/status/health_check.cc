@@ -40,6 +40,7 @@ struct HealthResult {
   Json counts = Json::object();
   std::set<std::string> failed_nodes{};  // those whose state an alarm reports
   std::set<std::string> failed_vms{};
+  std::string unprotected{};  // what an OK must not hide, with a leading comma
 
   void warn(const Notice& cause) {
     problems.push_back({PluginStatus::warning, notice_json(cause)});
@@ -76,6 +77,22 @@ void add_alarm_health(const std::vector<Notice>& alarms, HealthResult& result) {
   }
 }
 
+// The state that an acknowledged alarm reports must not come back as a warning of its own.
+void add_acknowledged_health(const StatusReport& status, HealthResult& result) {
+  static const std::set<std::string> kAboutVmState{"VmStuck", "VmShutDown", "VmUnhealthy",
+                                                   "VmAgentSilent", "VmHealthUnknown"};
+  std::size_t count = 0;
+  for (const AcknowledgedProblem& problem : status.acknowledged) {
+    for (const Notice& alarm : problem.alarms) {
+      auto labels = alarm_labels(alarm);
+      if (labels["runbook"] == "NodeLost") result.failed_nodes.insert(labels["node"]);
+      if (kAboutVmState.contains(labels["runbook"])) result.failed_vms.insert(labels["vm"]);
+      ++count;
+    }
+  }
+  if (count != 0) result.counts["acknowledged"] = count;
+}
+
 // A state that is not normal is a warning. Only an alarm can be critical.
 void add_node_health(const std::vector<NodeReport>& nodes, HealthResult& result) {
   std::size_t online_nodes = 0;
@@ -103,6 +120,18 @@ void add_vm_health(const std::vector<VmReport>& vms, HealthResult& result) {
   result.counts["vms_running"] = running_vms;
 }
 
+// A change in progress raises no alarm, although it may leave VMs without protection.
+std::string describe_unprotected(const StatusReport& status) {
+  std::size_t vms = 0;
+  for (const auto& [cause, count] : status.coverage.unprotected) vms += count;
+  std::string text = vms == 0 ? "" : ", " + count_of(vms, "VM") + " not protected";
+  for (const RecoveryPlanReport& plan : status.disaster_recovery.plans) {
+    if (plan.state == ReplicaCondition::ok) continue;
+    text += fmt::format(", plan {} not protected yet", sanitize_line(plan.name));
+  }
+  return text;
+}
+
 HealthResult assess_cluster_health(const StatusReport& status) {
   const auto only = [](PluginStatus level, const Notice& cause) {
     return HealthResult{{{level, notice_json(cause)}}};
@@ -125,10 +154,12 @@ HealthResult assess_cluster_health(const StatusReport& status) {
   }
   HealthResult result;
   add_alarm_health(status.alarms, result);
+  add_acknowledged_health(status, result);
   if (status.blocked_by && !has_alarm(status.blocked_by->code())) result.warn(*status.blocked_by);
   add_node_health(status.nodes, result);
   add_vm_health(status.vms, result);
   result.counts["alarms"] = status.alarms.size();
+  result.unprotected = describe_unprotected(status);
   return result;
 }
 
@@ -183,7 +214,10 @@ std::string format_plugin_output(PluginStatus status, const HealthResult& result
                      : fmt::format("{} of {} nodes online, {} of {} VMs running",
                                    field(counts, "nodes_online"), field(counts, "nodes"),
                                    field(counts, "vms_running"), field(counts, "vms"));
+  if (total == 0) text += result.unprotected;
   if (total > 1) text += fmt::format(" (and {} more)", total - 1);
+  if (counts.contains("acknowledged"))
+    text += ", " + field(counts, "acknowledged") + " acknowledged";
   if (!counts.empty()) text += " |";
   for (const auto& count : counts.items()) text += " " + count.key() + "=" + count.value().dump();
   for (std::size_t i = 1; i < std::min(lines.size(), kMaxPluginLines); ++i) text += "\n" + lines[i];

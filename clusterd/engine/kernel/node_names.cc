@@ -39,7 +39,9 @@ bool has_new_names(const ClusterState& state, const FlatMap<NodeId, std::string>
 
 void record_names(ClusterState& state, const FlatMap<NodeId, std::string>& nodelist) {
   for (const auto& [id, name] : nodelist) {
+    const bool is_new = !state.nodes.contains(id);
     NodeState& node = state.nodes[id];
+    if (is_new) node.expected_until = state.time + kNewNodeGrace;
     set_names(node, node.name, name);
   }
   assign_names(state);

@@ -128,6 +128,26 @@ void restart_replica(const ClusterState& state, const PlanState& plan, PlanMembe
             member.live_disks};
 }
 
+const PlanVm* standby_disks(const ClusterState& state, const std::string& name, const VmId& id) {
+  const PlanState& plan = state.sites.plans.at(name);
+  if (plan.is_owner()) return peer_member(peer_view(state, name), id);
+  return plan.vms.contains(id) ? &plan.vms.at(id) : nullptr;
+}
+
+void note_plan_change(ClusterState& state) {
+  state.sites.changed_at = state.time;
+  for (auto& [name, plan] : state.sites.plans) {
+    for (auto& [id, member] : plan.vms) {
+      const PlanVm* standby = standby_disks(state, name, id);
+      const bool is_kept = standby != nullptr && is_replica(standby->disks);
+      if (is_kept && standby->has_point) member.protected_in = plan.generation;
+      const bool is_empty = is_kept && !standby->has_point;
+      member.empty_since =
+          is_empty ? std::optional(member.empty_since.value_or(state.time)) : std::nullopt;
+    }
+  }
+}
+
 void update_gates(ClusterState& state, const PlanState& plan) {
   for (const auto& [id, member] : plan.vms) {
     const auto found = state.vms.find(id);

@@ -48,6 +48,14 @@ namespace clusterd {
 // Begins a new replica of a member, and gives up its recovery points. Its disks may have any
 // content, or count as activated. If the plan changes its owner, it must have its new generation.
 void restart_replica(const ClusterState& state, const PlanState& plan, PlanMember& member);
+
+// Returns what the standby has of a VM, or nullptr if it does not list the VM. The plan must exist.
+[[nodiscard]] const PlanVm* standby_disks(const ClusterState& state, const std::string& name,
+                                          const VmId& id);
+
+// Records the times by which reports distinguish a change from a fault. Call it when a plan,
+// the other site's view or the existence of a recovery point may have changed.
+void note_plan_change(ClusterState& state);
 // Copies gate_of() to the plan's VMs. Call it after every change of the plan.
 void update_gates(ClusterState& state, const PlanState& plan);
 // Changes a copy of the state, for a forecast, as if a failover of the plan had recovered all

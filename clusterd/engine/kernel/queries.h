@@ -53,6 +53,16 @@ namespace clusterd {
   return node.stopping_boot == node.boot;
 }
 
+// How long a node may take to come online before its absence raises alarms (decision 0149).
+inline constexpr Duration kNewNodeGrace = std::chrono::minutes(5);
+inline constexpr Duration kDaemonStartGrace = std::chrono::seconds(30);
+
+// Returns whether the node was just added or its daemon is just restarting, and that is within its
+// time limit. This stays true for the rest of the limit, in which the node sends its first reports.
+[[nodiscard]] inline bool is_expected(const NodeState& node, ClusterTime now) {
+  return node.expected_until && now < *node.expected_until && !is_shutting_down(node);
+}
+
 // Returns true if at least half of the nodes are synced members; `without` is treated as unsynced.
 // Every majority of the nodes, as needed to trust a state, then includes one of them (R10).
 [[nodiscard]] bool synced_half(const ClusterState& state,

@@ -111,8 +111,9 @@ struct PeerSiteReport {
   std::optional<ClusterTime> certificate_expires{};  // nullopt: the sites are not paired
   std::optional<Notice> reason{};                    // why it is unreachable
   std::vector<Notice> refused_plans{};               // new plans that it has offered
+  bool is_new = false;  // it is being paired, so `reason` is the next step and not an alarm
   CLUSTERD_FIELDS(s.name, s.reachable, s.last_contact, s.certificate_expires, s.reason,
-                  s.refused_plans);
+                  s.refused_plans, s.is_new);
 };
 
 struct DisasterRecoveryReport {

@@ -212,9 +212,10 @@ struct VmReplication {
   // result.
   std::uint64_t checks = 0;
   std::optional<DisplayText> obstacle{};  // why the activation would have failed at the last one
-  // The engine of the reporting node sets these two, in cluster time.
+  // The engine of the reporting node sets these three, in cluster time.
   std::optional<ClusterTime> checked{};        // when `checks` last changed
   std::optional<ClusterTime> failing_since{};  // `error` has not been empty since then
+  std::optional<ClusterTime> progressed{};     // when `bytes` or `transfer` last changed
   PointDisks disks{};                          // of the newest point; empty for a storage adapter
   std::set<DiskId> enlarged{};  // those of `disks` whose replica is on a larger raw device
   // The next three are known to the receiving node only.
@@ -224,7 +225,8 @@ struct VmReplication {
 
   CLUSTERD_FIELDS(s.generation, s.newest, s.oldest, s.bytes, s.transfer, s.error,
                   s.clock_difference, s.check, s.instants, s.checks, s.obstacle, s.checked,
-                  s.failing_since, s.disks, s.enlarged, s.sources, s.complete, s.size);
+                  s.failing_since, s.progressed, s.disks, s.enlarged, s.sources, s.complete,
+                  s.size);
   friend bool operator==(const VmReplication&, const VmReplication&) = default;
 };
 

@@ -95,8 +95,12 @@ struct PlanMember : PlanVm {
   // For a storage adapter, whose points do not name their disks: the guest may have had other
   // disks than the declared ones until this date.
   ClusterTime disks_changed{};
+  // The next two describe the standby's replica. Only reports use them (decision 0149).
+  std::optional<ClusterTime> empty_since{};      // it has had no recovery point since then
+  std::optional<PlanGeneration> protected_in{};  // the last generation in which it had one
 
-  CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since, s.live_disks, s.disks_changed);
+  CLUSTERD_FIELDS(s.disks, s.has_point, s.origin, s.term, s.since, s.live_disks, s.disks_changed,
+                  s.empty_since, s.protected_in);
   friend bool operator==(const PlanMember&, const PlanMember&) = default;
 };
 
@@ -135,9 +139,11 @@ struct PeerState {
   // The VMs of the plans that this site has dissolved as their owner. The other site may still have
   // those plans, and can then fail over while this site is down (D1).
   std::set<VmId> former_members;
+  // When the site was declared or paired. It is nullopt from the first contact or an unpairing on.
+  std::optional<ClusterTime> new_since;
 
   CLUSTERD_FIELDS(s.life, s.question, s.view, s.in_contact, s.last_contact, s.quiet_since,
-                  s.contacts, s.error, s.former_members);
+                  s.contacts, s.error, s.former_members, s.new_since);
   friend bool operator==(const PeerState&, const PeerState&) = default;
 };
 
@@ -164,8 +170,11 @@ struct SiteState {
   // The deleted VMs that another site may run, oldest first. They are held if declared again (D1).
   std::vector<VmId> departed;
   std::map<std::string, DissolvedPlan> dissolved;  // until the other site no longer has them
+  // When either site last changed something that the other one may have to accept and to check.
+  ClusterTime changed_at;
 
-  CLUSTERD_FIELDS(s.peers, s.plans, s.credentials, s.records, s.tests, s.departed, s.dissolved);
+  CLUSTERD_FIELDS(s.peers, s.plans, s.credentials, s.records, s.tests, s.departed, s.dissolved,
+                  s.changed_at);
   friend bool operator==(const SiteState&, const SiteState&) = default;
 };
 

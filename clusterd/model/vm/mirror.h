@@ -260,6 +260,9 @@ struct Mirror {
   // The digest of the path of the last overlay that its VM has run with. The domain XML may omit
   // that the mirror is its backing file.
   std::optional<Digest> overlay{};
+  // Only reports use the next two (decision 0149).
+  bool is_new = false;        // its first resynchronization has neither completed nor failed
+  ClusterTime advanced_at{};  // of the last revision, or the last progress of a resynchronization
 
   [[nodiscard]] bool is_leaving(NodeId node) const { return leaving && leaving->id == node; }
 
@@ -270,7 +273,7 @@ struct Mirror {
 
   CLUSTERD_FIELDS(s.copies, s.phase, s.primary, s.revision, s.vm, s.resync, s.resync_bytes,
                   s.verification, s.declared_at, s.verify_from, s.verify_by, s.verified_at,
-                  s.mismatch, s.needs_comparison, s.leaving, s.overlay);
+                  s.mismatch, s.needs_comparison, s.leaving, s.overlay, s.is_new, s.advanced_at);
   friend bool operator==(const Mirror&, const Mirror&) = default;
 };
 

@@ -68,8 +68,15 @@ TEST_CASE("web view: a condition without an alarm is the headline while it lasts
   healthy["cluster"].update(
       Json{{"initialized", true}, {"quorate", true}, {"armed", true}, {"blocked_by", nullptr}});
   healthy["vms"][0]["readiness"] = {{"best", "ready"}};
-  for (const char* list : {"alarms", "operations", "violations"}) healthy[list] = Json::array();
+  for (const char* list : {"alarms", "acknowledged", "operations", "violations"}) {
+    healthy[list] = Json::array();
+  }
+  healthy["mirrors"] = Json::array();
+  healthy["disaster_recovery"] = {{"sites", Json::array()}, {"plans", Json::array()}};
   CHECK(summary_view(healthy).at("code") == "healthy");
+  Json changing = healthy;
+  changing["mirrors"].push_back({{"name", "m"}, {"state", "resyncing"}});
+  CHECK(summary_view(changing).at("code") == "changing");
   const auto check_headline = [&](const char* path, const Json& value, const char* code) {
     Json status = healthy;
     status[Json::json_pointer(path)] = value;

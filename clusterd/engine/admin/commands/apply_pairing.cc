@@ -30,6 +30,10 @@ std::optional<Notice> on(ApplyContext& entry, const PairSiteEntry& body) {
     }
     if (!plans.empty()) entry.note = notice::unpair_plans_affected(site, plans);
   }
+  if (const auto peer = state.sites.peers.find(site); peer != state.sites.peers.end()) {
+    auto& since = peer->second.new_since;
+    since = since && body.request.credentials ? std::optional(state.time) : std::nullopt;
+  }
   update_plans(state);
   demand_durable(state);
   return std::nullopt;

@@ -70,6 +70,9 @@ StatusWithReason non_member_condition(const ClusterState& state, NodeId id, Clus
   if (const auto heartbeat = sign_of_life(state, id); heartbeat && death != node.dead.end()) {
     return {fenced_but_alive, notice::node_alive_after_fence(heartbeat)};
   }
+  if (node.boot == BootId{} && node.dead.empty() && is_expected(node, now)) {
+    return {joining, notice::node_just_added()};
+  }
   if (state.view.daemon_down.contains(id)) {
     const Notice outlook = describe_daemon_down(state, id, now);
     if (!node.clean_shutdown) return {daemon_down, notice::node_daemon_missing(outlook)};

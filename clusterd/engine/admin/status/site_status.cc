@@ -20,6 +20,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/model/cluster/node_name.h"
 #include "clusterd/notices/calendar.h"
+#include "clusterd/notices/plans.h"
 #include "clusterd/notices/point_guard.h"
 #include "clusterd/notices/readiness.h"
 #include "clusterd/notices/replica_check.h"
@@ -32,12 +33,48 @@ namespace {
 constexpr Duration kMinPlanTestGrace = std::chrono::minutes(2);
 constexpr Duration kSlowSiteOperation = std::chrono::minutes(10);
 
-// Returns what the standby has of a VM, or nullptr if it does not list the VM.
-const PlanVm* standby_disks(const ClusterState& state, const std::string& name,
-                            const PlanState& plan, const VmId& id) {
-  if (!plan.is_owner()) return plan.vms.contains(id) ? &plan.vms.at(id) : nullptr;
-  const PlanView* peer = peer_view(state, name);
-  return peer != nullptr && peer->vms.contains(id) ? &peer->vms.at(id) : nullptr;
+// The time limits of decision 0149.
+constexpr Duration kPairingTime = std::chrono::minutes(30);
+constexpr Duration kExchangeTime = std::chrono::minutes(1);
+constexpr Duration kLongestCopyPause = std::chrono::minutes(10);
+constexpr Duration kLongestFirstCopy = std::chrono::hours(24);
+
+// Returns whether the sites may still be telling each other about a change of the plan or its VMs.
+bool is_exchanging(const ClusterState& state, const PlanState& plan, ClusterTime now) {
+  if (!site_reachable(state, plan.site)) return false;
+  if (now - state.sites.changed_at <= kExchangeTime) return true;
+  for (auto entry = state.history.rbegin(); entry != state.history.rend(); ++entry) {
+    const HistoryEvent& event = entry->second;
+    if (now - event.at > kExchangeTime) break;
+    const bool changes_vm =
+        event.kind == EventKind::configuration || event.kind == EventKind::command;
+    if (changes_vm && event.vm && plan.vms.contains(*event.vm)) return true;
+  }
+  return false;
+}
+
+// Returns when a first copy last made progress on the link to a site. They may wait for each other.
+ClusterTime last_copy_progress(const ClusterState& state, const LocalView& local,
+                               const std::string& site) {
+  ClusterTime last;
+  for (const auto& [id, observed] : local.replication) {
+    if (observed.newest || !observed.progressed) continue;
+    const std::string* plan = plan_of(state, id);
+    if (plan != nullptr && plan_state(state, *plan)->site == site) {
+      last = std::max(last, *observed.progressed);
+    }
+  }
+  return last;
+}
+
+// Returns why a first copy has exceeded its time limits, or nullopt.
+std::optional<Notice> first_copy_problem(const PlanMember& member, ClusterTime progressed,
+                                         ClusterTime now) {
+  const ClusterTime begun = member.empty_since.value_or(member.since);
+  progressed = std::max(progressed, begun);
+  if (now - progressed > kLongestCopyPause) return notice::replica_copy_stalled(progressed);
+  if (now - begun > kLongestFirstCopy) return notice::replica_copy_slow(begun);
+  return std::nullopt;
 }
 
 ReplicaCondition replica_condition(const PlanState& plan, const PlanVm* standby,
@@ -108,11 +145,12 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
   const bool reachable = site_reachable(state, plan.site);
   const ClusterTime date = date_of(state, now);
   const OfferStatus* status = standby_status(state, name);
+  const ClusterTime progressed = last_copy_progress(state, local, plan.site);
   for (const std::string& vm : declaration.vms) {
     const auto declared = state.config.vms.find(vm);
     if (declared == state.config.vms.end()) continue;
     const VmId& id = declared->second.domain.uuid;
-    const PlanVm* standby = standby_disks(state, name, plan, id);
+    const PlanVm* standby = standby_disks(state, name, id);
     ReplicaReport& replica = replicas.emplace_back(ReplicaReport{name, vm});
     const auto observed = local.replication.find(id);
     ReplicaCheck check;
@@ -141,6 +179,10 @@ std::vector<ReplicaReport> replicas_of(const ClusterState& state, const LocalVie
       replica.reason = std::move(problem);
     }
     replica.state = replica_condition(plan, standby, replica, declaration.rpo, is_failing);
+    if (replica.state == ReplicaCondition::copying && plan.vms.contains(id)) {
+      replica.reason = first_copy_problem(plan.vms.at(id), progressed, now);
+      if (replica.reason) replica.state = ReplicaCondition::missing;
+    }
     if (!local.active) replica.state = std::min(replica.state, ReplicaCondition::unknown);
     report_replica_check(check, declaration.compare_every, date, replica);
   }
@@ -235,6 +277,54 @@ void report_shared_instant(const ClusterState& state, const LocalView& local, Cl
   report.instant_alarm = notice::alarm_plan_instant_late(report.name, every, report.instant);
 }
 
+// Returns a VM that has no recovery point although it had one under the present owner, or nullopt.
+std::optional<VmId> vm_with_lost_point(const PlanState& plan) {
+  for (const auto& [id, member] : plan.vms) {
+    if (member.empty_since && member.protected_in == plan.generation) return id;
+  }
+  return std::nullopt;
+}
+
+// Returns the alarm about the replicas, except those that have just been offered to the standby.
+std::optional<Notice> due_replica_alarm(const ClusterState& state, const PlanState& plan,
+                                        ClusterTime now, RecoveryPlanReport report) {
+  std::erase_if(report.vms, [&](const ReplicaReport& replica) {
+    if (replica.reason != notice::replica_not_accepted) return false;
+    const auto member = plan.vms.find(state.config.vms.at(replica.vm).domain.uuid);
+    return member != plan.vms.end() && now - member->second.since <= kExchangeTime &&
+           !member->second.protected_in;
+  });
+  if (report.vms.empty()) return std::nullopt;
+  report.state = std::ranges::min_element(report.vms, {}, &ReplicaReport::state)->state;
+  if (auto alarm = replica_alarm(state, report)) return alarm;
+  const std::optional<VmId> lost = vm_with_lost_point(plan);
+  if (!lost || report.state != ReplicaCondition::copying) return std::nullopt;
+  return notice::alarm_replica_missing(report.name, vm_name(state, *lost), std::nullopt,
+                                       std::nullopt);
+}
+
+// Returns the problems of the plan, except those that only say that a change has not arrived yet,
+// or that a first copy is still being made.
+std::vector<Notice> due_problems(const ClusterState& state, const RecoveryPlanReport& report,
+                                 ClusterTime now) {
+  std::vector<Notice> problems = report.problems;
+  const PlanState* plan = plan_state(state, report.name);
+  if (problems.empty() || plan == nullptr) return problems;
+  const bool exchanges = is_exchanging(state, *plan, now);
+  const bool awaits_points =
+      !vm_with_lost_point(*plan) && (exchanges || report.state == ReplicaCondition::copying);
+  std::erase_if(problems, [&](const Notice& problem) {
+    if (problem == notice::plan_not_received || problem == notice::plan_not_checked) {
+      return exchanges;
+    }
+    const bool lacks_point =
+        problem == notice::plan_has_no_instant ||
+        (problem == notice::plan_vm_unplaced && problem.contains(notice::plan_vm_without_point));
+    return lacks_point && awaits_points;
+  });
+  return problems;
+}
+
 RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalView& local,
                                         const std::string& name, const PlanState& plan,
                                         ClusterTime now) {
@@ -253,7 +343,7 @@ RecoveryPlanReport report_recovery_plan(const ClusterState& state, const LocalVi
   report.vms = replicas_of(state, local, name, plan, now);
   if (!report.vms.empty()) {
     report.state = std::ranges::min_element(report.vms, {}, &ReplicaReport::state)->state;
-    report.reason = replica_alarm(state, report);
+    report.reason = due_replica_alarm(state, plan, now, report);
   }
   report_shared_instant(state, local, now, report);
   report.problems = plan_problems(state, name);
@@ -309,9 +399,13 @@ PeerSiteReport report_peer_site(const ClusterState& state, const std::string& na
     if (problems.empty()) continue;
     report.refused_plans.push_back(notice::alarm_plan_refused(plan, name, problems.front()));
   }
+  const auto peer = state.sites.peers.find(name);
+  const bool known = peer != state.sites.peers.end();
+  report.is_new = known && peer->second.new_since && now - *peer->second.new_since <= kPairingTime;
   const auto credentials = state.sites.credentials.find(name);
   if (credentials == state.sites.credentials.end()) {
-    report.reason = notice::alarm_site_not_paired(name);
+    report.reason =
+        report.is_new ? notice::site_awaits_pairing(name) : notice::alarm_site_not_paired(name);
     return report;
   }
   report.certificate_expires = credentials->second.own.expires;
@@ -319,8 +413,11 @@ PeerSiteReport report_peer_site(const ClusterState& state, const std::string& na
     report.reachable = synced;
     return report;
   }
-  const auto peer = state.sites.peers.find(name);
-  const bool known = peer != state.sites.peers.end();
+  report.is_new = report.is_new && date_of(state, now) < *report.certificate_expires;
+  if (report.is_new) {
+    report.reason = notice::site_awaits_contact(name, peer->second.error);
+    return report;
+  }
   if (known && peer->second.last_contact != ClusterTime{})
     report.last_contact = peer->second.last_contact;
   report.reason = date_of(state, now) >= *report.certificate_expires
@@ -376,7 +473,7 @@ void report_site_alarms(const ClusterState& state, const LocalView& local, Statu
     alarms.insert(alarms.end(), plan.after_start_errors.begin(), plan.after_start_errors.end());
   }
   for (const PeerSiteReport& site : recovery.sites) {
-    if (site.reason) alarms.push_back(*site.reason);
+    if (site.reason && !site.is_new) alarms.push_back(*site.reason);
     alarms.insert(alarms.end(), site.refused_plans.begin(), site.refused_plans.end());
     const auto& expires = site.certificate_expires;
     if (!expires || *expires - date > kCertificateWarning) continue;
@@ -392,9 +489,10 @@ void report_site_alarms(const ClusterState& state, const LocalView& local, Statu
     for (const ReplicaReport& replica : plan.vms) {
       if (replica.check_alarm) alarms.push_back(*replica.check_alarm);
     }
-    if (const std::size_t count = plan.problems.size(); count > 0) {
+    const std::vector<Notice> problems = due_problems(state, plan, report.time);
+    if (const std::size_t count = problems.size(); count > 0) {
       alarms.push_back(notice::alarm_plan_not_ready(
-          plan.name, plan.problems.front(), count > 1 ? std::optional(count - 1) : std::nullopt));
+          plan.name, problems.front(), count > 1 ? std::optional(count - 1) : std::nullopt));
     }
     if (plan.test_state == BackupStatus::failing || plan.test_state == BackupStatus::overdue) {
       alarms.push_back(*plan.test_reason);

@@ -114,6 +114,8 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   node.machine = member.machine;
   node.replaced = false;
   if (node.boot != member.boot) {
+    const bool is_first = node.boot == BootId{} && is_expected(node, state.time);
+    node.expected_until = is_first ? std::optional(state.time + kDaemonStartGrace) : std::nullopt;
     entry.observer.boot_joined(state, id);
     // A route or a mount that a fence needs may not have survived the reboot.
     for (auto& [other, target] : state.nodes) target.devices_polled_at.erase(id);
@@ -241,6 +243,8 @@ FlatSet<NodeId> classify_absent_nodes(ClusterState& state, const ActiveView& bef
              daemon_down_event(state, id, before.members.contains(id)));
     }
     const bool absent = member_of(state, id) == nullptr && !daemon_down;
+    const bool has_failed = absent || (daemon_down && !node.clean_shutdown);
+    if (has_failed && node.boot != BootId{}) node.expected_until.reset();
     // A request to fence a node that is already dead is obsolete.
     if (absent && !is_absent_and_unconfirmed(state, id)) node.fence_requested.reset();
     if (node.loss || !is_absent_and_unconfirmed(state, id)) continue;
@@ -319,6 +323,9 @@ std::optional<Notice> on(ApplyContext& entry, const Leave& body) {
   // The node remains the holder of its VMs, because they continue to run without the daemon.
   const Duration grace = state.config.cluster.timers.rejoin_timeout;
   state.nodes[entry.sender].clean_shutdown = CleanShutdown{body.boot, state.time + grace};
+  if (NodeState& node = state.nodes[entry.sender]; !is_expected(node, state.time)) {
+    node.expected_until = state.time + std::min(grace, kDaemonStartGrace);
+  }
   record(state, EventKind::node_left, entry.sender, std::nullopt, notice::node_leaving(name));
   demand_durable(state);
   return {};

@@ -112,6 +112,7 @@ void update_peers(ClusterState& state) {
     const auto [found, is_new] = peers.try_emplace(site);
     PeerState& peer = found->second;
     if (is_new) peer.life = peer.question = fresh_number(state);
+    if (is_new) peer.new_since = state.time;
     if (is_paired(state, site)) continue;
     if (!peer.in_contact.empty()) peer.last_contact = peer.quiet_since = state.time;
     peer.in_contact.clear();
@@ -189,6 +190,7 @@ void update_plans(ClusterState& state) {
                               peer != state.sites.peers.end() && is_answered(peer->second));
   }
   follow_departures(state);
+  note_plan_change(state);
 }
 
 void update_sites_for_view(ClusterState& state, bool restarted) {
@@ -214,6 +216,7 @@ std::optional<Notice> on(ApplyContext& entry, const ReportSiteContact& body) {
   peer.last_contact = peer.quiet_since = state.time;
   ++peer.contacts;
   peer.error.clear();
+  peer.new_since.reset();
   if (!body.view || !supersedes_known_view(peer, *body.view)) return std::nullopt;
   // A site that has returned to an older state may have forgotten a handover. Its earlier answers
   // may still be in transit, and must not clear this site.

@@ -23,6 +23,8 @@ void ReplicationBoard::observe(const ReplicationObserved& event, ClusterTime now
   const VmReplication before = std::exchange(own, event.replication);
   own.checked = own.checks == before.checks ? before.checked : now;
   own.failing_since = before.failing_since.value_or(now);
+  const bool has_progressed = own.bytes != before.bytes || own.transfer != before.transfer;
+  own.progressed = has_progressed ? now : before.progressed;
   if (own.checks == 0) own.checked.reset();
   if (own.error.empty()) own.failing_since.reset();
   unshared_.insert(event.vm);

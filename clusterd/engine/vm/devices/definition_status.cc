@@ -4,6 +4,7 @@
 #include "clusterd/engine/vm/devices/devices.h"
 #include "clusterd/notices/definition.h"
 #include "clusterd/notices/reconfigure.h"
+#include "clusterd/notices/site_operations.h"
 
 namespace clusterd {
 
@@ -27,7 +28,9 @@ DefinitionReport report_definition(const ClusterState& state, const VmId& id) {
 
 void report_definition_alarms(StatusReport& report) {
   for (const VmReport& vm : report.vms) {
-    if (const auto& blocker = vm.definition.start_blocked_by) {
+    // An operation of a plan has its own alarms, in case it fails or takes too long.
+    if (const auto& blocker = vm.definition.start_blocked_by;
+        blocker && blocker != notice::plan_busy) {
       report.alarms.push_back(notice::alarm_vm_disks_unsafe(vm.name, *blocker));
     }
     std::vector<std::string> devices;

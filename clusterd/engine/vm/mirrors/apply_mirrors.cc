@@ -32,6 +32,7 @@ bool may_finish_move(const ClusterState& state, const Mirror& mirror) {
 
 void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId first,
                            NodeId second) {
+  const bool is_new = !state.mirrors.contains(name);
   Mirror& mirror = state.mirrors[name];
   if (mirror.copies.contains(first) && mirror.copies.contains(second)) return;
   if (mirror.leaving && !may_finish_move(state, mirror)) return;
@@ -43,6 +44,7 @@ void follow_declared_nodes(ClusterState& state, const std::string& name, NodeId 
     mirror.copies = {{first, MirrorCopy{}}, {second, MirrorCopy{}}};
     mirror.primary = first;
     mirror.declared_at = mirror.verify_from = state.time;
+    mirror.is_new = is_new;
     return change.enter(MirrorPhase::undecided);
   }
   const MirrorCopy dropped = mirror.copies.extract(peer_of(mirror, kept)).mapped();
@@ -303,6 +305,9 @@ std::optional<Notice> on(ApplyContext& entry, const ReportMirror& body) {
       copy.reporter != entry.message.incarnation && copy.state != CopyState::current;
   const bool was_detached = before == nullptr || was_unobserved || !before->facts.volume_id ||
                             before->facts.disk <= MirrorDisk::diskless;
+  if (before != nullptr && body.observed.facts.out_of_sync < before->facts.out_of_sync) {
+    mirror->second.advanced_at = state.time;
+  }
   copy.boot = host->boot;
   copy.reporter = entry.message.incarnation;
   copy.observed = body.observed;

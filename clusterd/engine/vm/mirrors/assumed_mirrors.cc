@@ -12,6 +12,7 @@ void assume_healthy_mirrors(ClusterState& copy) {
   for (auto& [name, mirror] : copy.mirrors) {
     mirror.phase = MirrorPhase::mirrored;
     mirror.mismatch = 0;
+    mirror.is_new = false;
     const std::uint64_t size = copy.config.mirrors.at(name).size.value_or(0);
     for (auto& [node, one] : mirror.copies) {
       if (!copy.nodes.contains(node)) continue;

@@ -233,6 +233,41 @@ std::optional<Duration> overdue_verification(const ClusterState& state, const st
   return age;
 }
 
+bool is_being_built(const ClusterState& state, const Mirror& mirror, std::uint64_t size,
+                    ClusterTime now) {
+  constexpr Duration kLongestBuild = std::chrono::hours(24);
+  constexpr std::uint64_t kZeroedPerMs = 20'000;  // bytes; zeroing reports no progress
+  Duration patience = std::chrono::minutes(2);
+  if (mirror.phase == MirrorPhase::creating) patience += Duration(size / kZeroedPerMs);
+  const auto takes_part = [&](const auto& copy) {
+    return synced_member(state, copy.first) != nullptr ||
+           is_expected(state.nodes.at(copy.first), now);
+  };
+  return mirror.is_new && now - mirror.declared_at <= kLongestBuild &&
+         now - mirror.advanced_at <= patience && std::ranges::all_of(mirror.copies, takes_part);
+}
+
+// Returns whether the last reports show two good copies, and the missing ones are not overdue.
+bool awaits_reports(const ClusterState& state, const Mirror& mirror, ClusterTime now) {
+  constexpr Duration kReportTime = std::chrono::seconds(30);
+  if (mirror.phase != MirrorPhase::mirrored) return false;
+  bool is_awaited = false;
+  for (const auto& [node, copy] : mirror.copies) {
+    const CopyObservation* seen = last_observation(state, mirror, node);
+    if (seen == nullptr || !is_usable(state, mirror, node) || !seen->facts.is_connected() ||
+        seen->facts.peer_disk != MirrorDisk::up_to_date || !seen->facts.problem.empty()) {
+      return false;
+    }
+    if (fresh_facts(state, mirror, node) != nullptr) continue;
+    const Member* member = synced_member(state, node);
+    const bool follows_change = member != nullptr && member->incarnation == copy.reporter &&
+                                now - mirror.advanced_at <= kReportTime;
+    if (!follows_change && !is_expected(state.nodes.at(node), now)) return false;
+    is_awaited = true;
+  }
+  return is_awaited;
+}
+
 }  // namespace
 
 MirrorReport report_mirror(const ClusterState& state, const LocalView& local,
@@ -273,6 +308,17 @@ void explain_mirrors(const ClusterState& state, const LocalView& local, const Vm
   }
 }
 
+bool is_mirror_settling(const ClusterState& state, const MirrorReport& mirror, ClusterTime now) {
+  using enum MirrorCondition;
+  const Mirror* record = find_mirror(state, mirror.name);
+  const auto has_problem = [](const MirrorCopyReport& copy) { return copy.problem.has_value(); };
+  if (record == nullptr || std::ranges::any_of(mirror.copies, has_problem)) return false;
+  if (mirror.state == unknown && awaits_reports(state, *record, now)) return true;
+  const bool is_incomplete = mirror.state == unknown || mirror.state == preparing ||
+                             mirror.state == degraded || mirror.state == resyncing;
+  return is_incomplete && is_being_built(state, *record, mirror.size, now);
+}
+
 void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror, ClusterTime now,
                           std::vector<Notice>& alarms) {
   const auto add = [&](const auto& type, const auto&... more) {
@@ -305,6 +351,7 @@ void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror,
     case MirrorCondition::preparing:
     case MirrorCondition::degraded:
     case MirrorCondition::resyncing:
+      if (is_mirror_settling(state, mirror, now)) break;
       add(notice::alarm_mirror_degraded, absent, mirror.reason);
       break;
     case MirrorCondition::differing:

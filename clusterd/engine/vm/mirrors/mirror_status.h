@@ -23,8 +23,13 @@ namespace clusterd {
 void explain_mirrors(const ClusterState& state, const LocalView& local, const VmState& vm,
                      std::vector<Notice>& reasons);
 
-// Appends the alarms of a mirror, of which there is at least one unless it is healthy. Only a
-// synced node may call it, because some remedies discard data.
+// Returns whether the mirror is not healthy for a reason that ends by itself, and that is within
+// its time limit: its first copies are being made, or the report about a change is on its way.
+[[nodiscard]] bool is_mirror_settling(const ClusterState& state, const MirrorReport& mirror,
+                                      ClusterTime now);
+
+// Appends the alarms of a mirror, of which there is at least one unless it is healthy or settling.
+// Only a synced node may call it, because some remedies discard data.
 void report_mirror_alarms(const ClusterState& state, const MirrorReport& mirror, ClusterTime now,
                           std::vector<Notice>& alarms);
 

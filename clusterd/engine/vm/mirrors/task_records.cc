@@ -37,6 +37,7 @@ void settle_resync(ClusterState& state, const std::string& name, Mirror& mirror)
   const CopyObservation* seen = last_observation(state, mirror, mirror.primary);
   if (seen == nullptr || !seen->facts.is_connected() || seen->facts.disk == MirrorDisk::diskless ||
       seen->facts.peer_disk == MirrorDisk::diskless) {
+    if (mirror.resync) mirror.is_new = false;
     return end(TaskOutcome::failed, notice::mirror_resync_interrupted);
   }
   if (!seen->facts.is_syncing()) return;

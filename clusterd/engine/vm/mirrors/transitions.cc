@@ -188,6 +188,7 @@ const MirrorFacts* MirrorTransitions::facts(NodeId node) const {
 
 void MirrorTransitions::revise() {
   mirror_.revision = {state_.position.epoch, state_.position.index};
+  mirror_.advanced_at = state_.time;
   demand_durable(state_);
 }
 
@@ -197,6 +198,7 @@ void MirrorTransitions::keep_both() {
     copy.stale_since.reset();
     copy.expendable = copy.needs_rebuild = false;
   }
+  mirror_.is_new = false;
   record(state_, EventKind::storage, std::nullopt, mirror_.vm,
          notice::mirror_became_redundant(name_));
   enter(MirrorPhase::mirrored);

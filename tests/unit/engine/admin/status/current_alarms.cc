@@ -51,6 +51,22 @@ struct AlarmBench {
 
 }  // namespace
 
+TEST_CASE("alarms: a single host needs no fencing if it is declared to have no reserve") {
+  ClusterBuilder cluster;
+  ClusterState& state = cluster.node("n1").vm("web", {.on = "n1"}).state();
+  const auto alarms = [&] {
+    const Reserve reserve = reserve_of(state, state.time);
+    const LocalView local{.quorate = true, .active = true};
+    return report_current_status(state, local, state.time, &reserve).alarms;
+  };
+  state.config.cluster.reserve_host_failures = 1;
+  CHECK_FALSE(alarms().empty());
+  state.config.cluster.reserve_host_failures = 0;
+  CHECK(alarms().empty());
+  cluster.node("n2");
+  CHECK_FALSE(alarms().empty());
+}
+
 TEST_CASE_METHOD(AlarmBench, "alarms: a node is dead until it rejoins") {
   cluster.record_death("n2");
   CHECK(raises(notice::alarm_node_dead));

@@ -2,12 +2,14 @@
 
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
+#include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/plans.h"
 #include "clusterd/notices/replica_check.h"
 #include "clusterd/notices/site_operations.h"
 #include "clusterd/notices/site_status.h"
 #include "tests/support/catch.h"
+#include "tests/support/logged_cluster.h"
 #include "tests/support/plan_records.h"
 
 namespace replica_conditions_test {
@@ -108,6 +110,78 @@ TEST_CASE("site status: a first copy raises an alarm only if it cannot make prog
     CHECK(site.has_alarm(notice::alarm_site_unreachable));
   }
   CHECK(site.has_alarm(notice::alarm_replica_missing));
+}
+
+TEST_CASE("site status: a first copy has limits for its pauses and its duration") {
+  Standby site;
+  const VmId db = site.cluster.vm_id("db");
+  site.record().vms.at(db).has_point = false;
+  site.local.replication.erase(site.cluster.vm_id("web"));
+  note_plan_change(site.state);
+  VmReplication& observed = site.local.replication.at(db) = {};
+  CHECK(site.plan(10min).vms.at(0).state == ReplicaCondition::copying);
+  CHECK(site.plan(11min).vms.at(0).reason == notice::replica_copy_stalled);
+  CHECK(site.has_alarm(notice::alarm_replica_missing, 11min));
+  observed.progressed = site.state.time + 24h;
+  CHECK(site.plan(24h).vms.at(0).state == ReplicaCondition::copying);
+  CHECK(site.plan(24h + 1min).vms.at(0).reason == notice::replica_copy_slow);
+}
+
+TEST_CASE("site status: a plan that awaits its check is not ok, and has a minute without alarm") {
+  Standby site;
+  site.state.sites.records.offers["shop"].status = {Digest(1), true, {notice::plan_not_checked()}};
+  note_plan_change(site.state);
+  CHECK(site.plan().state == ReplicaCondition::not_ready);
+  CHECK(site.plan().problems.size() == 1);
+  CHECK(site.status().alarms.empty());
+  CHECK(site.has_alarm(notice::alarm_plan_not_ready, 61s));
+}
+
+TEST_CASE("site status: a VM that awaits its acceptance hides no other alarm") {
+  Standby site;
+  site.take_over(DiskRole::replica);
+  const VmId db = site.cluster.vm_id("db");
+  const bool was_protected = GENERATE(false, true);
+  if (was_protected) note_plan_change(site.state);
+  site.state.sites.peers.at("north").view->plans.at("shop").vms.erase(db);
+  note_plan_change(site.state);
+  CHECK(site.plan().state == ReplicaCondition::missing);
+  CHECK(site.has_alarm(notice::alarm_replica_missing) == was_protected);
+  CHECK(site.has_alarm(notice::alarm_replica_late, 20s) == !was_protected);
+  CHECK(site.has_alarm(notice::alarm_replica_missing, 1min));
+}
+
+TEST_CASE("site status: a new site raises no alarm while it is being paired") {
+  LoggedCluster cluster;
+  ClusterState& state = cluster.state();
+  const auto alarms = [&](Duration later) {
+    StatusReport report;
+    report.time = state.time + later;
+    const LocalView local{.quorate = true, .active = true};
+    report.disaster_recovery = report_disaster_recovery(state, local, report.time);
+    CHECK_FALSE(report.disaster_recovery.sites.at(0).reachable);
+    CHECK(report.disaster_recovery.sites.at(0).reason);
+    report_site_alarms(state, local, report);
+    return report.alarms;
+  };
+  state.config.sites["north"].addresses = {"192.0.2.11"};
+  update_plans(state);
+  CHECK(alarms(30min).empty());
+  CHECK(alarms(31min).at(0) == notice::alarm_site_not_paired);
+  cluster.wait(1h);
+  PairSiteEntry pair{{"north", SiteCredentials{}}};
+  pair.request.credentials->own.expires = state.time + 365 * 24h;
+  cluster.must(pair);
+  CHECK(alarms(30min).empty());
+  CHECK(alarms(31min).at(0) == notice::alarm_site_unreachable);
+  SECTION("it has responded once") {
+    cluster.must(ReportSiteContact{"north", std::nullopt});
+    cluster.must(ReportSiteSilent{"north", state.time, ""});
+  }
+  SECTION("it is unpaired") {
+    cluster.must(PairSiteEntry{{"north"}});
+  }
+  CHECK(alarms(0s).size() == 1);
 }
 
 TEST_CASE("site status: after a failover, earlier reports do not count until a reprotect") {

@@ -8,6 +8,7 @@
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/tasks.h"
+#include "clusterd/engine/placement/reserve/reserve.h"
 #include "clusterd/engine/vm/mirrors/transitions.h"
 #include "clusterd/notices/mirror_status.h"
 #include "clusterd/notices/mirrors.h"
@@ -133,6 +134,7 @@ TEST_CASE_METHOD(MirrorStatusBench, "mirror status: an old report does not make 
   }
   SECTION("its report precedes the last change") {
     mirror().copies.at(n2).observed->revision = {};
+    wait(std::chrono::minutes(1));
   }
   CHECK(shown().state <= MirrorCondition::degraded);
   CHECK_FALSE(shown().copies.at(1).usable);
@@ -225,6 +227,62 @@ TEST_CASE_METHOD(MirrorStatusBench, "mirror status: a resync is critical only on
   CHECK(outcome(id) == TaskOutcome::succeeded);
   CHECK(state().tasks.open.empty());
   CHECK(alarms().empty());
+}
+
+TEST_CASE_METHOD(MirrorStatusBench, "mirror status: a first copy is quiet while it progresses") {
+  make_stale(mirror(), n2, now());
+  mirror().is_new = true;
+  resync(8192);
+  resync(4096);
+  const auto lacks_reserve = [&] {
+    const Reserve reserve = reserve_of(state(), now());
+    const StatusReport shown = report_current_status(state(), local, now(), &reserve);
+    CHECK_FALSE(shown.reserve.value().ok);
+    return std::ranges::any_of(shown.alarms, [](const Notice& alarm) {
+      return alarm == notice::alarm_reserve_insufficient;
+    });
+  };
+  CHECK(condition() == "resyncing");
+  CHECK(status().coverage.recovered == 0);
+  CHECK(alarms().empty());
+  CHECK_FALSE(lacks_reserve());
+  SECTION("it does not hide another shortage") {
+    state().config.cluster.reserve_host_failures = 2;
+  }
+  SECTION("it stalls") {
+    wait(std::chrono::minutes(3));
+    CHECK(alarms() == "degraded");
+  }
+  SECTION("it takes more than a day") {
+    wait(std::chrono::hours(25));
+    resync(2048);
+    CHECK(alarms() == "degraded");
+  }
+  SECTION("a later resynchronization is not the first") {
+    resync(0);
+    make_stale(mirror(), n2, now());
+    resync(8192);
+    resync(4096);
+    CHECK(alarms() == "degraded");
+  }
+  CHECK(lacks_reserve());
+}
+
+TEST_CASE_METHOD(MirrorStatusBench, "mirror status: the report about a change has a time limit") {
+  const std::string name = "m";
+  MirrorTransitions(state(), name).enter(MirrorPhase::mirrored);
+  mirror().copies.at(n2).observed->revision = {};
+  CHECK(condition() == "unknown");
+  CHECK(alarms().empty());
+  CHECK_FALSE(raises(notice::alarm_vms_unprotected));
+  SECTION("it does not come") {
+    wait(std::chrono::seconds(31));
+  }
+  SECTION("the last one has shown a fault") {
+    facts(n2).link = MirrorLink::connecting;
+  }
+  CHECK(alarms() == "degraded");
+  CHECK(raises(notice::alarm_vms_unprotected));
 }
 
 TEST_CASE_METHOD(MirrorStatusBench,
