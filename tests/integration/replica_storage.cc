@@ -1,10 +1,12 @@
-// Replicas that are seeded from a real restic repository, or are on a block device. Needs root.
+// Replicas that are seeded from a real restic repository, or are on a block device, and the
+// identity of a loop device. Needs root.
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/mover_job.h"
 #include "resource-agents/backup/protocol/from_model.h"
 #include "resource-agents/backup/restore_destination.h"
 #include "resource-agents/block/image/disk_image.h"
+#include "resource-agents/readiness/path_checks.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
 
@@ -60,9 +62,9 @@ TEST_CASE("A seeded replica receives only the differences, and is no point befor
 }
 
 struct LoopDevice {
-  explicit LoopDevice(const std::string& file) {
-    const auto ran =
-        run_tool({"losetup", "--find", "--show", file}, Bench::kTimeout, ToolStderr::captured);
+  explicit LoopDevice(const std::string& file, std::vector<std::string> command = {}) {
+    command.insert(command.begin(), {"losetup", "--find", "--show", file});
+    const auto ran = run_tool(command, Bench::kTimeout, ToolStderr::captured);
     REQUIRE((ran && ran.value().succeeded));
     path = trimmed(ran.value().output);
   }
@@ -72,6 +74,34 @@ struct LoopDevice {
 
   std::string path;
 };
+
+TEST_CASE("Loop devices are the same storage only if they show the same bytes without a cache") {
+  const test::TemporaryFolder folder;
+  const std::string file = folder.path + "/one";
+  for (const char* name : {"/one", "/two"}) {
+    std::ofstream(folder.path + name) << std::string(1U << 20, '\0');
+  }
+  readiness::PathChecks checks;
+  const auto identity = [&](const LoopDevice& loop) {
+    return checks.check({loop.path, true}).identity;
+  };
+  const std::string direct = "--direct-io=on";
+  const LoopDevice first(file, {direct});
+  const auto compare = [&](const LoopDevice& other) {
+    return compare_storage(identity(first).value(), identity(other).value());
+  };
+  CHECK(compare(LoopDevice(file, {direct})) == CheckCause::none);
+  CHECK(compare(LoopDevice(file, {direct, "--offset=4096"})) == CheckCause::different_storage);
+  CHECK(compare(LoopDevice(folder.path + "/two", {direct})) == CheckCause::different_storage);
+  CHECK(checks.check({first.path, true}).cause == CheckCause::none);
+  CHECK(checks.check({LoopDevice(file).path, true}).cause == CheckCause::storage_unproven);
+  std::filesystem::resize_file(file, 2U << 20);
+  CHECK(checks.check({first.path, true}).cause == CheckCause::storage_unproven);
+  // The kernel now reports the name "one (deleted)", which must not identify the device.
+  std::filesystem::remove(file);
+  std::filesystem::rename(folder.path + "/two", file + " (deleted)");
+  CHECK_FALSE(identity(first));
+}
 
 TEST_CASE("A block device becomes a replica only if it begins with zeros and is large enough") {
   Bench bench;
