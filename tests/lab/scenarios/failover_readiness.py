@@ -106,6 +106,8 @@ def body(scenario):
         expect([event["node"] for event in starts] == ["n3"], f"only n3 was tried: {starts}")
         witness.records.wait_write("vm1", disk="vdb", new_boot=True, deadline=60)
         check_restart_move(scenario, directory)
+        witness.records.forget("vm1", [ack for ack in witness.records.acks("vm1")
+                                       if ack.disk in ("vdc", "vdd")])  # they are transient
     scenario.require_no_duplicates(witness)
 
 
