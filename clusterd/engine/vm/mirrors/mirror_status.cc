@@ -237,14 +237,14 @@ bool is_being_built(const ClusterState& state, const Mirror& mirror, std::uint64
                     ClusterTime now) {
   constexpr Duration kLongestBuild = std::chrono::hours(24);
   constexpr std::uint64_t kZeroedPerMs = 20'000;  // bytes; zeroing reports no progress
-  Duration patience = std::chrono::minutes(2);
-  if (mirror.phase == MirrorPhase::creating) patience += Duration(size / kZeroedPerMs);
+  Duration timeout = std::chrono::minutes(2);
+  if (mirror.phase == MirrorPhase::creating) timeout += Duration(size / kZeroedPerMs);
   const auto takes_part = [&](const auto& copy) {
     return synced_member(state, copy.first) != nullptr ||
            is_expected(state.nodes.at(copy.first), now);
   };
   return mirror.is_new && now - mirror.declared_at <= kLongestBuild &&
-         now - mirror.advanced_at <= patience && std::ranges::all_of(mirror.copies, takes_part);
+         now - mirror.advanced_at <= timeout && std::ranges::all_of(mirror.copies, takes_part);
 }
 
 // Returns whether the last reports show two good copies, and the missing ones are not overdue.
