@@ -259,8 +259,8 @@ class BackupRun {
     }
     if (abandoned) {
       process.cancel();
-      // A guest that fills the scratch space must not wait for the mover. The caller repeats this
-      // until it succeeds.
+      // The guest would fill the file system while the mover exits. The caller repeats this until
+      // it succeeds.
       if (abandoned->error == BackupError::scratch_full) {
         (void)block::end_capture(context_.session, context_.directory);
       }
@@ -268,7 +268,14 @@ class BackupRun {
       if (!reply || !std::holds_alternative<mover::BackedUp>(*reply)) return abandoned;
     }
     const auto outcome = mover::expect<mover::BackedUp>(*reply);
-    if (const auto* failure = std::get_if<mover::Failure>(&outcome)) return failed_job(*failure);
+    if (const auto* failure = std::get_if<mover::Failure>(&outcome)) {
+      // To the mover, a block that did not fit into the scratch file looks like a faulty disk.
+      const Status space = capture_ ? capture_->renew_reserve() : ok_status();
+      if (space || failure->code != mover::FailureCode::source_failed) return failed_job(*failure);
+      return failed_job(BackupError::scratch_full, space.error().message + "; " + failure->message);
+    }
+    const Status intact = capture_ ? capture_->check_scratch() : ok_status();
+    if (EarlyEnd end = end_unless(intact, BackupError::scratch_full)) return end;
     record(std::get<mover::BackedUp>(outcome));
     return std::nullopt;
   }

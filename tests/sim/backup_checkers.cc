@@ -156,7 +156,7 @@ void Checkers::on_freeze(const SimHost& host, VmId vm) {
   });
 }
 
-// The scratch file of such a capture grows until it stalls the guest.
+// The scratch file of such a capture grows until its file system is full.
 void Checkers::on_capture_orphaned(const SimHost& host, VmId vm) {
   const std::string point = env_.world.backups.captures.at(vm).point;
   watch_repair("D4", "a capture of " + name_of(vm) + " stays open without its mover",

@@ -16,7 +16,7 @@ namespace {
 constexpr int kImageClusterBits = 19;
 constexpr std::uint64_t kImageCluster = 1U << kImageClusterBits;
 static_assert(kImageCluster * 8 == kMaxChangeBlocks);
-constexpr std::uint64_t kBytesPerL2Table = kImageCluster / 8 * kImageCluster;
+constexpr std::uint64_t kMaxL1Bytes = 32U << 20;  // QEMU's limit
 constexpr std::size_t kImageHeaderSize = 104;
 constexpr std::uint64_t kBitmapsExtension = 0x23852875;
 constexpr std::uint64_t kRecordingFlag = 2;  // the flag 1 means that QEMU has the bitmap open
@@ -38,6 +38,38 @@ std::string big_endian(std::initializer_list<ImageField> fields) {
     for (int i = field.bytes; i-- > 0;) bytes += static_cast<char>(field.value >> (8 * i));
   }
   return bytes;
+}
+
+// Each entry of the L1 table stands for one cluster of entries, which have eight bytes.
+std::uint64_t l1_entries(int cluster_bits, std::uint64_t size) {
+  return (size >> (2 * cluster_bits - 3)) + 1;
+}
+
+std::string image_header(int cluster_bits, std::uint64_t size, ImageData data, bool has_bitmaps) {
+  return big_endian({{0x514649fb, 4},
+                     {3, 4},  // the version
+                     {0, 8},  // no backing file
+                     {0, 4},
+                     {static_cast<std::uint64_t>(cluster_bits), 4},
+                     {size, 8},
+                     {0, 4},  // no encryption
+                     {l1_entries(cluster_bits, size), 4},
+                     {kL1Table << cluster_bits, 8},
+                     {kRefcountTable << cluster_bits, 8},
+                     {1, 4},
+                     {0, 4},  // no snapshots
+                     {0, 8},
+                     {data == ImageData::external ? 4U : 0U, 8},
+                     {0, 8},
+                     {has_bitmaps ? 1U : 0U, 8},  // the bitmaps are valid
+                     {4, 4},                      // refcounts have 16 bits
+                     {kImageHeaderSize, 4}});
+}
+
+std::string refcounts_of(std::uint64_t used_clusters) {
+  std::string refcounts;
+  for (std::uint64_t i = 0; i < used_clusters; ++i) refcounts += big_endian({{1, 2}});
+  return refcounts;
 }
 
 std::uint64_t number_at(const std::string& bytes, std::size_t offset, std::size_t length) {
@@ -103,7 +135,7 @@ Result<std::vector<BlockRange>> read_stored_bitmap(int fd, std::uint64_t table,
 
 Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data) {
   const std::uint64_t count = changes.bitmaps.size();
-  if (count > kMaxImageBitmaps || changes.size / kBytesPerL2Table >= kImageCluster / 8) {
+  if (count > kMaxImageBitmaps || l1_entries(kImageClusterBits, changes.size) > kImageCluster / 8) {
     return Error{"the disk is too large or has too many bitmaps"};
   }
   bool written = ::ftruncate(fd, static_cast<off_t>((kBitmaps + 2 * count) * kImageCluster)) == 0;
@@ -125,24 +157,7 @@ Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data) {
     put(next + 1, bits_of(ranges, change_block_count(changes.size)));
     next += 2;
   }
-  std::string header = big_endian({{0x514649fb, 4},
-                                   {3, 4},  // the version
-                                   {0, 8},  // no backing file
-                                   {0, 4},
-                                   {kImageClusterBits, 4},
-                                   {changes.size, 8},
-                                   {0, 4},  // no encryption
-                                   {changes.size / kBytesPerL2Table + 1, 4},
-                                   {kL1Table * kImageCluster, 8},
-                                   {kRefcountTable * kImageCluster, 8},
-                                   {1, 4},
-                                   {0, 4},  // no snapshots
-                                   {0, 8},
-                                   {data == ImageData::external ? 4U : 0U, 8},
-                                   {0, 8},
-                                   {count > 0 ? 1U : 0U, 8},  // the bitmaps are valid
-                                   {4, 4},                    // refcounts have 16 bits
-                                   {kImageHeaderSize, 4}});
+  std::string header = image_header(kImageClusterBits, changes.size, data, count > 0);
   if (count > 0) {
     header += big_endian({{kBitmapsExtension, 4},
                           {24, 4},
@@ -151,15 +166,24 @@ Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data) {
                           {directory.size(), 8},
                           {kDirectory * kImageCluster, 8}});
   }
-  std::string refcounts;
-  for (std::uint64_t i = 0; i < (count > 0 ? next : kDirectory); ++i) {
-    refcounts += big_endian({{1, 2}});
-  }
   put(0, header);
   put(kRefcountTable, big_endian({{kRefcounts * kImageCluster, 8}}));
-  put(kRefcounts, refcounts);
+  put(kRefcounts, refcounts_of(count > 0 ? next : kDirectory));
   put(kDirectory, directory);
   return written ? ok_status() : system_error("cannot write an image for bitmaps", errno);
+}
+
+Status write_block_map(int fd, std::uint64_t size) {
+  constexpr int kBits = std::countr_zero(kMapCluster);
+  const std::uint64_t l1_bytes = l1_entries(kBits, size) * 8;
+  if (l1_bytes > kMaxL1Bytes) return Error{"the disk is too large"};
+  const std::uint64_t clusters = kL1Table + (l1_bytes + kMapCluster - 1) / kMapCluster;
+  const bool written =
+      ::ftruncate(fd, static_cast<off_t>(clusters * kMapCluster)) == 0 &&
+      write_fully(fd, 0, image_header(kBits, size, ImageData::external, false)) &&
+      write_fully(fd, kRefcountTable * kMapCluster, big_endian({{kRefcounts * kMapCluster, 8}})) &&
+      write_fully(fd, kRefcounts * kMapCluster, refcounts_of(clusters));
+  return written ? ok_status() : system_error("cannot write a map of copied blocks", errno);
 }
 
 Result<ChangedBlocks> read_bitmap_image(int fd, std::uint64_t size) {

@@ -17,6 +17,13 @@ enum class ImageData { internal, external };
 // Ranges are cut off at the end of the disk. Fails on an I/O error or an implausible record.
 [[nodiscard]] Status write_bitmap_image(int fd, const DiskChanges& changes, ImageData data);
 
+inline constexpr std::uint64_t kMapCluster = 64U << 10;  // also the default of qemu-img
+
+// Writes an image without bitmaps, whose data is external, into the empty file `fd`. It records
+// only which clusters of kMapCluster bytes were written, and grows by at most 128 MiB for each TiB
+// of `size`. Fails on an I/O error, or if QEMU cannot open an image of that size.
+[[nodiscard]] Status write_block_map(int fd, std::uint64_t size);
+
 // Returns the bitmaps of an image from write_bitmap_image(), for a disk of `size` bytes, that were
 // recording when QEMU closed it. Fails if QEMU has not closed it, or if it is damaged.
 [[nodiscard]] Result<ChangedBlocks> read_bitmap_image(int fd, std::uint64_t size);

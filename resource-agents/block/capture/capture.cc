@@ -14,7 +14,9 @@
 #include <thread>
 #include <utility>
 
+#include "clusterd/os/memory_file.h"
 #include "resource-agents/block/capture/bitmap_anchor.h"
+#include "resource-agents/block/capture/bitmap_image.h"
 #include "resource-agents/block/image/disk_image.h"
 #include "resource-agents/libvirt/files/external_migration.h"
 
@@ -29,6 +31,7 @@ constexpr Duration kJobPollInterval{5};
 constexpr Duration kCancelPollInterval{50};
 // The largest reply to a reader, with room for the kernel's overhead.
 constexpr std::uint64_t kNeededSocketBuffer = 192 * 1024;
+constexpr std::size_t kDescriptorSetsPerDisk = 2;  // for the map and the scratch file
 
 // libvirt numbers its descriptor sets from zero. Every capture of a consumer uses the same numbers,
 // because QEMU closes the descriptors of a set only while the guest runs, and else at its next use.
@@ -90,6 +93,37 @@ Status check_socket_buffer() {
 
 std::string scratch_path(const std::string& directory, const std::string& target) {
   return fmt::format("{}/{}.qcow2", directory, target);
+}
+
+// The map writes whole clusters, also at the end of the disk.
+std::uint64_t scratch_size(const BlockNode& disk) {
+  return (disk.size + kMapCluster - 1) / kMapCluster * kMapCluster;
+}
+
+// Returns the options of a node for the file. QEMU receives it open, so it needs neither an owner
+// nor an AppArmor rule.
+Result<nlohmann::json> pass_file(const Monitor& monitor, std::size_t descriptor_set, int fd) {
+  const auto passed = monitor.run("add-fd", {{"fdset-id", descriptor_set}}, fd);
+  if (!passed) return passed.error();
+  return nlohmann::json{{"driver", "file"},
+                        {"filename", fmt::format("/dev/fdset/{}", descriptor_set)},
+                        {"locking", "off"}};
+}
+
+// Returns the options of a node that stores clusters in the qcow2 image `file` as far as it can.
+// No write fails, because one child of the quorum accepts everything. A cluster that the image has
+// not stored cannot be read, because both its backing node and that child fail (decision 0147).
+nlohmann::json lossy_store(const nlohmann::json& file, std::uint64_t size) {
+  const nlohmann::json rule = {{"event", "none"}, {"iotype", "read"}};
+  // With `read-zeroes`, a lost block could be reported as a hole.
+  const nlohmann::json nothing = {{"driver", "null-co"}, {"size", size}, {"read-zeroes", false}};
+  const nlohmann::json unreadable = {
+      {"driver", "blkdebug"}, {"image", nothing}, {"inject-error", nlohmann::json::array({rule})}};
+  const nlohmann::json image = {{"driver", "qcow2"}, {"file", file}, {"backing", unreadable}};
+  return {{"driver", "quorum"},
+          {"vote-threshold", 1},
+          {"read-pattern", "fifo"},
+          {"children", nlohmann::json::array({image, unreadable})}};
 }
 
 // Returns the name of the node that add_anchored_bitmap() uses for a disk. It has the length of the
@@ -238,8 +272,10 @@ Status release_scratch_files(const Monitor& monitor, const std::string& director
                              const CaptureRecord& record) {
   std::size_t set = first_descriptor_set(record.prefix);
   for (const std::string& target : record.targets) {
-    const auto removed = monitor.attempt("remove-fd", {{"fdset-id", set++}});
-    if (!removed) return removed.error();
+    for (std::size_t i = 0; i < kDescriptorSetsPerDisk; ++i) {
+      const auto removed = monitor.attempt("remove-fd", {{"fdset-id", set++}});
+      if (!removed) return removed.error();
+    }
     const std::string path = scratch_path(directory, target);
     std::error_code error;
     std::filesystem::resize_file(path, 0, error);
@@ -340,8 +376,8 @@ Status Capture::inspect() {
 
 Status Capture::reserve() {
   for (Disk& disk : disks_) {
-    auto file = ScratchFile::create(scratch_path(request_.directory, disk.target), disk.node.size,
-                                    request_.reserve);
+    auto file = ScratchFile::create(scratch_path(request_.directory, disk.target),
+                                    scratch_size(disk.node), request_.reserve);
     if (!file) return file.error();
     disk.scratch.emplace(std::move(file).value());
   }
@@ -358,20 +394,23 @@ Status Capture::track() {
   return ok_status();
 }
 
-// QEMU receives an open file, which needs neither an owner nor an AppArmor rule for it.
+// The job's target is a map in memory, so that the guest's write succeeds even if the scratch file
+// is full. A block that the map lists is read from the scratch file, and never from the disk.
 Status Capture::attach_scratch(const Disk& disk, std::size_t descriptor_set) {
-  const auto passed =
-      monitor().run("add-fd", {{"fdset-id", descriptor_set}}, disk.scratch->descriptor());
-  if (!passed) return passed.error();
-  const nlohmann::json file = {{"driver", "file"},
-                               {"filename", fmt::format("/dev/fdset/{}", descriptor_set)},
-                               {"locking", "off"}};
+  const Descriptor map = file_in_memory("");
+  if (Status written = write_block_map(map.get(), disk.node.size); !written) return written;
+  const auto map_file = pass_file(monitor(), descriptor_set, map.get());
+  if (!map_file) return map_file.error();
+  const auto file = pass_file(monitor(), descriptor_set + 1, disk.scratch->descriptor());
+  if (!file) return file.error();
+  const nlohmann::json data = lossy_store(file.value(), scratch_size(disk.node));
   // QEMU rejects a snapshot of a node that is a backing image, so a filter stands in between.
   // Without rules, blkdebug does nothing. A `raw` node would hide the disk's backing chain.
   const nlohmann::json backing = {{"driver", "blkdebug"}, {"image", disk.node.name}};
   const auto added = monitor().run("blockdev-add", {{"driver", "qcow2"},
                                                     {"node-name", disk.scratch_node},
-                                                    {"file", file},
+                                                    {"file", map_file.value()},
+                                                    {"data-file", data},
                                                     {"backing", backing}});
   return added ? ok_status() : added.error();
 }
@@ -434,7 +473,8 @@ Result<PauseOutcome> Capture::begin_at(const PauseWindow& window,
 Status Capture::start_jobs() {
   std::size_t set = first_descriptor_set(request_.prefix);
   for (const Disk& disk : disks_) {
-    if (Status attached = attach_scratch(disk, set++); !attached) return attached;
+    if (Status attached = attach_scratch(disk, set); !attached) return attached;
+    set += kDescriptorSetsPerDisk;
   }
   // From now on, QEMU rejects commits and copies of the disks. Until now it did not.
   if (Status idle = check_no_other_job(session_, domain_.get()); !idle) return idle;
@@ -575,6 +615,13 @@ Result<std::vector<CapturedDisk>> Capture::connect() {
 Status Capture::renew_reserve() {
   for (Disk& disk : disks_) {
     if (Status renewed = disk.scratch->renew(); !renewed) return renewed;
+  }
+  return ok_status();
+}
+
+Status Capture::check_scratch() const {
+  for (const Disk& disk : disks_) {
+    if (Status written = disk.scratch->check_writeback(); !written) return written;
   }
   return ok_status();
 }

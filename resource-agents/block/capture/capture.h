@@ -10,7 +10,11 @@
 // reader or of the daemon disconnects nothing. A reader has these obligations:
 // - It never sends NBD_CMD_DISC or an invalid request, and never calls shutdown(2).
 // - It has one command in flight on each connection, whose reply has at most 128 KiB.
+// - It reads with NBD_CMD_FLAG_DF. Otherwise QEMU itself disconnects after a failed read.
 // - It locks the socket while it sends a command; see capture_group.h.
+//
+// A guest's write never fails for lack of scratch space, even if the capture is abandoned. The old
+// block is then lost, and reading it fails.
 //
 // A VM can have one capture for each consumer at a time. A capture permits an external snapshot,
 // but QEMU rejects a commit, a block copy and a resize from begin() on (decision 0098).
@@ -75,6 +79,8 @@ class Capture {
   // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
   // scratch space runs short, and the capture must then be ended at once.
   [[nodiscard]] Status renew_reserve();
+  // Call this after the last read. If it fails, the data that was read must not be used.
+  [[nodiscard]] Status check_scratch() const;
   // Call this once the consumer has stored the point. end_capture() then keeps the new bitmaps and
   // removes the older ones, instead of the reverse.
   [[nodiscard]] Status confirm();

@@ -28,6 +28,8 @@ Result<ScratchFile> ScratchFile::create(const std::string& path, std::uint64_t s
   auto file = create_qcow2(path, size);
   if (!file) return file.error();
   ScratchFile scratch(path, std::move(file).value());
+  scratch.observer_ = Descriptor(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!scratch.observer_) return system_error("cannot open " + path, errno);
   // The tables of a qcow2 image need less than a thousandth of its size.
   scratch.largest_ = size + size / 1000 + (1U << 20);
   scratch.reserve_ = std::min(reserve, scratch.largest_);
@@ -57,6 +59,13 @@ Status ScratchFile::renew() {
   }
   allocated_ = wanted;
   return ok_status();
+}
+
+Status ScratchFile::check_writeback() const {
+  if (::sync_file_range(observer_.get(), 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE) == 0) {
+    return ok_status();
+  }
+  return system_error("cannot write " + path_, errno);
 }
 
 }  // namespace clusterd::block

@@ -1,6 +1,6 @@
 // ScratchFile: the qcow2 file into which QEMU copies a block of a captured disk before the guest
-// overwrites it. QEMU fails the guest's write if this file cannot grow, so the file always has
-// allocated space beyond its end, which no other program can take (D4).
+// overwrites it. The capture loses the block if this file cannot grow, so the file always has
+// allocated space beyond its end, which no other program can take.
 #pragma once
 
 #include <cstdint>
@@ -27,6 +27,9 @@ class ScratchFile {
   // to other programs than the reserve itself. The caller must then end the capture, for which at
   // least three quarters of the reserve remain, less what the guest wrote since the previous call.
   [[nodiscard]] Status renew();
+  // Fails if the kernel could not write a part of the file to its disk, as on a full thin volume.
+  // QEMU may then have read that part as zeros. Starts no write, and reports each failure once.
+  [[nodiscard]] Status check_writeback() const;
   [[nodiscard]] const std::string& path() const { return path_; }
   [[nodiscard]] int descriptor() const { return file_.get(); }
 
@@ -35,6 +38,7 @@ class ScratchFile {
 
   std::string path_;
   Descriptor file_;
+  Descriptor observer_;  // opened separately, because QEMU's flush consumes the errors of `file_`
   std::uint64_t largest_ = 0;  // the file's size after the guest has overwritten the whole disk
   std::uint64_t reserve_ = 0;
   std::uint64_t allocated_ = 0;

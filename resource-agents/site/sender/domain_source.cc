@@ -294,7 +294,13 @@ class ActiveSource final : public DomainSource {
     if (!disks) return disks.error();
     const Status packed =
         pack(job, order, std::move(disks).value(), [&] { return capture.renew_reserve(); });
-    if (!packed) return packed.error();
+    if (!packed) {
+      // To the packer, a block that did not fit into the scratch file looks like a faulty disk.
+      const Status space = capture.renew_reserve();
+      if (space || space.error().message == packed.error().message) return packed.error();
+      return Error{space.error().message + "; " + packed.error().message};
+    }
+    if (const Status intact = capture.check_scratch(); !intact) return intact.error();
     return ReadOutcome{std::move(firmware).value(), pause.value()};
   }
 

@@ -9,6 +9,7 @@ disk has a file system that the agent freezes. QEMU must survive every step.
 import concurrent.futures
 import contextlib
 import os
+import shutil
 import signal
 import sys
 
@@ -34,6 +35,14 @@ printf '#!/bin/sh\\n[ $1 = thaw ] || . /run/on_freeze\\n' > /run/hook; chmod +x 
 agent=$(pidof qemu-ga); line=$(tr '\\0' ' ' < /proc/$agent/cmdline)
 (while [ ! -e /run/go ]; do sleep 0.1; done; kill -9 $agent; sleep 0.3; exec $line -F/run/hook
 ) < /dev/null > /dev/null 2>&1 &"""
+# Waits until the unused first sector of vde has TAG, which needs no libvirtd. Then overwrites each
+# MiB of vdb from FIRST_MIB on with that TAG and zeros, and stops at the first error.
+FIRST_MIB = 4
+OVERWRITE = f"""printf TAG > /run/tagged; truncate -s {MIB} /run/tagged
+(until dd if=/dev/vde iflag=direct bs=4096 count=1 | grep -q TAG; do sleep 0.5; done
+cat {"/run/tagged " * (LARGE_MIB - FIRST_MIB)} |
+    dd of=/dev/vdb bs=1M seek={FIRST_MIB} iflag=fullblock oflag=direct
+) < /dev/null > /dev/null 2>&1 &"""
 
 
 class Test:
@@ -47,6 +56,7 @@ class Test:
         self.records = Records.of(self.cluster)
         self.images = {}  # by target, as arguments of qemu-img
         self.payloads = {}
+        self.trigger = None  # the image of vde
 
     def declare(self, quiesce):
         return {"workers": ["n1"], "vms_per_node": 1, "hardware": self.hardware,
@@ -68,6 +78,7 @@ class Test:
                  + ceph.add_image("vm1", "backup").replace("'vda'", "'vdd'")
                  + disk_element(files, "vde"))
         self.images = {"vda": qcow2, "vdb": large, "vdc": device, "vdd": ceph.url("vm1")}
+        self.trigger = files
         self.hardware = {"vm1": {"disk_xml": disks, "io_threads": 1}}
         with open(self.node.disk("/etc/clusterd/clusterd.yaml"), "a", encoding="utf-8") as file:
             file.write("scratch_reserve: 4MiB\n")
@@ -123,7 +134,32 @@ class Test:
             yield reply
 
     def pids(self, program):
-        return self.node.run(["pgrep", "--exact", program], check=False).stdout.split()
+        return self.node.run(["pgrep", "--runstates", "R,S,D,T", "--exact", program],
+                             check=False).stdout.split()
+
+    def prepare_overwrite(self, tag):
+        """Returns a function that makes the guest overwrite more of vdb than the scratch space
+        holds, and waits for that. It needs neither clusterd nor libvirtd."""
+        in_guest(self.cluster, "vm1", OVERWRITE.replace("TAG", tag))
+
+        def has_arrived():
+            with open(self.images["vdb"], "rb") as file:
+                return os.pread(file.fileno(), MIB, (LARGE_MIB - 1) * MIB) == block_of(tag)
+
+        def overwrite():
+            with open(self.trigger, "r+b") as file:
+                file.write(tag.encode())
+            wait_until(has_arrived, DEADLINE, "the guest has overwritten vdb", 0.2)
+            self.records.wait_write("vm1")
+        return overwrite
+
+    def require_full_scratch(self):
+        free = shutil.disk_usage(self.node.live_path(backups.SCRATCH)).free
+        expect(free < MIB, f"the capture has used up the scratch space: {free} bytes are free")
+
+
+def block_of(tag):
+    return tag.encode().ljust(MIB, b"\0")
 
 
 def expect_failure(reply, error):
@@ -142,6 +178,7 @@ def body(scenario):
         expect(point["bytes_read"] <= 12 * MIB, f"only changed segments were read: {point}")
         expect(not reply.has("backup_full_read"), "no full read is reported")
         scratch_runs_out(test, point)
+        point = capture_is_abandoned(test, point)
         processes_die(test, point)
         guest_does_not_freeze(test)
         expect(test.cluster.qemu_pids() == qemu, "QEMU has survived")
@@ -166,6 +203,47 @@ def scratch_runs_out(test, point):
                      " sleep 0.3; done")
     expect_failure(reply.result(), "scratch_full")
     test.require_clean(point)
+
+
+def capture_is_abandoned(test, point):
+    """Returns the point that follows."""
+    test.step("the daemon is frozen, the guest fills the scratch space, and the mover reads on")
+    test.prepare_overwrite("before")()  # the mover must read the blocks that the capture loses
+    overwrite = test.prepare_overwrite("frozen")
+    with test.stalled_backup("clusterd-mover") as reply:
+        test.node.kill_service("clusterd", signal.SIGSTOP)
+        try:
+            overwrite()
+            test.require_full_scratch()
+            test.node.run(["kill", "-CONT", *test.pids("clusterd-mover")])
+            wait_until(lambda: not test.pids("clusterd-mover"), DEADLINE, "the mover has ended")
+        finally:
+            test.node.kill_service("clusterd", signal.SIGCONT)
+    expect_failure(reply.result(), "scratch_full")
+    test.require_clean(point)
+
+    for service, error in (("clusterd", "interrupted"), ("libvirtd", "scratch_full")):
+        test.step(f"{service} stays down while the guest fills the scratch space")
+        overwrite = test.prepare_overwrite(service)
+        with test.stalled_backup("restic") as reply:
+            test.node.hold_service(service)
+            try:
+                overwrite()
+                test.require_full_scratch()
+            finally:
+                test.node.release_service(service)
+        expect_failure(reply.result(), error)
+        wait_online(test.cluster)
+        wait_agents(test.cluster, {"vm1": "n1"})
+        test.require_clean(point)
+
+    test.step("these backups have left no point, and the next one has all changes")
+    expect(test.vault.points("vm1")[-1]["id"] == point["id"], "no point was added")
+    reply, point = test.back_up()
+    expect(not reply.has("backup_full_read"), "the abandoned captures have not cost the bitmaps")
+    stored = test.vault.read_disks(point)["vdb"][FIRST_MIB * MIB:]
+    expect(stored == block_of("libvirtd") * (LARGE_MIB - FIRST_MIB), "vdb has its last content")
+    return point
 
 
 def processes_die(test, point):

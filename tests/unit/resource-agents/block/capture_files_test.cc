@@ -96,6 +96,7 @@ TEST_CASE("a scratch file keeps its reserve allocated ahead of QEMU's writes") {
   std::ofstream(path, std::ios::app) << std::string(3 * kMebibyte, 'x');
   REQUIRE(scratch.renew());
   CHECK(allocated(path) >= 7 * kMebibyte);
+  CHECK(scratch.check_writeback());
 }
 
 TEST_CASE("a scratch file reserves no more than its disk can need") {
@@ -317,6 +318,20 @@ TEST_CASE("QEMU continues the bitmaps of a change record, which count only after
   CHECK_FALSE(read_bitmap_image(file.get(), size + 512));
   CHECK_FALSE(succeeds({"qemu-io", "-c", write, "-c", "sigraise 9", path}));
   CHECK_FALSE(read_bitmap_image(file.get(), size));
+}
+
+TEST_CASE("QEMU can use a block map up to the last cluster of a large disk") {
+  const test::TemporaryFolder folder;
+  const std::string path = folder.path + "/map";
+  const std::uint64_t size = GENERATE(kMebibyte + 512, 9ULL << 40);
+  const Descriptor file(::open(path.c_str(), O_RDWR | O_CREAT, 0600));
+  REQUIRE(write_block_map(file.get(), size));
+  const std::string image = "driver=qcow2,file.filename=" + path +
+                            ",data-file.driver=null-co,data-file.size=" + std::to_string(2 * size);
+  const std::string write = "write " + std::to_string(size - 512) + " 512";
+  REQUIRE(succeeds({"qemu-io", "--image-opts", "-c", write, image}));
+  CHECK(succeeds({"qemu-img", "check", "--image-opts", image}));
+  CHECK(allocated(path) < kMebibyte);
 }
 
 TEST_CASE("the change record of a stopped VM counts only while its file is unchanged (V6)") {
