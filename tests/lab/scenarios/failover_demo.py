@@ -18,14 +18,11 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from clusterlab import demo, system, view  # noqa: E402
-from clusterlab.problems import ProblemWatch  # noqa: E402
+from clusterlab.problems import NODE_FAILURE, ProblemWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
 
 PAGE = pathlib.Path(REPOSITORY, "docs/tutorial/first-failover.md")
-# The other nodes notice the silence of a node before Corosync removes it.
-NODE_FAILURE = ("alarm_link_down", "alarm_node_lost", "alarm_node_fencing", "alarm_node_dead",
-                "monitor_node_state")
 PASSWORD = secrets.token_hex(12)
 
 

@@ -14,15 +14,12 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import hosts, network  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
-from clusterlab.problems import ProblemWatch  # noqa: E402
+from clusterlab.problems import NODE_FAILURE, ProblemWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.tutorial import DEADLINE, Tutorial  # noqa: E402
 from clusterlab.view import status, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
-# The other nodes notice the silence of a node before Corosync removes it.
-NODE_FAILURE = ("alarm_link_down", "alarm_node_lost", "alarm_node_fencing", "alarm_node_dead",
-                "monitor_node_state")
 NO_POLICY = "alarm_vm_without_backup"
 BACKUPS = f"""
 repositories:
@@ -45,8 +42,7 @@ def body(scenario):
     with ProblemWatch(scenario, n2, "alarm_vm_undeclared", "vm_defined_on_node") as watch:
         tutorial.follow(until="This line of")
         # The node learns from an event of libvirt that `virsh undefine` has removed the definition.
-        wait_until(lambda: not watch.sample(), 5.0, "the adopted VM has no problem")
-        watch.expect()
+        watch.wait_quiet(5.0)
         tutorial.follow(until="Test the failover")
         watch.expect(*NODE_FAILURE)
         tutorial.follow(until="Pull the power cords")
@@ -81,8 +77,7 @@ def wait_recovery(cluster, watch):
                "every host has power")
     wait_online(cluster)
     wait_armed(cluster, "n1")
-    wait_until(lambda: not watch.sample(), DEADLINE, "`health` is OK")
-    watch.expect()
+    watch.wait_quiet(DEADLINE)
 
 
 if __name__ == "__main__":
