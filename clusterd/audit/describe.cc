@@ -4,6 +4,7 @@
 
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
+#include "clusterd/base/units.h"
 #include "clusterd/codec/json_config.h"
 #include "clusterd/config/root_commands.h"
 #include "clusterd/domain/xml_diff.h"
@@ -183,6 +184,13 @@ struct Describer {
   }
   AuditAction operator()(const PairSite& r) const {
     return {r.credentials ? "site pair" : "site unpair", r.site};
+  }
+  AuditAction operator()(const AcknowledgeAlarm& r) const {
+    return {
+        "alarm acknowledge", r.problem, {{"reason", r.reason}, {"for", format_duration(r.period)}}};
+  }
+  AuditAction operator()(const UnacknowledgeAlarm& r) const {
+    return {"alarm unacknowledge", r.problem};
   }
   AuditAction operator()(const GetCredentials& r) const {
     return {words(yaml_value(r.kind), "list")};

@@ -333,12 +333,17 @@ void describe_listed_alarm(JsonObject& out, const ListedAlarm& listed) {
       "In the first alarm of a group that can be acknowledged: its present extent.");
 }
 
+void describe_acknowledged_alarm(JsonObject& out, const Notice& alarm) {
+  out.component("AcknowledgedAlarm");
+  describe_alarm(out, alarm);
+}
+
 void describe_acknowledged(JsonObject& out, const AcknowledgedProblem& problem) {
   out("problem", problem.record.problem);
   out("reason", problem.record.reason);
   out("by", problem.record.by);
   out("until", problem.record.until);
-  out("alarms", each(problem.alarms, describe_alarm),
+  out("alarms", each(problem.alarms, describe_acknowledged_alarm),
       "The cause first. Empty if the problem has ended, or has become worse and is raised again.");
 }
 

@@ -436,6 +436,14 @@ class Validator {
     text(c.hash, limits::kName);
     at_most(encoded_size(c.binding), limits::kDetail, "vm_selector");
   }
+  void acknowledged_problem(const auto& a) {
+    name(a.problem);
+    text(a.fingerprint, Acknowledgement::kMaxFingerprint);
+    text(a.reason, Acknowledgement::kMaxReason);
+  }
+  void rules(const Acknowledgement& a) { acknowledged_problem(a); }
+  void rules(const AcknowledgeAlarm& a) { acknowledged_problem(a); }
+  void rules(const UnacknowledgeAlarm& a) { name(a.problem); }
   void rules(const PairSite& p) { name(p.site); }
   void rules(const RenewSiteCertificates& r) { name(r.site); }
   void rules(const RenewalView& v) { at_most(v.next_authority.size(), kMaxPemBytes, "authority"); }

@@ -14,6 +14,7 @@
 #include "clusterd/ctl/core/remote.h"
 #include "clusterd/ctl/import/import.h"
 #include "clusterd/ctl/mirror/mirror_commands.h"
+#include "clusterd/ctl/status/alarm.h"
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
 #include "clusterd/ctl/storage/storage_commands.h"
@@ -44,7 +45,8 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
       for (Command& command : define()) members.push_back(std::move(command));
     }
   };
-  group("Status commands", {status_commands, history_commands, failover_commands, health_commands});
+  group("Status commands",
+        {status_commands, alarm_commands, history_commands, failover_commands, health_commands});
   group("VM and node commands", {vm_commands, node_commands, storage_commands, mirror_commands,
                                  task_commands, wait_commands});
   group("Configuration commands",
@@ -61,7 +63,7 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
 
 // The first help screen has only these commands, below these headings. `help --all` has all.
 const std::map<std::string, std::set<std::string>> kEverydayCommands{
-    {"Status commands", {"status", "explain", "history", "failover", "doctor"}},
+    {"Status commands", {"status", "alarm", "explain", "history", "failover", "doctor"}},
     {"VM and node commands", {"vm", "node", "storage", "task", "backup"}},
     {"Configuration commands", {"apply", "edit", "what-if", "cluster"}}};
 

@@ -179,6 +179,8 @@ auto tasks() {
   return overloaded{
       [](const CancelTaskEntry& b) { return by_operator(b.command); },
       [](const CredentialCommandEntry& b) { return by_operator(b.command); },
+      [](const AcknowledgeAlarmEntry& b) { return by_operator(b.command); },
+      [](const UnacknowledgeAlarmEntry& b) { return by_operator(b.command); },
       [ends](const ExpireTask& b) { return ends(b.task); },
       [ends](const EndTask& b) { return ends(b.task); },
   };

@@ -10,6 +10,7 @@
 
 #include "clusterd/base/fields.h"
 #include "clusterd/base/large_variant.h"
+#include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/cluster/calendar.h"
 #include "clusterd/model/cluster/condition.h"
@@ -55,7 +56,8 @@ struct BodyTypes {
       GuestRebooted, CancelTaskEntry, ExpireTask, EndTask, AmendHello, ReportConditions,
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
       ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
-      StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry>;
+      StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
+      AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

@@ -1,7 +1,10 @@
 // Groups the active alarms by the causes in the table of alarms.
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <set>
 
+#include "clusterd/base/digest.h"
 #include "clusterd/notices/alarms.h"
 
 namespace clusterd {
@@ -53,8 +56,18 @@ std::vector<std::size_t> find_root_causes(const std::vector<AlarmLabels>& alarms
   return roots;
 }
 
-// Removes the labels of the alarm's object, and returns the name of that object, if there is one.
-std::string take_object(AlarmLabels& labels) {
+std::string problem_id(const AlarmLabels& problem) {
+  constexpr std::string_view kPrefix = "alarm_";
+  const std::string& code = problem.at("code");
+  const std::string name = code.starts_with(kPrefix) ? code.substr(kPrefix.size()) : code;
+  const std::string text = text_of_labels(problem);
+  if (text == text_of_labels({{"code", code}})) return name;
+  return fmt::format("{}-{:06x}", name, digest_of(text).value & 0xffffff);
+}
+
+}  // namespace
+
+std::string remove_object_labels(AlarmLabels& labels) {
   std::string object;
   for (const char* name : kObjectLabels) {
     const auto label = labels.extract(name);
@@ -63,7 +76,13 @@ std::string take_object(AlarmLabels& labels) {
   return object;
 }
 
-}  // namespace
+std::string text_of_labels(const AlarmLabels& labels) {
+  std::string text;
+  for (const auto& [name, value] : labels) {
+    if (name != "severity" && name != "runbook") text += name + "=" + value + "\n";
+  }
+  return text;
+}
 
 std::vector<AlarmGroup> group_alarms(std::span<const Notice> alarms) {
   std::vector<AlarmLabels> labels;
@@ -77,9 +96,10 @@ std::vector<AlarmGroup> group_alarms(std::span<const Notice> alarms) {
   for (std::size_t i = 0; i < alarms.size(); ++i) {
     if (roots[i] != i) continue;
     AlarmLabels problem = labels[i];
-    const std::string object = take_object(problem);
+    const std::string object = remove_object_labels(problem);
     const auto [found, is_first] = problems.emplace(std::move(problem), groups.size());
     AlarmGroup& group = is_first ? groups.emplace_back() : groups[found->second];
+    if (is_first) group.id = problem_id(found->first);
     group_of[i] = found->second;
     group.alarms.push_back(alarms[i]);
     const bool is_new = !object.empty() && objects.emplace(found->second, object).second;

@@ -19,6 +19,7 @@ struct Registration {
   const Registration registration_of_##code(#code, #parameters, text)
 
 #include "clusterd/notices/access.h"
+#include "clusterd/notices/acknowledgements.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/audit.h"
 #include "clusterd/notices/backup.h"

@@ -63,6 +63,7 @@ struct MetricsSnapshot {
   bool recording = false;  // the controller's inputs are being recorded for replay
   std::uint64_t epoch = 0;
   std::size_t alarms = 0;
+  std::size_t acknowledged_alarms = 0;  // not counted in `alarms` or `active_alarms`
   std::map<std::map<std::string, std::string>, std::size_t> active_alarms;  // by their labels
   std::map<std::string, std::size_t> unprotected_vms;  // VMs that would not be recovered, by reason
   std::map<std::string, double> coverage;  // the fraction of active VMs, by kind of protection

@@ -9,6 +9,7 @@
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/runtime/reported_status.h"
 
 namespace clusterd {
 namespace {
@@ -83,13 +84,21 @@ void convert_timestamps_to_dates(const ClusterState& state, MetricsSnapshot& sna
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
                             const std::optional<Reserve>& reserve) {
-  StatusReport report = report_current_status(state, local, now, reserve ? &*reserve : nullptr);
+  StatusReport report = reported_status(state, local, now, reserve);
   MetricsSnapshot snapshot;
   snapshot.quorate = report.quorate;
   snapshot.synced = report.synced;
   snapshot.armed = report.armed;
   snapshot.epoch = report.epoch;
   snapshot.alarms = report.alarms.size();
+  for (const AcknowledgedProblem& problem : report.acknowledged) {
+    for (const Notice& alarm : problem.alarms) {
+      auto labels = alarm_labels(alarm);
+      labels["scope"] = "acknowledged";
+      ++snapshot.active_alarms[std::move(labels)];
+      ++snapshot.acknowledged_alarms;
+    }
+  }
   for (const Notice& alarm : report.alarms) {
     const bool ring =
         alarm == notice::alarm_ring_stalled || alarm == notice::alarm_ring_unconfirmed;

@@ -24,6 +24,7 @@
 #include "clusterd/notices/requests.h"
 #include "clusterd/notices/runtime.h"
 #include "clusterd/notices/tasks.h"
+#include "clusterd/runtime/reported_status.h"
 
 namespace clusterd {
 namespace {
@@ -57,8 +58,7 @@ ControlReply domain_reply(const ExportDomain& request, const ClusterState& state
 
 ControlReply status_reply(const GetStatus& request, const ClusterState& state,
                           const LocalView& local, ClusterTime now, ReserveWatch& reserve) {
-  const auto& known = reserve.current(state, now);
-  const StatusReport report = report_current_status(state, local, now, known ? &*known : nullptr);
+  const StatusReport report = reported_status(state, local, now, reserve.current(state, now));
   return report_reply(report, request.binary);
 }
 

@@ -3,7 +3,9 @@
 #include <nlohmann/json.hpp>
 
 #include "clusterd/base/text.h"
+#include "clusterd/model/api/acknowledgement_period.h"
 #include "clusterd/model/api/permission.h"
+#include "clusterd/notices/acknowledgements.h"
 #include "clusterd/notices/web.h"
 
 namespace clusterd::web {
@@ -76,6 +78,17 @@ ControlRequest console_action(Arguments& given) {
 
 ControlRequest cancel_action(Arguments& given) {
   return CancelTask{given.task("name").value_or(TaskId{}), false};
+}
+
+ControlRequest acknowledge_action(Arguments& given) {
+  const auto period = parse_acknowledgement_period(given.text("for"));
+  if (!period) given.reject(notice::acknowledgement_period_invalid(given.text("for")));
+  return AcknowledgeAlarm{given.text("name"), required_text(given, "fingerprint"),
+                          required_text(given, "reason"), period.value_or(Duration(0))};
+}
+
+ControlRequest unacknowledge_action(Arguments& given) {
+  return UnacknowledgeAlarm{given.text("name")};
 }
 
 Action immediate(Action action) {
@@ -174,7 +187,18 @@ std::vector<Action> actions_on_other_objects() {
       {{"/api/v1/tasks/{name}/cancel", {}, cancel_action},
        "Cancel task",
        "The task ends without completing its work.",
-       Preview::task}};
+       Preview::task},
+      immediate(
+          {{"/api/v1/alarms/{name}/acknowledge",
+            {"fingerprint", "reason", "for"},
+            acknowledge_action},
+           "Acknowledge",
+           "The warning stays visible, but causes no alert. It is raised again when the period "
+           "ends, or when the problem becomes worse.",
+           Preview::alarm}),
+      immediate({{"/api/v1/alarms/{name}/unacknowledge", {}, unacknowledge_action},
+                 "Unacknowledge",
+                 "The warning is raised again."})};
 }
 
 }  // namespace

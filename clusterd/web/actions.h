@@ -31,7 +31,8 @@ enum class Preview {
   new_snapshot,
   revert,
   delete_snapshot,
-  restore
+  restore,
+  alarm
 };
 
 struct Action {

@@ -19,6 +19,11 @@ inline constexpr std::size_t kMaxExpandedGroups = 3;
 // if there is none. The alarms of a group must be adjacent, as in the status.
 [[nodiscard]] Json alarms_view(const Json& alarms);
 
+// Returns the acknowledgements for assets/alarms.html, or null if there is none. With the `key`
+// "vm" or "node", it returns only those of active warnings about `name`.
+[[nodiscard]] Json acknowledged_view(const Json& status, const std::string& key = "",
+                                     const std::string& name = "");
+
 // Returns the alarms of `status` about the "vm" or the "node" `name`, each after its cause.
 [[nodiscard]] Json alarms_about(const Json& status, const std::string& key,
                                 const std::string& name);

@@ -7,6 +7,7 @@
 #include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/notices/render.h"
+#include "clusterd/web/advice.h"
 #include "clusterd/web/format.h"
 
 namespace clusterd::web {
@@ -262,6 +263,18 @@ Json task_preview(const std::string& id, const Json& status) {
   return nullptr;
 }
 
+Json alarm_preview(const std::string& id, const Json& status) {
+  Json group = Json::array();
+  for (const Json& alarm : status.at("alarms")) {
+    if (alarm.at("problem") == id) group.push_back(alarm);
+  }
+  if (group.empty() || group.front().at("fingerprint").is_null()) return nullptr;
+  Json alarms = alarms_view(group);
+  alarms.at("expanded_alarms").front()["advice"] = nullptr;
+  return {{"back", "/"},
+          {"warning", {{"alarms", alarms}, {"fingerprint", group.front().at("fingerprint")}}}};
+}
+
 Json preview_of(const ActionTarget& target, const Arguments& given, const Json& status,
                 const Query& query) {
   const Preview preview = target.action->preview;
@@ -274,6 +287,8 @@ Json preview_of(const ActionTarget& target, const Arguments& given, const Json& 
       return node_preview(target.subject, preview == Preview::drain, status, query);
     case Preview::failover:
       return failover_preview(target.subject, status, query);
+    case Preview::alarm:
+      return alarm_preview(target.subject, status);
     case Preview::task:
       return task_preview(target.subject, status);
     case Preview::new_snapshot:

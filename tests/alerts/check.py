@@ -215,9 +215,12 @@ def promtool_tests(alerts, cases):
             checks.append({"eval_time": f"{delay - STEP}s", "alertname": name, "exp_alerts": []})
         tests.append({"interval": f"{STEP}s", "input_series": series(baseline, case["when"]),
                       "alert_rule_test": checks})
-        tests.append({"interval": f"{STEP}s", "input_series": series(baseline, case["not"]),
-                      "alert_rule_test": [{"eval_time": f"{late}s", "alertname": name,
-                                           "exp_alerts": []}]})
+        silent = [case["not"]]
+        if "unless" in case:
+            silent.append(case["when"] | case["unless"])
+        tests += [{"interval": f"{STEP}s", "input_series": series(baseline, changes),
+                   "alert_rule_test": [{"eval_time": f"{late}s", "alertname": name,
+                                        "exp_alerts": []}]} for changes in silent]
     return tests
 
 

@@ -260,6 +260,12 @@ class Describer {
   std::string operator()(const CredentialCommandEntry& b) const {
     return (b.request.revoke ? "command: revoke " : "command: create ") + b.request.name;
   }
+  std::string operator()(const AcknowledgeAlarmEntry& b) const {
+    return "command: acknowledge " + b.request.problem;
+  }
+  std::string operator()(const UnacknowledgeAlarmEntry& b) const {
+    return "command: unacknowledge " + b.request.problem;
+  }
   std::string operator()(const ExpireTask& b) const { return "ExpireTask " + b.task.str(); }
   std::string operator()(const EndTask& b) const { return "EndTask " + b.task.str(); }
   std::string operator()(const ReportRepositories& b) const {

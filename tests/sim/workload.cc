@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/model/api/password.h"
 #include "tests/sim/devices.h"
 
 namespace clusterd::sim {
@@ -34,7 +35,9 @@ void Workload::plan(Schedule& schedule, SimTime begin, SimTime end) {
          seconds(maintenance_prng.between(2, 40)));
   }
   static constexpr WeightedAction kAccess[] = {
-      {"change_credential", 100, &Workload::change_credential}};
+      {"change_credential", 100, &Workload::change_credential},
+      {"change_password", 30, &Workload::change_password},
+      {"acknowledge", 50, &Workload::acknowledge}};
   Prng access_prng(seed_ ^ 0x746f6b65);
   if (access_prng.chance(500)) plan(schedule, begin, end, kAccess, access_prng, seconds(40));
 }
@@ -185,6 +188,24 @@ void Workload::change_credential(Prng& prng) {
   command.credential.hash = std::to_string(prng.next());
   command.revoke = prng.chance(400);
   send_to_any_node(prng, command);
+}
+
+void Workload::change_password(Prng& prng) {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  for (const auto& [name, one] : best->state().credentials) {
+    if (one.kind != CredentialKind::user) continue;
+    return send_to_any_node(prng, password_change(name, one.id, std::to_string(prng.next())));
+  }
+}
+
+// The state machine does not interpret the fingerprint.
+void Workload::acknowledge(Prng& prng) {
+  const std::string problem = "problem" + std::to_string(prng.below(3));
+  if (prng.chance(300)) return send_to_any_node(prng, UnacknowledgeAlarm{problem});
+  const std::string fingerprint = std::to_string(prng.below(2));
+  send_to_any_node(
+      prng, AcknowledgeAlarm{problem, fingerprint, "known", Duration(1 + prng.below(200'000))});
 }
 
 void Workload::quiet() {

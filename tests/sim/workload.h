@@ -43,6 +43,8 @@ class Workload final : public Actor {
   void restore_nodes(const SimNode& node);
   void confirm_dead(Prng& prng);
   void change_credential(Prng& prng);
+  void change_password(Prng& prng);
+  void acknowledge(Prng& prng);
   void apply(NodeId to, ApplyConfiguration what);
   [[nodiscard]] NodeId any_node(Prng& prng) const;
   void send_to_any_node(Prng& prng, ControlRequest request);

@@ -199,6 +199,8 @@ inline std::vector<AccessCase> access_cases() {
       {"token create", CredentialCommand{"ci", {.hash = "0f"}}, administrator},
       {"token revoke", CredentialCommand{"ci", {}, true}, administrator},
       {"token list", GetCredentials{}, administrator},
+      {"alarm acknowledge", AcknowledgeAlarm{"vm_drift", "1-1.", "known"}, operator_},
+      {"alarm unacknowledge", UnacknowledgeAlarm{"vm_drift"}, operator_},
       {"audit", GetAudit{}, administrator},
       {"report an action", ReportAction{{"backup files"}}, administrator},
   };

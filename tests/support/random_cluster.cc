@@ -329,6 +329,10 @@ RandomCluster::Submission RandomCluster::command_entry() {
   if (prng_.chance(40)) {
     return submit(sender, CredentialCommandEntry{{"ci", {.hash = "0f"}, prng_.chance(400)}, 1});
   }
+  if (prng_.chance(40)) {
+    if (prng_.chance(400)) return submit(sender, UnacknowledgeAlarmEntry{{"vm_drift"}, 1});
+    return submit(sender, AcknowledgeAlarmEntry{{"vm_drift", "1-1.", "known"}, 1});
+  }
   if (!state_.sites.credentials.empty() && prng_.chance(40)) {
     return submit(sender, RenewSiteCertificates{state_.sites.credentials.begin()->first});
   }

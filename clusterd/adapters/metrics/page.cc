@@ -202,6 +202,8 @@ void add_cluster(Page& page, const MetricsSnapshot& now) {
   add("clusterd_recording", "1 if this daemon records its inputs for replay.", now.recording);
   add("clusterd_epoch", "Epoch of the installed membership view.", static_cast<double>(now.epoch));
   add("clusterd_alarms", "Number of active alarms.", static_cast<double>(now.alarms));
+  add("clusterd_alarms_acknowledged", "Number of warnings that an operator has acknowledged.",
+      static_cast<double>(now.acknowledged_alarms));
   MetricFamily alarms = gauge("clusterd_alarm", "Number of active alarms with these labels.");
   for (const auto& [labels, count] : now.active_alarms) {
     prometheus::ClientMetric& metric = add_series(alarms, {});

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "clusterd/base/rfc3339.h"
 #include "clusterd/base/text.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/model/config/abbreviated_list.h"
@@ -69,6 +70,19 @@ std::string format_alarms(const std::vector<Notice>& alarms, bool colour, bool a
   return text + fmt::format("`clusterctl status --all` shows {}{}\n",
                             count_of(hidden, others == 0 ? "related alarm" : "more alarm"),
                             others == 0 ? "" : ", including " + count_of(others, "other problem"));
+}
+
+std::string format_acknowledged(const std::vector<AcknowledgedProblem>& problems) {
+  std::string text;
+  for (const auto& [record, alarms] : problems) {
+    if (alarms.empty()) continue;
+    const std::size_t others = alarms.size() - 1;
+    text += fmt::format("Acknowledged: {}{}\n  By {} until {}: {}\n", render(alarms.front()),
+                        others == 0 ? "" : " (and " + count_of(others, "more alarm") + ")",
+                        sanitize_line(record.by), format_time(record.until),
+                        sanitize_line(record.reason, SIZE_MAX));
+  }
+  return text;
 }
 
 }  // namespace clusterd::ctl

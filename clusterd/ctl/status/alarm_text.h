@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "clusterd/model/api/report.h"
 #include "clusterd/notices/alarms.h"
 
 namespace clusterd::ctl {
@@ -16,5 +17,8 @@ namespace clusterd::ctl {
 // Returns the alarms as `status` prints them. Without `all`, the effects of a problem are only
 // counted, and so are the warnings that would distract from a critical problem. Cannot fail.
 [[nodiscard]] std::string format_alarms(const std::vector<Notice>& alarms, bool colour, bool all);
+
+// Returns the acknowledged problems that are still active, as `status` prints them. Cannot fail.
+[[nodiscard]] std::string format_acknowledged(const std::vector<AcknowledgedProblem>& problems);
 
 }  // namespace clusterd::ctl

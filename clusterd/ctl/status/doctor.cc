@@ -570,6 +570,12 @@ void examine_cluster(const Options& options, const corosync::CorosyncSettings& c
     if (has_own_check(alarm)) continue;
     checks.add("cluster", CheckResult::problem, Json::parse(alarm_json(alarm)));
   }
+  for (const AcknowledgedProblem& problem : status.acknowledged) {
+    for (const Notice& alarm : problem.alarms) {
+      if (has_own_check(alarm)) continue;
+      checks.add("cluster", CheckResult::warning, Json::parse(alarm_json(alarm)));
+    }
+  }
   examine_downtime(status.vms, checks);
   examine_readiness(status.vms, outdated, checks);
   examine_configuration(options, status, corosync, checks);

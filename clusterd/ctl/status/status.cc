@@ -310,6 +310,7 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
     return fmt::format("... and {} more {}. --all lists all of them\n", count - limit, noun);
   };
   text += format_alarms(status.alarms, colour, selection.all);
+  text += format_acknowledged(status.acknowledged);
   if (!status.initialized) return text;
   if (const auto& violations = status.scheduling.violations; !violations.empty()) {
     text += "\n" + format_violations(violations);

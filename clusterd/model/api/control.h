@@ -15,6 +15,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/large_variant.h"
 #include "clusterd/base/notice.h"
+#include "clusterd/model/acknowledgement.h"
 #include "clusterd/model/admin.h"
 #include "clusterd/model/credential.h"
 #include "clusterd/model/data/backup.h"
@@ -252,7 +253,8 @@ struct ControlRequestTypes {
                    ExportDomain, RestoreRequest, BackupCommand, CancelBackup, SiteCommand,
                    CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
                    GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
-                   MirrorCommand, VolumeCommand, GetStorage, SnapshotCommand, GetSnapshots>;
+                   MirrorCommand, VolumeCommand, GetStorage, SnapshotCommand, GetSnapshots,
+                   AcknowledgeAlarm, UnacknowledgeAlarm>;
 };
 using ControlRequest = LargeVariant<ControlRequestTypes>;
 extern template class LargeVariant<ControlRequestTypes>;

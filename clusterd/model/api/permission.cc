@@ -64,6 +64,16 @@ bool is_for_operators(const SnapshotCommand& request) {
   return true;
 }
 
+bool is_for_operators(const AcknowledgeAlarm& request) {
+  [[maybe_unused]] const auto& [problem, fingerprint, reason, period] = request;
+  return true;
+}
+
+bool is_for_operators(const UnacknowledgeAlarm& request) {
+  [[maybe_unused]] const auto& [problem] = request;
+  return true;
+}
+
 bool is_for_operators(const CancelTask& request) {
   [[maybe_unused]] const auto& [id, wait] = request;
   return true;
@@ -111,6 +121,8 @@ RequestClass classify(const ControlRequest& request) {
           [](const SiteCommand&) { return kChange; },
           [](const CancelBackup& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const CancelTask& r) { return is_for_operators(r) ? kOperate : kChange; },
+          [](const AcknowledgeAlarm& r) { return is_for_operators(r) ? kOperate : kChange; },
+          [](const UnacknowledgeAlarm& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },
           [](const MirrorCommand&) { return kChange; },

@@ -54,9 +54,10 @@ std::set<std::string> alarm_codes() {
 
 Json alarm(const std::string& code, Json arguments, int group = 0,
            const char* severity = "warning") {
-  return {{"code", code},     {"args", std::move(arguments)}, {"message", "text"},
-          {"group", group},   {"severity", severity},         {"down", Json::array()},
-          {"advice", nullptr}};
+  return {{"code", code},          {"args", std::move(arguments)},
+          {"message", "text"},     {"fingerprint", nullptr},
+          {"group", group},        {"severity", severity},
+          {"down", Json::array()}, {"advice", nullptr}};
 }
 
 // Returns the advice for this command, as the page of the VM "here" would show it.

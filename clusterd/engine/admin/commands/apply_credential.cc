@@ -45,7 +45,7 @@ std::optional<Notice> replace_password(ApplyContext& entry, const CredentialComm
   const CredentialCommand& request = body.request;
   const auto found = entry.state.credentials.find(request.name);
   if (found == entry.state.credentials.end() || found->second.kind != CredentialKind::user ||
-      found->second.id != request.credential.id) {
+      found->second.id != request.replaces) {
     return notice::access_denied(body.by, notice::access_revoked());
   }
   found->second.hash = request.credential.hash;

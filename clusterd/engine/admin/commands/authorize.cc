@@ -73,6 +73,9 @@ class OperatorCheck {
     return check_cancel(TaskId{request.job});
   }
   std::optional<Notice> operator()(const NodeCommand&) const { return check_unlimited(); }
+  // An acknowledgement silences the alerts of everyone.
+  std::optional<Notice> operator()(const AcknowledgeAlarm&) const { return check_unlimited(); }
+  std::optional<Notice> operator()(const UnacknowledgeAlarm&) const { return check_unlimited(); }
   // A plan is tested at the standby site, which does not receive the labels of its VMs.
   std::optional<Notice> operator()(const SiteTestRequest&) const { return check_unlimited(); }
   template <class Other>

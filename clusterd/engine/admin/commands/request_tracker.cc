@@ -191,6 +191,12 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
           [&](const CredentialCommand& request) {
             enqueue(context, event, CredentialCommandEntry{request});
           },
+          [&](const AcknowledgeAlarm& request) {
+            enqueue(context, event, AcknowledgeAlarmEntry{request});
+          },
+          [&](const UnacknowledgeAlarm& request) {
+            enqueue(context, event, UnacknowledgeAlarmEntry{request});
+          },
           [&](const MirrorCommand& request) {
             enqueue(context, event, MirrorCommandEntry{request.mirror, request.kind, request.node},
                     follow_task(request.wait));

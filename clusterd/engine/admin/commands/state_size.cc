@@ -41,6 +41,8 @@ constexpr std::size_t kTaskAllowance = 384;      // with its subject, and a shor
 constexpr std::size_t kOutcomeAllowance = 384;   // of a backup job, without repository names
 constexpr std::size_t kScanAllowance = 96;       // KnownPoints, without the repository's name
 constexpr std::size_t kCheckAllowance = 64;      // RepositoryCheck
+constexpr std::size_t kAcknowledgementAllowance =
+    Acknowledgement::kMaxFingerprint + Acknowledgement::kMaxReason + 3 * limits::kName;
 // A Mirror with its name, its task, the settings of a copy that is being moved, and two
 // explanations of a failure for each copy.
 constexpr std::size_t kMirrorAllowance = 2048 + kTaskAllowance + 4 * kMirrorProblemLimit;
@@ -227,7 +229,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   if (!config.repositories.empty() || !config.sites.empty()) size += kChangeRecordsLimit;
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
-  size += volume_allowance(config, nodes);
+  size += volume_allowance(config, nodes) + Acknowledgement::kMaxCount * kAcknowledgementAllowance;
   size += kDiskSnapshotsLimit + kSnapshotJobLimit * (kOutcomeAllowance + kTaskAllowance);
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *

@@ -119,8 +119,9 @@ TEST_CASE_METHOD(CredentialBench, "credentials: a user changes only the own pass
   CHECK_FALSE(authorize(state(), bob, change));
   CHECK(authorize(state(), eve, change) == notice::access_denied);
   CHECK(authorize(state(), Principal{"uid 1000"}, change) == notice::access_denied);
-  CHECK(authorize(state(), bob, CredentialCommand{"eve", change.credential, true}) ==
-        notice::access_denied);
+  CHECK(
+      authorize(state(), bob, CredentialCommand{"eve", change.credential, true, change.replaces}) ==
+      notice::access_denied);
   CHECK(send(password_change("bob", *eve.credential, hash("new"))) == notice::access_denied);
   change.credential.binding.role = Role::administrator;
   REQUIRE_FALSE(send(change));
