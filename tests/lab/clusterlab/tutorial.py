@@ -144,7 +144,7 @@ class Tutorial:
             for node in self._cluster.nodes.values():
                 node.shell("ipmitool -V")
         if "press Ctrl+C" in prose:
-            self._cluster.node(self._place).shell("pkill -INT -x clusterctl")
+            self._cluster.node(self._place).shell("pkill -INT -fx 'clusterctl status --watch'")
             self._watcher.wait(DEADLINE)
         if "pull all power cords" in prose:
             self._pull_cords()
