@@ -339,7 +339,8 @@ def selftest(rules_text, cases, runbooks, dashboards):
         "an incomplete index": edited("README", ", ClusterdNotSynced", ""),
         "a label that an inhibit rule needs": (
             rules_text.replace("without (code) (", "without (code, node) ("), runbooks),
-        "a false alarm": (rules_text.replace("|copying", "|copying|ok"), runbooks),
+        "a false alarm": (rules_text.replace('replica_state{state="unknown"}',
+                                             'replica_state{state=~"unknown|copying"}'), runbooks),
         "a silent alarm": (rules_text.replace('="VmStuck"', '="VmStuck",code="other"'), runbooks),
         "an alert that never fires": (rules_text.replace("> 0.5", "> 50"), runbooks),
     }

@@ -39,7 +39,7 @@ constexpr Duration kExchangeTime = std::chrono::minutes(1);
 constexpr Duration kLongestCopyPause = std::chrono::minutes(10);
 constexpr Duration kLongestFirstCopy = std::chrono::hours(24);
 
-// Returns whether the sites may still be telling each other about a change of the plan or its VMs.
+// Returns whether the sites may still be exchanging a change of the plan or its VMs.
 bool is_exchanging(const ClusterState& state, const PlanState& plan, ClusterTime now) {
   if (!site_reachable(state, plan.site)) return false;
   if (now - state.sites.changed_at <= kExchangeTime) return true;
@@ -303,7 +303,7 @@ std::optional<Notice> due_replica_alarm(const ClusterState& state, const PlanSta
                                        std::nullopt);
 }
 
-// Returns the problems of the plan, except those that only say that a change has not arrived yet,
+// Returns the problems of the plan, except those that only mean that a change has not arrived yet,
 // or that a first copy is still being made.
 std::vector<Notice> due_problems(const ClusterState& state, const RecoveryPlanReport& report,
                                  ClusterTime now) {
