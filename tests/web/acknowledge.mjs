@@ -15,6 +15,9 @@ try {
   const offer = page.locator("a[href='/confirm/alarms/vm_shut_down/acknowledge']");
   const accepted = page.locator(".acknowledged [data-problem=vm_shut_down]");
 
+  const missing = [];
+  page.on("response", (response) => response.status() === 404 && missing.push(response.url()));
+
   await raised.waitFor();
   assert.ok(!await offer.isVisible(), "the action is offered without a login");
   assert.equal(await logIn(page, "alice", "correct horse battery"), 200);
@@ -35,7 +38,9 @@ try {
   await page.locator(".acknowledged summary").click();
   await accepted.locator("button").click();
   await raised.waitFor();
-  await page.finish();
+  // The confirmation may reload itself once more, when its warning is no longer raised.
+  assert.deepEqual(missing.filter((url) => !url.includes("/confirm/")), []);
+  await page.finish(/status of 404|willReadFrequently/);
   console.log(JSON.stringify({ done: true }));
 } finally {
   await browser.close();
