@@ -9,6 +9,7 @@
 #include "clusterd/base/serialize.h"
 #include "clusterd/engine/data/offers/offers.h"
 #include "clusterd/engine/data/offers/plan_problems.h"
+#include "clusterd/engine/data/restore/restore_records.h"
 #include "clusterd/engine/data/sites/disk_differences.h"
 #include "clusterd/engine/data/sites/receiving_node.h"
 #include "clusterd/engine/data/sites/shared_instant.h"
@@ -215,11 +216,14 @@ ClusterState as_recovered(ClusterState state, const ReplicaObservations& observe
     }
     const VmState& vm = std::as_const(state).vms.at(id);
     std::set<Digest> needs;
+    std::set<std::string> omitted;
     for (const std::string& key : disks_omitted_by(state, vm, latest)) {
       const Devices& devices = effective_domain(state, vm)->devices;
       if (!devices.contains(key)) continue;
       for (const Need& need : devices.at(key).needs) needs.insert(key_of(need));
+      omitted.insert(devices.at(key).writes);
     }
+    if (!omitted.empty()) forget_partial_disks(state, omitted);
     if (needs.empty()) continue;
     VmReadiness& readiness = state.vms.at(id).readiness;
     for (auto [node, problems] : std::exchange(readiness.unready, {})) {

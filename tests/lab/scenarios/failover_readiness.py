@@ -114,6 +114,7 @@ def body(scenario):
 def check_restart_move(scenario, directory):
     scenario.step("vm1 leaves a drained node by a restart, as libvirt cannot migrate its overlays")
     cluster = scenario.cluster
+    cluster.ctl("n2", "delete", "vm", "twin")  # on n2, it would share the disk of vm1
     cluster.node("n2").run(["umount", directory])
     wait_until(lambda: "n2" in vms(cluster, "n2")["vm1"]["readiness"]["ready"], 15.0, "n2 is ready")
     cluster.ctl("n2", "node", "drain", "n3", "--force")

@@ -384,6 +384,18 @@ TEST_CASE_METHOD(TwoSites, "plan check: a new replica does not wait for the peri
   CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
 }
 
+TEST_CASE_METHOD(TwoSites, "plan check: a partly restored disk matters only if the point has it") {
+  receive();
+  DomainFacts& domain = cluster.state().config.vms["db"].domain;
+  domain.devices.emplace("disk/vdb", DeviceFacts{.writes = "/san/old"});
+  domain.signatures.emplace("disk/vdb", DeviceSignature{.source = "/san/old", .written = true});
+  cluster.state().partial_disks = {"/san/old"};
+  observed.at(kDb).sources = {"/san/old"};
+  CHECK_FALSE(check_plan(state(), "shop", observed, cluster_now()).passed);
+  observed.at(kDb).sources = {"/san/new"};
+  CHECK(check_plan(state(), "shop", observed, cluster_now()).passed);
+}
+
 TEST_CASE_METHOD(TwoSites, "plan check: a refused definition is a warning") {
   receive();
   ChangeConfiguration change = home.change();
