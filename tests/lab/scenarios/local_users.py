@@ -182,9 +182,10 @@ def api_equals_clusterctl(scenario, cluster):
     number = str(failovers[0]["id"]) if failovers else "1"
     commands["/api/v1/failovers/{id}"] = ("", ["failover", "show", number])
     paths = json.loads(get(node, configs.WEB_PORT, "/api/v1/openapi.json"))["paths"]
-    # automation.py compares the resources, which need storage and a repository.
+    # automation.py compares the resources, which need storage and a repository. Only the web
+    # console shows the load of the last hour.
     routes = {path for path, methods in paths.items() if "get" in methods and not re.fullmatch(
-        r"/api/v1/(vms|nodes|storage|restore-points)(/\{\w+\})?", path)}
+        r"/api/v1/(vms|nodes|storage|restore-points)(/\{\w+\})?(/load)?", path)}
     expect(routes - set(commands) <= {"/api/v1/events", "/api/v1/openapi.json"},
            f"every route has a command: {routes}")
 
