@@ -263,6 +263,13 @@ void add_unavailable_nodes(const ClusterState& state, const StatusReport& report
   }
 }
 
+// While a cleanly stopped daemon joins again, it can briefly be neither down nor a member.
+bool awaits_restarting_daemon(const ClusterState& state, const VmReport& vm, ClusterTime now) {
+  if (!vm.reason || !vm.reason->contains(notice::vm_node_not_returned)) return false;
+  const auto node = node_by_name(state, vm.node);
+  return node && is_expected(state.nodes.at(*node), now);
+}
+
 void add_vm_risks(const ClusterState& state, const VmReport& vm, ClusterTime now, Alarms& alarms) {
   const auto is_daemon_restarting = [&] {
     const std::optional<NodeId> host = node_by_name(state, vm.node);
@@ -384,7 +391,8 @@ void report_current_alarms(const ClusterState& state, StatusReport& report) {
   // These VMs are never overdue, because the cluster does not try to start them.
   const bool blocked = !may_start(state);
   for (const VmReport& vm : report.vms) {
-    if (vm.desired != DesiredState::running) continue;
+    if (vm.desired != DesiredState::running || awaits_restarting_daemon(state, vm, report.time))
+      continue;
     if (vm.state == VmStatus::unknown || (vm.state == VmStatus::pending && blocked)) {
       alarms.push_back(notice::alarm_vm_down(vm.name, vm.node, vm.reason));
     }
