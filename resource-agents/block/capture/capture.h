@@ -79,7 +79,8 @@ class Capture {
   // Call this about every 100 ms while the disks are read. Makes no call to libvirt. Fails when the
   // scratch space runs short, and the capture must then be ended at once.
   [[nodiscard]] Status renew_reserve();
-  // Call this after the last read. If it fails, the data that was read must not be used.
+  // Call this before data that was read is used, also beside renew_reserve(). If it fails, the data
+  // must not be used. Each failure is reported once.
   [[nodiscard]] Status check_scratch() const;
   // Call this once the consumer has stored the point. end_capture() then keeps the new bitmaps and
   // removes the older ones, instead of the reverse.

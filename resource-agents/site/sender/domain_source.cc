@@ -292,6 +292,7 @@ class ActiveSource final : public DomainSource {
     if (!firmware) return firmware.error();
     auto disks = capture.connect();
     if (!disks) return disks.error();
+    const ReadCheck::Scope checked(*order.check, [&] { return capture.check_scratch(); });
     const Status packed =
         pack(job, order, std::move(disks).value(), [&] { return capture.renew_reserve(); });
     if (!packed) {
@@ -300,7 +301,7 @@ class ActiveSource final : public DomainSource {
       if (space || space.error().message == packed.error().message) return packed.error();
       return Error{space.error().message + "; " + packed.error().message};
     }
-    if (const Status intact = capture.check_scratch(); !intact) return intact.error();
+    if (const Status intact = order.check->verify(); !intact) return intact.error();
     return ReadOutcome{std::move(firmware).value(), pause.value()};
   }
 

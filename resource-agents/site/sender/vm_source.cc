@@ -15,7 +15,24 @@ constexpr Duration kSpoolPoll{10};
 
 }  // namespace
 
-Spool::Spool(VmSource& source, ReadOrder order) {
+ReadCheck::Scope::Scope(ReadCheck& owner, std::function<Status()> check) : owner_(owner) {
+  const std::lock_guard lock(owner_.mutex_);
+  owner_.check_ = std::move(check);
+}
+
+ReadCheck::Scope::~Scope() {
+  const std::lock_guard lock(owner_.mutex_);
+  if (owner_.result_) owner_.result_ = owner_.check_();
+  owner_.check_ = nullptr;
+}
+
+Status ReadCheck::verify() {
+  const std::lock_guard lock(mutex_);
+  if (result_ && check_) result_ = check_();
+  return result_;
+}
+
+Spool::Spool(VmSource& source, ReadOrder order) : check_(order.check) {
   order.on_file = [this](Descriptor file) {
     const std::lock_guard lock(mutex_);
     file_ = std::move(file);
@@ -30,7 +47,10 @@ Result<std::optional<SpooledPart>> Spool::next() {
     const bool has_ended = read_.wait_for(wait) != std::future_status::timeout;
     if (has_ended && !outcome()) return outcome().error();
     auto part = read_part();
-    if (!part || part.value() || has_ended) return part;
+    if (part && !part.value() && !has_ended) continue;
+    // A transfer resumes behind the parts that were sent, so a check at the end would be too late.
+    if (const Status correct = check_->verify(); !correct) return correct.error();
+    return part;
   }
 }
 

@@ -35,6 +35,30 @@ struct SourceState {
   std::string domain{};             // as in PutPart
 };
 
+// Tells another thread whether the data that a read has packed so far is correct.
+class ReadCheck {
+ public:
+  // While this exists, verify() calls `check`. The destructor calls it for the last time.
+  class Scope {
+   public:
+    Scope(ReadCheck& owner, std::function<Status()> check);
+    Scope(const Scope&) = delete;
+    Scope& operator=(const Scope&) = delete;
+    ~Scope();
+
+   private:
+    ReadCheck& owner_;
+  };
+
+  // Fails if the check fails now, or has ever failed.
+  [[nodiscard]] Status verify();
+
+ private:
+  std::mutex mutex_;  // guards the other members
+  std::function<Status()> check_;
+  Status result_ = ok_status();
+};
+
 struct ReadOrder {
   PackRequest pack;        // `bitmap` has a point, and the descriptors and exports are missing
   std::string new_bitmap;  // if set, an active VM gets this bitmap before the instant
@@ -43,6 +67,7 @@ struct ReadOrder {
   std::optional<block::PauseWindow> window{};  // an active guest is paused across it, if possible
   // Receives the empty file that gets the SpooledParts. It has no name once the read has ended.
   std::function<void(Descriptor)> on_file{};
+  std::shared_ptr<ReadCheck> check = std::make_shared<ReadCheck>();
 };
 
 struct ReadOutcome {
@@ -71,7 +96,7 @@ class Spool {
   Spool(VmSource& source, ReadOrder order);
 
   // Waits for the next part, or returns nullopt after the last one. Only the newest kPartsInFlight
-  // parts stay valid. Fails if the read has failed, or if the file cannot be read.
+  // parts stay valid. Fails if the read or its check has failed, or if the file cannot be read.
   [[nodiscard]] Result<std::optional<SpooledPart>> next();
   // Waits for the end of the read.
   [[nodiscard]] const Result<ReadOutcome>& outcome() const { return read_.get(); }
@@ -80,6 +105,7 @@ class Spool {
   // Returns nullopt if the file does not have the whole part yet.
   [[nodiscard]] Result<std::optional<SpooledPart>> read_part();
 
+  const std::shared_ptr<ReadCheck> check_;
   std::mutex mutex_;
   Descriptor file_;  // guarded by `mutex_`
   std::uint64_t offset_ = 0;

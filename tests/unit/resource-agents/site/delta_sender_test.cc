@@ -130,7 +130,8 @@ struct Bench final : VmSource {
   std::optional<std::uint32_t> refused_part;  // unless it is sent alone
   Duration compare_every{0};
   bool pauses_in_time = true;
-  bool fails_late = false;  // a read fails after it has packed everything
+  bool fails_late = false;       // a read fails after it has packed everything
+  bool loses_writeback = false;  // the next check of the scratch file fails
   std::function<void()> after_read = [] {};
   std::unique_ptr<VmSource> images;
   Peer peer;
@@ -252,6 +253,9 @@ struct Bench final : VmSource {
       }
       written = false;
     }
+    const ReadCheck::Scope checked(*order.check, [this]() -> Status {
+      return std::exchange(loses_writeback, false) ? Error{"a write was lost"} : ok_status();
+    });
     const auto outcome = images->read(order);
     captured = disks;
     ++reads;
@@ -399,6 +403,16 @@ TEST_CASE("a read that fails after its last part gives no point") {
   CHECK_FALSE(bench.sender->send().ok());
   CHECK(bench.peer.parts == 0);
   bench.fails_late = false;
+  bench.replicate();
+}
+
+TEST_CASE("no part is sent that was read after the scratch file lost a write") {
+  Bench bench;
+  bench.add_disk("vda", 9 * kMebi);
+  bench.write("vda", 0, 9 * kMebi);
+  bench.loses_writeback = true;
+  CHECK_FALSE(bench.sender->send().ok());
+  CHECK(bench.peer.parts == 0);
   bench.replicate();
 }
 
