@@ -163,13 +163,20 @@ HealthResult assess_cluster_health(const StatusReport& status) {
   return result;
 }
 
-// Returns whether the status may be that of the moment in which a node joins or a VM is declared.
+// Returns whether the status may be that of the moment in which a node joins, or in which the start
+// of a new VM or of a dead node's VM is being planned.
 bool may_be_settling(const StatusReport& status) {
   if (!status.quorate || !status.initialized) return false;
   if (!status.synced || status.blocked_by == notice::view_not_committed) return true;
+  HealthResult alarmed;
+  add_alarm_health(status.alarms, alarmed);
+  add_acknowledged_health(status, alarmed);
+  const auto awaits_plan = [&](const VmReport& vm) {
+    return vm.state == VmStatus::pending && !alarmed.failed_vms.contains(vm.name);
+  };
+  if (std::ranges::any_of(status.vms, awaits_plan)) return true;
   return status.alarms.empty() &&
          (status.blocked_by ||
-          std::ranges::count(status.vms, VmStatus::pending, &VmReport::state) > 0 ||
           std::ranges::count(status.nodes, NodeStatus::joining, &NodeReport::state) > 0);
 }
 
