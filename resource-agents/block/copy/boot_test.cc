@@ -148,8 +148,10 @@ Status BootTest::supervise() {
   std::error_code error;
   const auto space = std::filesystem::space(context_.directory, error);
   if (space.available >= context_.options.scratch_reserve) return ok_status();
-  return interrupt(BackupError::scratch_full,
-                   context_.options.scratch_dir + " has no room for the writes of the copy");
+  return interrupt(
+      BackupError::scratch_full,
+      fmt::format("{} has less than scratch_reserve ({}) free for the writes of the copy",
+                  context_.options.scratch_dir, format_size(context_.options.scratch_reserve)));
 }
 
 Status BootTest::run() {

@@ -72,7 +72,7 @@ systemctl --root="$root" disable nfs-server corosync
 [ -z "$unused" ] || (cd "$root" && rm -rf $unused)
 systemctl --root="$root" mask serial-getty@ttyS0 systemd-udev-trigger systemd-binfmt logd \\
   ldconfig e2scrub_reap systemd-journal-catalog-update systemd-hwdb-update lvm2-monitor
-mkfs.ext4 -q -d "$root" "$lab/root.raw" 4G
+mkfs.ext4 -q -d "$root" "$lab/root.raw" 8G # a capture needs twice the default scratch_reserve
 """
 # What a LeanHost does without. Every process at boot takes a good part of a second.
 UNUSED_FILES = """
