@@ -265,6 +265,12 @@ IMPURE = re.compile(r"\b(unordered_\w+|random_device|\w+_distribution|mt19937\w*
                     r"system_clock|steady_clock|high_resolution_clock|"
                     r"clock_gettime|gettimeofday|srand|setlocale)\b")
 UNFINISHED = re.compile(r"\b(TO" r"DO|FIX" r"ME)\b")
+# clang-format indents everything that is not at namespace scope.
+DEFINITION = re.compile(
+    r"^(?:namespace (?P<namespace>[\w:]+) \{"
+    r"|(?:struct|class|enum class) (?P<type>\w+)(?: final)?(?: : [^;{]+)? \{"
+    r"|(?:inline )?const(?:expr)? [^=({;\n]* (?P<constant>k[A-Z]\w*)(?: =|[{(])"
+    r"|[\w\[][^=({;\n]*[ *&](?P<function>(?!main\b)\w+\([^;{]*?\)) \{)", re.MULTILINE)
 INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
 
 
@@ -484,6 +490,36 @@ def check_module_cycles(root, paths, parent):
         yield min(cycle), 1, "module-cycle", " <- ".join(cycle)
 
 
+def definitions(code):
+    """Yields (line, name with its namespace) for each type, constant and function at namespace
+    scope. A function's name includes its parameters."""
+    namespace = ""
+    for match in DEFINITION.finditer(code):
+        if match["namespace"]:
+            namespace = match["namespace"]
+            continue
+        name = match["type"] or match["constant"] or " ".join(match["function"].split())
+        yield code.count("\n", 0, match.start()) + 1, f"{namespace}::{name}"
+
+
+def check_unique_names(root, paths):
+    """Yields a violation for each name that two files of a library define. The release build
+    compiles only some files together, but the demo and the packages compile all."""
+    first = {}
+    for path in paths:
+        if path.startswith("tests/") or not path.endswith((".h", ".cc")):
+            continue
+        if os.path.isfile(os.path.join(root, os.path.dirname(path), "main.cc")):
+            library = os.path.dirname(path)
+        else:
+            library = layer_of(path), engine_rank(path) if "/engine/" in path else None
+        with open(os.path.join(root, path), encoding="utf-8") as file:
+            code = code_only(file.read())
+        for line, name in definitions(code):
+            if (other := first.setdefault((library, name), path)) != path:
+                yield path, line, "duplicate-name", f"{other} also defines {name}"
+
+
 def violations(root):
     """Yields (path, line, rule, message) for the whole tree."""
     paths = files_of(root)
@@ -496,6 +532,7 @@ def violations(root):
                 yield path, 1, "adapter-sees-state", "includes " + " -> ".join(chain[1:])
     for parent in ACYCLIC:
         yield from check_module_cycles(root, paths, parent)
+    yield from check_unique_names(root, paths)
 
 
 def main(arguments):

@@ -135,6 +135,11 @@ def run(violations):
         if rules_in(violations, cycle) != [(f"{parent}/disks", "module-cycle")]:
             failures += 1
             print(f"two modules of {parent} that include each other were not reported")
+    for text in ("struct Vm {};\n", "constexpr int kSize = 1;\n", "void stop(int vm) {}\n"):
+        twice = [(f"clusterd/ctl/{folder}/a.cc", text) for folder in ("backup", "vm")]
+        if rules_in(violations, twice) != [(twice[1][0], "duplicate-name")]:
+            failures += 1
+            print(f"a library with two definitions was not reported: {text}")
     base = ("clusterd/base/a.cc", '#include "clusterd/model/ids.h"\n')
     ports = ("clusterd/ports/a.h", "int x;\n")
     together = rules_in(violations, [base, CLEAN[0], ports])

@@ -22,7 +22,7 @@ constexpr std::size_t kLongestName = 63;  // see is_name()
 
 struct CloneArguments {
   std::string source;
-  NewVm clone;
+  NewVmFile clone;
   std::string snapshot;
   std::string storage;
   std::vector<std::string> addresses;

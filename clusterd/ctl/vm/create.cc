@@ -206,7 +206,7 @@ int create_vm(const Options& options, const CreateArguments& given) {
     return 0;
   }
   if (const auto failed = check_vm_name_free(options, given.name)) return finish(options, *failed);
-  const NewVm vm{given.name, given.to, given.no_wait, given.reuse_volumes};
+  const NewVmFile vm{given.name, given.to, given.no_wait, given.reuse_volumes};
   return finish_apply(options, write_and_apply_vm(options, vm, yaml));
 }
 
@@ -224,7 +224,7 @@ std::optional<ControlReply> check_vm_name_free(const Options& options, const std
   return ControlReply{ReplyCode::rejected, {notice::create_name_in_use(name)}};
 }
 
-ApplyResult write_and_apply_vm(const Options& options, const NewVm& given,
+ApplyResult write_and_apply_vm(const Options& options, const NewVmFile& given,
                                const std::string& yaml) {
   const std::string path =
       absolute_path(std::filesystem::path(given.directory) / (given.name + ".yaml"));

@@ -9,7 +9,7 @@
 
 namespace clusterd::ctl {
 
-struct NewVm {
+struct NewVmFile {
   std::string name;
   std::string directory = ".";  // receives NAME.yaml
   bool no_wait = false;         // for its first start
@@ -22,7 +22,7 @@ struct NewVm {
 
 // Writes the file, which must not exist, and applies it. The file stays unless it has had no
 // effect. If `apply` must continue with it, the result has notice::create_unfinished.
-[[nodiscard]] ApplyResult write_and_apply_vm(const Options& options, const NewVm& given,
+[[nodiscard]] ApplyResult write_and_apply_vm(const Options& options, const NewVmFile& given,
                                              const std::string& yaml);
 
 [[nodiscard]] Command vm_create_command();
