@@ -160,4 +160,13 @@ TEST_CASE("alarms: advice names only arguments that its alarm has") {
   CHECK(advice_of(notice::alarm_probe_port_flooded(5404, "0"))->command.ends_with(" 5404"));
 }
 
+TEST_CASE("alarms: the advice for a mirror names it, or the node of its copy") {
+  for (const AlarmType& type : alarm_types()) {
+    if (!std::string_view(type.code).starts_with("alarm_mirror_")) continue;
+    const std::string advice = std::string(type.when) + type.command;
+    INFO(type.code);
+    CHECK(std::regex_search(advice, std::regex(R"(\{(mirror|node)\})")));
+  }
+}
+
 }  // namespace alarm_table_test
