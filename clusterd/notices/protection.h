@@ -40,7 +40,7 @@ CLUSTERD_NOTICE(limit_search_incomplete, (),
                 "--down NODE` for a specific set");
 
 CLUSTERD_NOTICE(power_loss_needs_operator, (nodes),
-                "a loss of all power on {nodes} needs an operator; see `clusterctl doctor`");
+                "a host that loses all power needs an operator ({nodes}); see `clusterctl doctor`");
 
 CLUSTERD_NOTICE(alarm_node_unavailable, (node, reason),
                 "Node {node} is missing from the failover reserve{reason:?: %}");
