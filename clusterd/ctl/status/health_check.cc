@@ -53,6 +53,16 @@ struct HealthResult {
   }
 };
 
+// The state that an alarm reports must not come back as a warning of its own.
+void note_reported_state(const Notice& alarm, HealthResult& result) {
+  static const std::set<std::string> kAboutNodeState{"NodeLost", "FencingStalled", "DaemonDown"};
+  static const std::set<std::string> kAboutVmState{"VmStuck", "VmShutDown", "VmUnhealthy",
+                                                   "VmAgentSilent", "VmHealthUnknown"};
+  auto labels = alarm_labels(alarm);
+  if (kAboutNodeState.contains(labels["runbook"])) result.failed_nodes.insert(labels["node"]);
+  if (kAboutVmState.contains(labels["runbook"])) result.failed_vms.insert(labels["vm"]);
+}
+
 void add_alarm_health(const std::vector<Notice>& alarms, HealthResult& result) {
   std::size_t number = 0;
   for (const AlarmGroup& group : group_alarms(alarms)) {
@@ -66,27 +76,18 @@ void add_alarm_health(const std::vector<Notice>& alarms, HealthResult& result) {
         problem.details.emplace(lines.begin() + 1, lines.end());
       }
       result.problems.push_back(std::move(problem));
-      auto labels = alarm_labels(alarm);
-      const std::string& runbook = labels["runbook"];
-      if (runbook == "NodeLost" || runbook == "FencingStalled" || runbook == "DaemonDown") {
-        result.failed_nodes.insert(labels["node"]);
-      }
+      note_reported_state(alarm, result);
     }
     result.failed_vms.insert(group.down.begin(), group.down.end());
     ++number;
   }
 }
 
-// The state that an acknowledged alarm reports must not come back as a warning of its own.
 void add_acknowledged_health(const StatusReport& status, HealthResult& result) {
-  static const std::set<std::string> kAboutVmState{"VmStuck", "VmShutDown", "VmUnhealthy",
-                                                   "VmAgentSilent", "VmHealthUnknown"};
   std::size_t count = 0;
   for (const AcknowledgedProblem& problem : status.acknowledged) {
     for (const Notice& alarm : problem.alarms) {
-      auto labels = alarm_labels(alarm);
-      if (labels["runbook"] == "NodeLost") result.failed_nodes.insert(labels["node"]);
-      if (kAboutVmState.contains(labels["runbook"])) result.failed_vms.insert(labels["vm"]);
+      note_reported_state(alarm, result);
       ++count;
     }
   }
