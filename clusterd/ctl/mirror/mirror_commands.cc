@@ -9,6 +9,7 @@
 #include "clusterd/ctl/core/progress_bar.h"
 #include "clusterd/ctl/mirror/drbd_dump.h"
 #include "clusterd/ctl/mirror/mirror_output.h"
+#include "clusterd/ctl/status/task.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_mirror.h"
@@ -113,6 +114,20 @@ int move_mirror_copy(const Options& options, const StatusReport&, const MirrorRe
   return finish_apply(options, result);
 }
 
+// Returns the newest verification of the mirror, which may have ended meanwhile.
+std::optional<TaskId> newest_verification(const Options& options, const std::string& mirror) {
+  const auto fetched = fetch_tasks(options, std::nullopt);
+  const auto* list = std::get_if<TaskListReport>(&fetched);
+  if (list == nullptr) return std::nullopt;
+  std::optional<TaskId> newest;
+  for (const TaskReport& report : list->tasks) {
+    const Task& task = report.task;
+    if (task.kind != TaskKind::verify || task.subject != mirror) continue;
+    if (!newest || *newest < task.id) newest = task.id;
+  }
+  return newest;
+}
+
 int verify_mirror(const Options& options) {
   const MirrorCommand request{given_mirror.name, MirrorCommandKind::verify, "",
                               !given_mirror.no_wait};
@@ -121,6 +136,12 @@ int verify_mirror(const Options& options) {
     for (const Notice& step : progress.notices) bar.show(render(step), 0, 0);
   });
   bar.clear();
+  // The cluster begins a verification by itself after a node has failed.
+  if (reply.notices.size() == 1 && reply.notices.front() == notice::mirror_verify_running) {
+    if (given_mirror.no_wait) return finish(options, {ReplyCode::done, reply.notices});
+    const auto task = newest_verification(options, given_mirror.name);
+    if (task) return wait_for_task(options, *task);
+  }
   return finish(options, reply);
 }
 

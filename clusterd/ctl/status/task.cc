@@ -1,4 +1,6 @@
 // `clusterctl task`.
+#include "clusterd/ctl/status/task.h"
+
 #include <fmt/core.h>
 
 #include <chrono>
@@ -93,6 +95,19 @@ int report_task_result(const Options& options, const TaskReport& report) {
                 {{"task", json_of(report)}});
 }
 
+// Defines a subcommand whose first argument is the id of a task.
+Command task_command(const char* name, const char* help, std::vector<Argument> more,
+                     std::function<int(const Options&, const TaskId&)> run) {
+  static std::string text;
+  more.insert(more.begin(), {"task", &text, "Id of the task, such as 3.127", true});
+  return {name, help, std::move(more), [run = std::move(run)](const Options& options) {
+            if (const auto id = TaskId::parse(text)) return run(options, *id);
+            return finish(options, {ReplyCode::usage, {notice::task_id_invalid(text)}});
+          }};
+}
+
+}  // namespace
+
 // Polls instead of holding a request open, so that any user can wait, also while the daemon
 // restarts. A task may run for hours, so the timeout counts from the last current reply.
 int wait_for_task(const Options& options, const TaskId& id) {
@@ -124,19 +139,6 @@ int wait_for_task(const Options& options, const TaskId& id) {
     return finish(options, reply);
   }
 }
-
-// Defines a subcommand whose first argument is the id of a task.
-Command task_command(const char* name, const char* help, std::vector<Argument> more,
-                     std::function<int(const Options&, const TaskId&)> run) {
-  static std::string text;
-  more.insert(more.begin(), {"task", &text, "Id of the task, such as 3.127", true});
-  return {name, help, std::move(more), [run = std::move(run)](const Options& options) {
-            if (const auto id = TaskId::parse(text)) return run(options, *id);
-            return finish(options, {ReplyCode::usage, {notice::task_id_invalid(text)}});
-          }};
-}
-
-}  // namespace
 
 Commands task_commands() {
   static bool all = false;
