@@ -3,10 +3,11 @@
 The third one is the quorum node q1. mirrors.IMAGE takes the place of the cloud image.
 """
 
+import functools
 import json
 import re
 
-from . import data_disk, document, mirrors, network
+from . import bios_guest, data_disk, document, mirrors, network
 from .outages import plug_cords, pull_cords
 from .scenario import expect
 from .tutorial import SET_SECRET, VM, example_addresses
@@ -43,7 +44,8 @@ REPLACEMENTS = {
     "lanplus: 1 }": "lanplus: 1, cipher: 3 }\n    timeout: 120s",
     "    mirroring:": "    host_reserved: { memory: 512MiB, vcpus: 0 }\n    mirroring:",
     "debian-12-generic-amd64.qcow2": mirrors.IMAGE,
-    "10GiB": "16MiB --memory 64MiB",
+    "10GiB": "16MiB --memory 64MiB --timeout 300",
+    f"migrate {VM} n2": f"migrate {VM} n2 --timeout 300",
     "br0": network.GUEST_BRIDGE,
     " --watch": "",
 }
@@ -61,6 +63,19 @@ class MirrorTutorial:
         """Provides what "Before you begin" lists."""
         for node in self.lab.cluster.nodes.values():
             node.shell(PREPARE + (ADD_WATCHDOG if node in self.hosts else REMOVE_LIBVIRT))
+
+    def use_bios_guest(self):
+        """Makes the image that of a guest which runs on the generated hardware."""
+        bios_guest.write_image(f"{self.lab.cluster.topology.shared_directory}/guest.img")
+        # A host without power cannot report where its volume is.
+        self.lab.records = bios_guest.BiosRecords(
+            functools.cache(lambda: [self.lab.volume(host) for host in self.hosts]))
+
+    def check_result(self):
+        """Fails unless the VM has restarted once, on n1, and both copies have all its writes."""
+        self.lab.check()
+        expect(self.lab.home.name == "n1" and self.lab.records.boots() == 2,
+               "the VM has restarted once")
 
     def follow(self, until=None):
         """Runs the next blocks, up to the one whose preceding prose contains `until`."""

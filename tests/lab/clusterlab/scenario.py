@@ -15,6 +15,7 @@ accepts --keep, --attach, --bin DIR, --platform NAME and --name PREFIX.
 """
 
 import argparse
+import functools
 import glob
 import os
 import re
@@ -195,12 +196,17 @@ def _keep_logs(name, cluster):
     for node in cluster.nodes if cluster else ():
         if not cluster.node(node).powered:
             continue
-        with open(os.path.join(target, f"status-{node}.txt"), "w", encoding="utf-8") as file:
-            try:
-                result = cluster.ctl_result(node, "status", timeout=10.0)
-                file.write(result.stdout + result.stderr)
-            except LabError as error:
-                file.write(f"{error}\n")
+        queries = {"status": functools.partial(cluster.ctl_result, node, "status", timeout=10.0)}
+        if cluster.topology.tier == "emulated":  # the host's files are not visible from outside
+            queries["journal"] = functools.partial(
+                cluster.node(node).run, ["journalctl", "--output=short-precise"], check=False)
+        for kind, query in queries.items():
+            with open(os.path.join(target, f"{kind}-{node}.txt"), "w", encoding="utf-8") as file:
+                try:
+                    result = query()
+                    file.write(result.stdout + result.stderr)
+                except LabError as error:
+                    file.write(f"{error}\n")
     for pattern in LOGS:
         for path in glob.glob(os.path.join(source, pattern)):
             copy = os.path.join(target, os.path.relpath(path, source))
