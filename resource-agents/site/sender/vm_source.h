@@ -35,7 +35,7 @@ struct SourceState {
   std::string domain{};             // as in PutPart
 };
 
-// Tells another thread whether the data that a read has packed so far is correct.
+// Reports to another thread whether the data that a read has packed so far is correct.
 class ReadCheck {
  public:
   // While this exists, verify() calls `check`. The destructor calls it for the last time.
