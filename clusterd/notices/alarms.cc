@@ -353,6 +353,7 @@ constexpr AlarmCause kCauses[] = {
      "VmDown|VmDiskIo|LinkDown|LibvirtUnresponsive|WatchdogNotArmed|MirrorDegraded"},
     {"DaemonDown", "", "ReserveLost|FailureDomainAtRisk"},
     {"DaemonDown", "", "VmsUnprotected", "cause=blocked|no_other_node|no_quorum"},
+    {"LinkDown", "", "LinkDown", "code=alarm_link_down", "alarm_link_severed"},
     {"StorageLost", "node", "VmDiskIo|VmDown|LibvirtUnresponsive|NodeCondition"},
     {"StorageLost", "", "VmReadinessUnknown", "", "storage_lost"},
     {"StorageLost", "", "ReserveLost", "limit=capacity", "storage_lost"},

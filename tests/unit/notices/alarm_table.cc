@@ -133,6 +133,8 @@ TEST_CASE("alarms: one fault is one group, although several checks find it") {
       std::vector{notice::alarm_node_cannot_start_vms("n2", kNoReason),
                   notice::alarm_libvirt_unresponsive("n2")},
       std::vector{notice::alarm_node_lost("n2", kNoReason), notice::alarm_link_severed("n1", "n2")},
+      std::vector{notice::alarm_link_severed("n1", "n2"), notice::alarm_link_down("0", "n1"),
+                  notice::alarm_link_down("1", "n2")},
       std::vector{notice::alarm_node_daemon_down("n1", kNoReason),
                   notice::disk_io_hung("a", "vda", "n1"),
                   notice::alarm_vms_unprotected(1, "blocked")},
