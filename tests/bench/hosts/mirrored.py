@@ -36,6 +36,9 @@ def mirror_cords(lab, trial):
 def mirror_split(lab, trial):
     """The stale copy is on the lower node id, which is the side that may be lost."""
     stale, wait = lab.cluster.node("n1"), trial.watchdog_wait()
+    # The kernel runs DRBD's polling handlers outside all slices. On one emulated processor, each
+    # would get as much time as all services together, and starve the daemon for which it waits.
+    lab.cluster.node("n2").shell("systemctl set-property --runtime system.slice CPUWeight=1000")
     with trial.observed():
         trial.faulty.add(stale.name)
         stale.run(["nft", DROP_DRBD])

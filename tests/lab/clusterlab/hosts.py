@@ -93,6 +93,11 @@ ExecStart=/bin/ip -batch /etc/lab-network/%H
 [Install]
 WantedBy=multi-user.target
 """
+# By default, the token circles the ring 30 times after each message (corosync.conf(5)). Under
+# emulation, that takes a third of each host's processor.
+QUIET_RING = """[Service]
+ExecStartPost=/usr/sbin/corosync-cmapctl -s totem.seqno_unchanged_const u32 2
+"""
 KERNEL_ARGUMENTS = (
     "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off nokaslr cryptomgr.notests"
     " panic=-1 no_timer_check fsck.mode=skip systemd.default_timeout_start_sec=600"
@@ -332,6 +337,7 @@ def _make_disk(topology, unused_files):
         write_file(f"{upper}/etc/lab-network/{plan.name}", "\n".join(lines) + "\n")
     for path, text in {
         "/etc/systemd/system/lab-network.service": NETWORK_UNIT,
+        "/etc/systemd/system/corosync.service.d/quiet-ring.conf": QUIET_RING,
         # The emulator can stall the daemon for longer than a real host would.
         "/etc/systemd/system/clusterd.service.d/lab.conf": "[Service]\nWatchdogSec=120s\n",
         "/etc/hostname": "",

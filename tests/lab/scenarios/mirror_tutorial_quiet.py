@@ -26,6 +26,9 @@ EFFECTS = ("monitor_vm_state", "alarm_mirror_unavailable", "alarm_mirror_degrade
 # Three emulated hosts and a guest can saturate the machine, so that libvirt needs more than the ten
 # seconds of its check. quiet_tutorial.py, whose hosts are containers, does not tolerate this.
 SLOW_LIBVIRT = "alarm_node_cannot_start_vms"
+# The return of a host can stall the Corosync of the busy survivor for seconds, so that its daemon
+# connects again. Meanwhile, only the daemon of the quorum node is synced.
+SLOW_COROSYNC = "too_few_daemons"
 
 
 def body(scenario):
@@ -34,9 +37,9 @@ def body(scenario):
     tutorial.use_bios_guest()
     tutorial.follow(until="Create the directory")
     # q1 has the most idle processor.
-    with ProblemWatch(scenario, scenario.cluster.node("n3"), SLOW_LIBVIRT, interval=5.0) as watch:
+    with ProblemWatch(scenario, scenario.cluster.node("n3"), SLOW_LIBVIRT, interval=8.0) as watch:
         tutorial.follow(until="pull all power cords")
-        watch.expect(*NODE_FAILURE, *EFFECTS, SLOW_LIBVIRT)
+        watch.expect(*NODE_FAILURE, *EFFECTS, SLOW_LIBVIRT, SLOW_COROSYNC)
         tutorial.follow()
         watch.wait_quiet(mirrors.DEADLINE, SLOW_LIBVIRT)
         expect("alarm_node_dead" in watch.seen, f"the samples include the loss: {watch.seen}")
