@@ -6,6 +6,8 @@
 #include <cstdlib>
 #include <thread>
 
+#include "clusterd/model/config/libvirt_uri.h"
+
 namespace clusterd::libvirt {
 namespace {
 
@@ -46,6 +48,8 @@ std::map<std::string, std::uint64_t> CallCounter::snapshot() const {
 }
 
 Result<Connection> open_connection(const std::string& uri, CallCounter& calls) {
+  // libvirt would write an error to the journal of a quorum node for each attempt.
+  if (uri == kNoLibvirt) return Error{"this node has no libvirt"};
   Connection connection(calls.call("virConnectOpen", [&] { return virConnectOpen(uri.c_str()); }));
   if (!connection) return last_error("cannot connect to " + uri);
   calls.count("virConnectSetKeepAlive");
