@@ -13,7 +13,7 @@
 
 namespace clusterd::libvirt {
 
-inline constexpr const char* kMetadataNamespace = "https://clusterd.dev/ns/1";
+inline constexpr const char* kMetadataNamespace = "urn:clusterd:metadata:1";
 
 struct StartTag {
   OpId op;

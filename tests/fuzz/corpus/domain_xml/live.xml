@@ -2,7 +2,7 @@
 <domain type='qemu' id='3'>
   <name>web1</name>
   <uuid>7d0c6b1e-5a0f-4f4e-9d5e-000000000002</uuid>
-  <metadata><clusterd:operation xmlns:clusterd='https://clusterd.dev/ns/1' epoch='3' index='41' generation='2'/></metadata>
+  <metadata><clusterd:operation xmlns:clusterd='urn:clusterd:metadata:1' epoch='3' index='41' generation='2'/></metadata>
   <memory unit='KiB'>4194304</memory>
   <os><type>hvm</type></os>
   <on_crash>coredump-restart</on_crash>

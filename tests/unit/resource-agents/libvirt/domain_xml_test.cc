@@ -99,7 +99,7 @@ TEST_CASE("domain xml: io_uring is replaced, because its writes can outlive a ki
 
 TEST_CASE("domain xml: an old operation is replaced and other metadata is kept") {
   const auto xml = prepare_domain_xml(
-      domain("<metadata><c:operation xmlns:c='https://clusterd.dev/ns/1' epoch='1' index='1'/>"
+      domain("<metadata><c:operation xmlns:c='urn:clusterd:metadata:1' epoch='1' index='1'/>"
              "<x:operation xmlns:x='urn:other' epoch='9' index='9'/></metadata>"),
       tag());
   REQUIRE(xml.ok());
@@ -129,7 +129,7 @@ TEST_CASE("domain xml: missing or malformed metadata gives no operation") {
   CHECK_FALSE(read_domain_facts(domain("")).started_by);
   CHECK_FALSE(read_domain_facts("junk").started_by);
   const auto facts = read_domain_facts(
-      domain("<metadata><o:operation xmlns:o='https://clusterd.dev/ns/1' epoch='x' index='-1'/>"
+      domain("<metadata><o:operation xmlns:o='urn:clusterd:metadata:1' epoch='x' index='-1'/>"
              "</metadata>"));
   CHECK_FALSE(facts.started_by);
 }
