@@ -187,11 +187,19 @@ std::optional<Notice> check_still_authorized(const ClusterState& state, const Bo
       body);
   if (!version) return std::nullopt;
   if (*version != state.config.version) return notice::access_configuration_changed();
-  const auto* command = std::get_if<VmCommandEntry>(&body);
-  if (command == nullptr || !state.vms.contains(command->vm)) return std::nullopt;
-  const auto reason = reserved_for_administrator(state, state.vms.at(command->vm));
-  if (!reason) return std::nullopt;
-  return notice::access_denied(command->by, *reason);
+  const auto check = [&](std::optional<VmId> vm, const std::string& by) -> std::optional<Notice> {
+    if (!vm || !state.vms.contains(*vm)) return std::nullopt;
+    const auto reason = reserved_for_administrator(state, state.vms.at(*vm));
+    if (!reason) return std::nullopt;
+    return notice::access_denied(by, *reason);
+  };
+  if (const auto* command = std::get_if<VmCommandEntry>(&body)) {
+    return check(command->vm, command->by);
+  }
+  if (const auto* command = std::get_if<SnapshotCommandEntry>(&body)) {
+    return check(vm_by_name(state, command->request.vm), command->by);
+  }
+  return std::nullopt;
 }
 
 }  // namespace clusterd

@@ -298,6 +298,11 @@ TEST_CASE_METHOD(Snapshots, "snapshots: a limited operator needs the label until
   declaration("web").policy.labels = Labels{{"team", "shop"}};
   CHECK(authorize(state(), user, wanted) == std::nullopt);
   const SnapshotCommandEntry entry{wanted, 1, "alice", state().config.version};
+  if (GENERATE(false, true)) {
+    state().shut_down = ClusterTime{};
+    CHECK(deliver(entry).rejection == notice::access_denied);
+    return;
+  }
   state().config.version = state().config.version.next();
   CHECK(deliver(entry).rejection == notice::access_configuration_changed);
 }
