@@ -72,6 +72,9 @@ try {
   assert.equal(await logIn(page, "ada", PASSWORD), 200);
   await page.locator("#show-yaml").click();
   const yaml = await page.locator("#yaml pre").textContent();
+  await page.locator("#log-out").click();
+  await page.locator("#yaml pre").waitFor({ state: "detached" });
+  assert.equal(await logIn(page, "ada", PASSWORD), 200);
   await inspect(page, "vm-with-points");
   await point.locator("a").click();
   await forecast("powered_off", "data_lost", "snapshots_lost");

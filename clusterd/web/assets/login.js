@@ -11,6 +11,8 @@ const loginForm = byId("login").firstElementChild;
 const loginError = byId("login-error");
 const passwordButton = element("button", { id: "change-password", hidden: true }, "Change password");
 let signedOut = false; // then only a new page, which has passed the proxy, signs on again
+let viaProxy = false; // the proxy has a login, even if the sign-on has failed
+const hasProxyLogin = () => viaProxy || stored("login")?.by_proxy;
 
 // This only selects the visible buttons. The server checks every action.
 function showLogin() {
@@ -22,6 +24,8 @@ function showLogin() {
   document.documentElement.toggleAttribute("data-limited", labels.length > 0);
   byId("identity").textContent = login ? `${login.user} (${login.role}${scope})` : "";
   passwordButton.hidden = !login || login.by_proxy;
+  // The YAML of a VM can contain secrets.
+  if (login?.role !== "administrator") document.querySelector("#yaml-text pre")?.remove();
 }
 
 function setLogin(reply) {
@@ -33,6 +37,7 @@ function setLogin(reply) {
 async function signOn() {
   const response = await fetch(`${location.origin}/login.js`, { method: "HEAD", cache: "no-store" }).catch(() => null);
   if (!response?.headers.has("Clusterd-User")) return false;
+  viaProxy = true;
   const reply = await post("/login");
   // Another tab may have been faster.
   if (reply.status === 200) {
@@ -46,7 +51,7 @@ async function signOn() {
 const recordInput = () => localStorage.setItem(LAST_INPUT, Date.now());
 
 // The requests of an open page keep the proxy's login alive, so the page must end it.
-const isAbandoned = () => stored("login")?.by_proxy && Date.now() - localStorage.getItem(LAST_INPUT) >= IDLE_TIMEOUT_MS;
+const isAbandoned = () => hasProxyLogin() && Date.now() - localStorage.getItem(LAST_INPUT) >= IDLE_TIMEOUT_MS;
 
 let sessionWasValid = false;
 
@@ -103,13 +108,13 @@ async function logIn(fields) {
 }
 
 async function logOut() {
-  const login = stored("login");
+  const endsProxyLogin = hasProxyLogin();
   signedOut = true;
   const sent = post("/logout");
   setLogin(null);
   showResult(null);
   await sent;
-  if (login?.by_proxy) location.assign("/sign-out"); // the proxy serves this path
+  if (endsProxyLogin) location.assign("/sign-out"); // the proxy serves this path
 }
 
 // The change ends all sessions of the user, so that a stolen copy of this one is useless too.

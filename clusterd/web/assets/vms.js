@@ -177,7 +177,6 @@ document.addEventListener("click", async ({ target }) => {
   const reply = await post(`/vms/${target.dataset.vm}/yaml`);
   if (reply.status !== 202) return showResult({ tone: "bad", code: reply.code, title: "Cannot show the YAML", lines: [reply.error] });
   const text = element("pre", {}, element("code", {}, reply.yaml));
-  text.dataset.needs = "administrator"; // hides it after a logout
   find("#yaml-text pre")?.remove();
   find("#yaml-text").prepend(text);
   target.textContent = "Reload";
