@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <array>
+#include <charconv>
 #include <cstring>
 #include <sstream>
 
@@ -23,6 +24,13 @@ constexpr std::size_t kFirstBlock = 4096;  // the largest sector size
 // Partition tables, file systems, LVM and ZFS all write something into this part of a device.
 constexpr std::size_t kExaminedBytes = 1U << 20;
 constexpr std::string_view kPartialMark = "clusterd has not finished writing this volume\n";
+
+// Returns the first block of a device to which `size` bytes are being written.
+std::string partial_mark(std::uint64_t size) {
+  std::string mark = std::string(kPartialMark) + std::to_string(size);
+  mark.resize(kFirstBlock);
+  return mark;
+}
 
 // Direct I/O needs aligned memory.
 struct alignas(kFirstBlock) DeviceStart {
@@ -50,12 +58,12 @@ class DeviceVolume final : public VolumeStore {
   Status discard_partial() override {
     const auto start = read_start();
     if (!start) return start.error();
-    const DeviceStart& found = *start.value();
-    if (!std::string_view(found.bytes.data(), kFirstBlock).starts_with(kPartialMark) ||
-        !found.is_zero(kPartialMark.size(), kFirstBlock)) {
-      return ok_status();
-    }
-    const Status zeroed = write_zeros(kFirstBlock, kExaminedBytes);
+    const std::string_view found(start.value()->bytes.data(), kFirstBlock);
+    std::uint64_t written = 0;
+    std::from_chars(found.data() + kPartialMark.size(), found.data() + found.size(), written);
+    if (found != partial_mark(written)) return ok_status();
+    const std::uint64_t end = (written / kExaminedBytes + 1) * kExaminedBytes;
+    const Status zeroed = erase(kFirstBlock, std::min(end, size_));
     return zeroed ? write_zeros(0, kFirstBlock) : zeroed;
   }
 
@@ -70,7 +78,7 @@ class DeviceVolume final : public VolumeStore {
     if (const Status unlocked = block::check_unlocked({.image = image_}); !unlocked)
       return unlocked;
     const auto mark = std::make_unique<DeviceStart>();
-    std::ranges::copy(kPartialMark, mark->bytes.begin());
+    std::ranges::copy(partial_mark(source->size()), mark->bytes.begin());
     if (::pwrite(device_.get(), mark->bytes.data(), kFirstBlock, 0) != ssize_t{kFirstBlock}) {
       return system_error("cannot write to " + image_.path, errno);
     }
@@ -81,19 +89,25 @@ class DeviceVolume final : public VolumeStore {
     return done ? sync() : done;
   }
 
-  // The next VM must not find the data of this one.
   Status remove() override {
+    const Status unlocked = block::check_unlocked({.image = image_});
+    if (!unlocked) return unlocked;
+    return context_.cancelled() ? Error{"the job was cancelled"} : erase(0, size_);
+  }
+
+ private:
+  // The next VM must not find the data of this one. A cancelled job still takes the first step.
+  Status erase(std::uint64_t begin, std::uint64_t end) const {
     constexpr std::uint64_t kStep = 256U << 20;
-    Status done = block::check_unlocked({.image = image_});
-    for (std::uint64_t at = 0; done && at < size_; at += kStep) {
-      if (context_.cancelled()) return Error{"the job was cancelled"};
-      context_.progress(at, size_);
-      done = write_zeros(at, std::min(at + kStep, size_));
+    Status done = ok_status();
+    for (std::uint64_t at = begin; done && at < end; at += kStep) {
+      if (at > begin && context_.cancelled()) return Error{"the job was cancelled"};
+      context_.progress(at, end);
+      done = write_zeros(at, std::min(at + kStep, end));
     }
     return done;
   }
 
- private:
   Result<std::unique_ptr<DeviceStart>> read_start() const {
     auto start = std::make_unique<DeviceStart>();
     if (::pread(device_.get(), start->bytes.data(), kExaminedBytes, 0) == ssize_t{kExaminedBytes}) {

@@ -133,6 +133,7 @@ Result<SourceImage> SourceImage::open_snapshot(const block::JobContext& context,
   } else {
     image.options["backing"] = nullptr;
     image.options["force-share"] = true;
+    image.is_confined = !image.user;  // a writer of the storage can name any file as the data file
     arguments.push_back("--load-snapshot=snapshot.name=" + source.tag);
   }
   auto server = block::DiskServer::start(context, image, arguments);

@@ -72,6 +72,37 @@ Status attach_tree(const std::string& path, const Descriptor& tree) {
              : sandbox_error("mount " + path);
 }
 
+// Returns whether another user could have chosen the file to which the links in `path` lead.
+bool has_untrusted_link(const std::string& path) {
+  const auto untrusted = check_path(path, 0);
+  struct stat status {};
+  // The owner of the file itself chooses only its content.
+  return untrusted && (::lstat(untrusted->component.c_str(), &status) != 0 ||
+                       S_ISDIR(status.st_mode) || S_ISLNK(status.st_mode));
+}
+
+// Copies the mount of `path`. Returns a closed descriptor if the path does not exist. A file is
+// examined and copied through one descriptor, so it cannot be replaced with a link in between.
+Result<Descriptor> copy_tree(const std::string& path) {
+  // Unlike open() with O_PATH, this call triggers an automount.
+  const Descriptor place(::open_tree(AT_FDCWD, path.c_str(), OPEN_TREE_CLOEXEC));
+  if (!place && errno == ENOENT) return Descriptor();
+  struct stat status {};
+  if (!place || ::fstat(place.get(), &status) != 0) return sandbox_error("open " + path);
+  std::error_code ignored;  // then the name is empty, and counts as another one
+  const auto name =
+      std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(place.get()), ignored);
+  if (!S_ISDIR(status.st_mode) && name != std::filesystem::path(path).lexically_normal() &&
+      has_untrusted_link(path)) {
+    return Error{path + " leads through a symbolic link that a user other than root may have " +
+                 "made. Name the file itself"};
+  }
+  Descriptor tree(::open_tree(place.get(), "",
+                              OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_RECURSIVE | AT_EMPTY_PATH));
+  if (!tree) return sandbox_error("open " + path);
+  return Result<Descriptor>(std::move(tree));
+}
+
 Status enter_new_root(const Sandbox& sandbox) {
   if (::unshare(CLONE_NEWNS) != 0 ||
       ::mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0) {
@@ -80,13 +111,14 @@ Status enter_new_root(const Sandbox& sandbox) {
   std::map<std::string, Descriptor> trees;  // a directory precedes the paths below it
   for (const auto* paths : {&sandbox.readable, &sandbox.writable}) {
     for (const std::string& path : *paths) {
-      Descriptor tree(
-          ::open_tree(AT_FDCWD, path.c_str(), OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_RECURSIVE));
-      if (!tree && errno == ENOENT) continue;
+      auto copied = copy_tree(path);
+      if (!copied) return copied.error();
+      Descriptor tree = std::move(copied).value();
+      if (!tree) continue;
       mount_attr limits{.attr_set = MOUNT_ATTR_NOSUID};
       if (paths == &sandbox.readable) limits.attr_set |= MOUNT_ATTR_RDONLY;
-      if (!tree || ::mount_setattr(tree.get(), "", AT_EMPTY_PATH | AT_RECURSIVE, &limits,
-                                   sizeof limits) != 0) {
+      if (::mount_setattr(tree.get(), "", AT_EMPTY_PATH | AT_RECURSIVE, &limits, sizeof limits) !=
+          0) {
         return sandbox_error("open " + path);
       }
       trees[path] = std::move(tree);

@@ -134,10 +134,12 @@ class Cases:
         self.stop("efi")
 
     def luns(self):
-        """a blank LUN gets the image and is erased with its volume, and one with data is spared"""
+        """a LUN is erased after a broken copy and with its volume, and one with data is spared"""
         blank, used = self.home / "blank.lun", self.home / "used.lun"
         data = bytes(4096) + os.urandom((8 << 20) - 4096)  # as with a file system in a partition
-        blank.write_bytes(bytes(len(data)))
+        # The last VM's image was not copied to its end, and was larger than the next one.
+        mark = b"clusterd has not finished writing this volume\n%d" % (6 << 20)
+        blank.write_bytes((mark.ljust(4096, b"\0") + data[4096:6 << 20]).ljust(len(data), b"\0"))
         used.write_bytes(data)
         require_applied(self.cluster, storage={
             "san": {"luns": {path.stem: attach_loop(path) for path in (blank, used)}}})
@@ -160,15 +162,19 @@ class Cases:
         split, flat = self.home / "split.qcow2", self.home / "flat.vmdk"
         system.run(["qemu-img", "create", "-fqcow2", f"-odata_file={secret}", split, "4M"])
         system.run(["qemu-img", "create", "-fvmdk", "-osubformat=monolithicFlat", flat, "4M"])
-        for image in (make_image(self.home / "overlay.qcow2", backing=secret), split, flat,
+        foreign = self.home / "foreign.raw"
+        foreign.symlink_to(secret)
+        os.lchown(foreign, 1000, 1000)
+        for image in (make_image(self.home / "overlay.qcow2", backing=secret), split, flat, foreign,
                       make_image(self.home / "sparse.vmdk", "vmdk"),
                       make_image(self.home / "cloud.raw.xz", "raw")):
             self.reject("volume_job_failed", "--image", image)
         plain = self.home / "plain.qcow2"
         system.run(["qemu-img", "convert", "-fraw", "-Oqcow2", self.image, plain])
-        self.create("plain", "--image", plain, "--size=6MiB", "--stopped")
+        (self.home / "latest.qcow2").symlink_to(plain)
+        self.create("plain", "--image", self.home / "latest.qcow2", "--size=6MiB", "--stopped")
         expect(read_image(self.file_of("plain")) == self.content + bytes(2 << 20),
-               "a standalone image in the same place is copied")
+               "a standalone image in the same place is copied, also through a link of root")
 
     def rejections(self):
         """invalid requests leave nothing behind"""
