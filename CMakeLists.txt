@@ -228,6 +228,16 @@ clusterd_layer(ctl clusterd/ctl RECURSIVE
   EXCLUDE main.cc)
 clusterd_program(clusterctl clusterd/ctl/main.cc ALONE
   DEPENDS ctl LIBS CLI11::CLI11 nlohmann_json::nlohmann_json)
+# The disk of the drill's canary. Like all generated VMs, it is one for x86-64.
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+  set(canary_source ${CMAKE_SOURCE_DIR}/clusterd/ctl/drill/canary.s)
+  set(canary_image ${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/canary.img)
+  add_custom_command(OUTPUT ${canary_image} DEPENDS ${canary_source} VERBATIM
+    COMMAND as --32 -o canary.o ${canary_source}
+    COMMAND objcopy -O binary -j .text canary.o ${canary_image})
+  add_custom_target(canary DEPENDS ${canary_image})
+  add_dependencies(clusterctl canary)
+endif()
 # The package of clusterctl depends only on the libraries that the program uses.
 target_link_options(clusterctl PRIVATE -Wl,--as-needed)
 clusterd_program(clusterd-watchdog fencing/watchdog/server/main.cc

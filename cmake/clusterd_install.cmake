@@ -30,6 +30,9 @@ endforeach()
 if(TARGET nbdkit-clusterd-plugin)
   install(TARGETS nbdkit-clusterd-plugin clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
 endif()
+if(TARGET canary)
+  install(FILES ${canary_image} DESTINATION lib/clusterd)
+endif()
 install(DIRECTORY resource-agents/site/storage-adapters DESTINATION lib/clusterd
   USE_SOURCE_PERMISSIONS)
 # The hook is a symbolic link: programs do not belong in /etc, and libvirt's AppArmor profile allows
@@ -38,7 +41,8 @@ install(CODE [[
   file(MAKE_DIRECTORY "$ENV{DESTDIR}/etc/libvirt/hooks/qemu.d")
   file(CREATE_LINK "${CMAKE_INSTALL_PREFIX}/sbin/clusterd-qemu-hook"
     "$ENV{DESTDIR}/etc/libvirt/hooks/qemu.d/clusterd" SYMBOLIC)]])
-file(GLOB unit_files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/etc/systemd/*.service)
+file(GLOB unit_files CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/etc/systemd/*.service
+  ${CMAKE_SOURCE_DIR}/etc/systemd/*.timer)
 install(FILES ${unit_files} DESTINATION lib/systemd/system)
 install(DIRECTORY etc/systemd/ DESTINATION lib/systemd/system FILES_MATCHING PATTERN *.conf)
 # The drop-ins of libvirtd's sockets also apply to each modular daemon that a VM can depend on.

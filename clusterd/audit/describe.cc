@@ -192,6 +192,13 @@ struct Describer {
   AuditAction operator()(const UnacknowledgeAlarm& r) const {
     return {"alarm unacknowledge", r.problem};
   }
+  AuditAction operator()(const DrillCommand& r) const {
+    const auto* fence = std::get_if<FenceForDrill>(&r.action);
+    if (fence == nullptr) return {"drill record", canary_name(r.canary)};
+    return {"drill fence",
+            fence->node,
+            {{"by", fence->level.empty() ? "watchdog" : joined(fence->level)}}};
+  }
   AuditAction operator()(const GetCredentials& r) const {
     return {words(yaml_value(r.kind), "list")};
   }

@@ -75,6 +75,33 @@ static void describe(JsonObject& out, const Resources& resources) {
   out("vcpus", resources.vcpus);
 }
 
+static void describe(JsonObject& out, const DrillProof& proof) {
+  out.component("Proof", "What drills have found out.");
+  out("passed", proof.passed, "When it last passed a drill. Null if it never has.");
+  out("took_ms", or_null(proof.took), "The measured duration of the start or of the fence.");
+  out("failure", proof.failure, "Why it has failed a later drill.");
+}
+
+static void describe(JsonObject& out, const DrillRun& run) {
+  out("vm", canary_name(run.canary), "The name of the canary.");
+  out("by", run.by);
+  out("drained", or_null(run.drained), "The node that the drill may have drained.");
+}
+
+static void describe(JsonObject& out, const DrillResult& result) {
+  out("at", result.at);
+  out("failure", result.failure, "Null if the drill has passed.");
+}
+
+static void describe(JsonObject& out, const DrillReport& drill) {
+  out("run", drill.run, "The drill that is in progress, or that has not cleaned up.");
+  out("abandoned", drill.abandoned, "The command of that drill is no longer running.");
+  out("last", drill.last, "The last drill that has reached a result.");
+  out("every_ms", or_null(drill.every), "The schedule.");
+  out("due", drill.due);
+  out("fencing", drill.is_fencing, "A fence of the drill is about to take a node down.");
+}
+
 static void describe(JsonObject& out, const NodeReport::Device& device) {
   out("name", device.name);
   out("power", device.power);
@@ -84,6 +111,7 @@ static void describe(JsonObject& out, const NodeReport::Device& device) {
   out("duration_ms", device.duration, "The duration of the last status query, or 0.");
   out("unreachable_from", device.unreachable_from,
       "Nodes that cannot reach the device, although others can.");
+  out("proof", device.proof);
 }
 
 static void describe(JsonObject& out, const VoteStatus& votes) {
@@ -152,6 +180,8 @@ static void describe(JsonObject& out, const NodeReport& node) {
       "The highest level that the daemon supports. Null if it is absent.");
   out("restart_blocked_by", node.restart_blocked_by);
   out("conditions", node.conditions, "Empty unless the node is a synced member.");
+  out("vm_proof", node.vm_proof, "The node has received, restarted and connected a canary.");
+  out("watchdog_proof", node.watchdog_proof, "The watchdog has reset the node.");
 }
 
 // VMs.
@@ -458,6 +488,7 @@ static void describe(JsonObject& out, const StatusReport& report) {
   out("resources", report.resources, "The storage that OCF resource agents activate.");
   out("mirrors", report.mirrors);
   out("backups", report.backups);
+  out("drill", report.drill);
   out("tasks", report.tasks, "The open tasks, and then the five that have ended last.");
   out("disaster_recovery", report.disaster_recovery);
   out("load", report.scheduling.load,

@@ -444,6 +444,21 @@ class Validator {
   void rules(const Acknowledgement& a) { acknowledged_problem(a); }
   void rules(const AcknowledgeAlarm& a) { acknowledged_problem(a); }
   void rules(const UnacknowledgeAlarm& a) { name(a.problem); }
+  void rules(const RecordDrillDrain& d) { text(d.node, limits::kName); }
+  void rules(const FenceForDrill& f) {
+    name(f.node);
+    at_most(f.level.size(), kMaxLevelDevices, "level");
+    for (const std::string& device : f.level) name(device);
+  }
+  void rules(const RecordProof& p) {
+    name(p.node);
+    text(p.device, limits::kName);
+    at_most(encoded_size(p.failure), kDrillFailureLimit, "failure");
+  }
+  void rules(const DrillResult& r) {
+    at_most(encoded_size(r.setup), kDrillSetupLimit, "setup");
+    at_most(encoded_size(r.failure), kDrillFailureLimit, "failure");
+  }
   void rules(const PairSite& p) { name(p.site); }
   void rules(const RenewSiteCertificates& r) { name(r.site); }
   void rules(const RenewalView& v) { at_most(v.next_authority.size(), kMaxPemBytes, "authority"); }

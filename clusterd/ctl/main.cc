@@ -12,6 +12,7 @@
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/command.h"
 #include "clusterd/ctl/core/remote.h"
+#include "clusterd/ctl/drill/drill.h"
 #include "clusterd/ctl/import/import.h"
 #include "clusterd/ctl/mirror/mirror_commands.h"
 #include "clusterd/ctl/status/alarm.h"
@@ -56,7 +57,7 @@ std::vector<std::pair<std::string, Commands>> all_commands() {
   group("Cluster commands", {cluster_commands});
   group("Access commands", {credential_commands, audit_commands});
   group("Troubleshooting commands",
-        {doctor_commands, fence_test_commands, support_bundle_commands});
+        {doctor_commands, drill_commands, fence_test_commands, support_bundle_commands});
   group(kOtherCommands, {version_commands});
   return groups;
 }

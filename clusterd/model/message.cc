@@ -180,6 +180,7 @@ auto tasks() {
       [](const CancelTaskEntry& b) { return by_operator(b.command); },
       [](const CredentialCommandEntry& b) { return by_operator(b.command); },
       [](const AcknowledgeAlarmEntry& b) { return by_operator(b.command); },
+      [](const DrillCommandEntry& b) { return by_operator(b.command); },
       [](const UnacknowledgeAlarmEntry& b) { return by_operator(b.command); },
       [ends](const ExpireTask& b) { return ends(b.task); },
       [ends](const EndTask& b) { return ends(b.task); },

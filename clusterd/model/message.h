@@ -22,6 +22,7 @@
 #include "clusterd/model/data/backup_state.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
+#include "clusterd/model/drill.h"
 #include "clusterd/model/placement/load.h"
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/task.h"
@@ -57,7 +58,7 @@ struct BodyTypes {
       ReportRepositories, RenewSiteCertificates, CredentialCommandEntry, ShareGuests, ReconfigureVm,
       ReconfigurationEnded, ReportMirror, MirrorCommandEntry, AnnounceFenceExit, VolumeCommandEntry,
       StartVolumeJob, VolumeJobProgressed, VolumeJobEnded, PoolChecked, SnapshotCommandEntry,
-      AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry>;
+      AcknowledgeAlarmEntry, UnacknowledgeAlarmEntry, DrillCommandEntry>;
 };
 using Body = LargeVariant<BodyTypes>;
 extern template class LargeVariant<BodyTypes>;

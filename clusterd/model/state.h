@@ -30,6 +30,7 @@
 #include "clusterd/model/data/backup_state.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
+#include "clusterd/model/drill.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/placement/migration.h"
 #include "clusterd/model/task.h"
@@ -88,6 +89,8 @@ struct NodeState {
   // The node was added, or its daemon was stopped cleanly, and it has until then to come online.
   // Only reports use this (decision 0149).
   std::optional<ClusterTime> expected_until;
+  NodeProofs proofs;
+  std::optional<DrillFence> drill_fence;  // see drill_fence_of()
 
   CLUSTERD_FIELDS(s.name, s.machine, s.boot, s.dead, s.facts, s.clean_shutdown, s.loss, s.power,
                   s.power_on_due, s.power_on_attempts, s.settle_until, s.device_status,
@@ -95,7 +98,8 @@ struct NodeState {
                   s.drained_boot, s.watchdog, s.storages, s.daemon_down_since, s.replaced,
                   s.devices_polled_at, s.resources, s.listed_name, s.checks, s.conditions,
                   s.external_faults, s.daemon_died, s.power_watch, s.stopping_boot,
-                  s.storage_changes, s.storage_recovered_at, s.announced_exit, s.expected_until);
+                  s.storage_changes, s.storage_recovered_at, s.announced_exit, s.expected_until,
+                  s.proofs, s.drill_fence);
   CLUSTERD_LARGE_STRUCT(NodeState);
 };
 
@@ -136,6 +140,7 @@ struct ClusterState {
   std::vector<Addition> additions;                              // oldest first
   VolumeState volumes;
   std::vector<Acknowledgement> acknowledgements;  // the next command removes the expired ones
+  DrillState drill;
 
   [[nodiscard]] bool is_accepted() const { return !untrusted_after; }
   [[nodiscard]] bool is_armed() const { return !disarm; }
@@ -150,7 +155,7 @@ struct ClusterState {
                   s.history, s.failovers, s.durable_floor, s.correlated_failures, s.admitted,
                   s.former_disks, s.former_storage, s.partial_disks, s.backups, s.sites, s.tasks,
                   s.credentials, s.mirrors, s.shared_file_systems, s.additions, s.volumes,
-                  s.acknowledgements);
+                  s.acknowledgements, s.drill);
   CLUSTERD_LARGE_STRUCT(ClusterState);
 };
 

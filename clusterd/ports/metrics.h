@@ -43,6 +43,12 @@ struct MetricsSnapshot {
     bool verified = false;  // it reported the running node as on, so "off" confirms a fence (R17)
     Duration duration{0};   // of the last status query; 0 if there was none
   };
+  struct Proof {  // what drills have found out
+    std::string node;
+    std::string part;    // vms, watchdog or device
+    std::string device;  // empty for the other parts
+    DrillProof found;
+  };
   struct Undeclared {  // a running domain that is not in the configuration
     std::string node;
     std::string vm;
@@ -79,6 +85,8 @@ struct MetricsSnapshot {
   DisasterRecoveryReport disaster_recovery;
   LoadReport load;
   std::vector<MirrorReport> mirrors;
+  std::vector<Proof> proofs;
+  std::optional<DrillResult> last_drill;
 };
 
 // Any thread may call these functions.

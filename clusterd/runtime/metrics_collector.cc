@@ -80,6 +80,18 @@ void convert_timestamps_to_dates(const ClusterState& state, MetricsSnapshot& sna
   }
 }
 
+void add_proofs(const NodeReport& node, std::vector<MetricsSnapshot::Proof>& proofs) {
+  if (node.role != NodeRole::quorum) proofs.push_back({node.name, "vms", "", node.vm_proof});
+  if (node.watchdog || node.watchdog_proof != DrillProof{}) {
+    proofs.push_back({node.name, "watchdog", "", node.watchdog_proof});
+  }
+  std::set<std::string> seen;  // a device can be in several levels
+  for (const NodeReport::Device& device : node.fence_devices) {
+    if (seen.insert(device.name).second)
+      proofs.push_back({node.name, "device", device.name, device.proof});
+  }
+}
+
 }  // namespace
 
 MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, ClusterTime now,
@@ -117,6 +129,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
   for (const NodeReport& node : report.nodes) {
     snapshot.nodes.push_back(gauges_of(node));
     snapshot.nodes.back().conditions = node.conditions;
+    add_proofs(node, snapshot.proofs);
     // The status of fence devices is current only for a member.
     if (node.state == NodeStatus::unknown || member_of(state, node.id) == nullptr) continue;
     for (const NodeReport::Device& device : node.fence_devices) {
@@ -124,6 +137,7 @@ MetricsSnapshot snapshot_of(const ClusterState& state, const LocalView& local, C
           {node.name, device.name, device.verified && !device.fence_failed, device.duration});
     }
   }
+  snapshot.last_drill = report.drill.last;
   for (const VmReport& vm : report.vms) snapshot.vms.push_back(gauges_of(vm));
   for (const UndeclaredReport& vm : report.undeclared) {
     snapshot.undeclared.push_back({vm.node, vm.name});

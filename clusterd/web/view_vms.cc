@@ -161,6 +161,29 @@ Json declaration_view(Json declaration) {
   return declaration;
 }
 
+void add_proof_view(Json& proofs, const std::string& part, const Json& proof) {
+  const Json& passed = proof.at("passed");
+  const Tone tone = !proof.at("failure").is_null() ? Tone::bad
+                    : passed.is_null()             ? Tone::off
+                                                   : Tone::ok;
+  proofs.push_back({{"part", part},
+                    {"tone", css_class(tone)},
+                    {"day", passed.is_null() ? "" : day_of(passed.get<std::string>())},
+                    {"failure", proof.at("failure")}});
+}
+
+Json proofs_view(const Json& node) {
+  Json proofs = Json::array();
+  if (node.at("role") != "quorum") add_proof_view(proofs, "VMs", node.at("vm_proof"));
+  for (const Json& device : node.at("fence_devices")) {
+    add_proof_view(proofs, device.at("name"), device.at("proof"));
+  }
+  const Json& watchdog = node.at("watchdog_proof");
+  const bool was_tested = !watchdog.at("passed").is_null() || !watchdog.at("failure").is_null();
+  if (was_tested || !node.at("watchdog").is_null()) add_proof_view(proofs, "Watchdog", watchdog);
+  return proofs;
+}
+
 // Only a device that has reported the running node as "on" can confirm a fence.
 Json fence_device_view(Json device, bool current) {
   const std::string unreachable =
@@ -247,6 +270,8 @@ Json node_view(const Json& status, const std::string& name) {
                          (state == NodeStatus::online || state == NodeStatus::maintenance);
     for (Json& device : node.at("fence_devices")) device = fence_device_view(device, current);
     node["outdated"] = !current;
+    node["proofs"] = proofs_view(node);
+    node["has_proofs"] = !node.at("proofs").empty();
     const Json alarms = alarms_about(status, "node", name);
     node["alarms"] = alarms_view(alarms);
     node["acknowledged"] = acknowledged_view(status, "node", name);

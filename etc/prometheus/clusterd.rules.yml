@@ -218,8 +218,15 @@ groups:
         expr: clusterd:alarm{runbook="WatchdogNotArmed"}
         for: 1m
         annotations:
-          summary: "The watchdog of {{ $labels.node }} is not armed"
+          summary: "The watchdog of {{ $labels.node }} is not armed, or has failed a drill"
           runbook_url: file:///usr/share/doc/clusterd/runbooks/fencing.html#clusterdwatchdognotarmed
+
+      - alert: ClusterdDrillFailed
+        expr: clusterd:alarm{runbook="DrillFailed"}
+        for: 1m
+        annotations:
+          summary: "A drill has failed, is overdue or has not cleaned up ({{ $labels.code }})"
+          runbook_url: file:///usr/share/doc/clusterd/runbooks/readiness.html#clusterddrillfailed
 
       - alert: ClusterdNodeOverloaded
         expr: clusterd:alarm{runbook="NodeOverloaded"}

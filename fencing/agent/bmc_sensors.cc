@@ -28,6 +28,9 @@ const std::map<std::string, bool> kIpmiAgents{{"fence_idrac", false},     {"fenc
 constexpr std::string_view kSensorQueries =
     "sdr type 0x01\nsdr type 0x04\nsdr type 0x08\nsdr type 0x09\nsdr type 0x0a\n";
 
+// Get System GUID (IPMI 2.0, section 22.14). `mc guid` would guess the order of the bytes.
+constexpr std::string_view kGuidQuery = "raw 0x06 0x37\n";
+
 // ipmitool shows "ok" for every readable discrete sensor, followed by the names of its asserted
 // states (IPMI 2.0, tables 42-2 and 42-3). The name of a fault begins with one of these.
 constexpr std::string_view kFaultStates[] = {"AC lost",
@@ -104,6 +107,61 @@ Status add_ipmi_login(SpawnRequest& request, const AgentCall& call, bool lanplus
   return ok_status();
 }
 
+// Runs the lines of `commands` in one session, and returns their output if `is_usable` accepts it.
+// Otherwise, the error is `unusable` with the end of the output.
+Result<std::string> run_ipmitool(const std::optional<FenceDevice>& device,
+                                 const std::string& search_path, Duration timeout,
+                                 std::string_view commands, bool (*is_usable)(std::string_view),
+                                 const char* unusable) {
+  static constexpr std::size_t kMaxOutput = 256 * 1024;
+  static constexpr std::size_t kMaxQuoted = 200;
+  static constexpr Duration kLogoutTimeout{3000};
+  SpawnRequest request{{"/usr/bin/ipmitool"}, {"PATH=" + search_path, "LC_ALL=C"}, commands};
+  std::vector<WipedText> secrets;
+  if (device) {
+    const auto agent = kIpmiAgents.find(device->agent);
+    if (agent == kIpmiAgents.end()) return Error{device->agent + " is not an IPMI agent"};
+    auto call = prepare_call(*device, "status", "localhost", search_path);
+    if (!call) return call.error();
+    const Status added = add_ipmi_login(request, call.value(), agent->second);
+    if (!added) return added.error();
+    secrets = std::move(call).value().secrets;
+  } else {
+    request.command.insert(request.command.end(), {"-I", "open"});
+  }
+  request.command.insert(request.command.end(), {"exec", "/dev/stdin"});
+  auto spawned = ChildProcess::spawn(request);
+  for (std::string& variable : request.environment)
+    explicit_bzero(variable.data(), variable.size());
+  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
+  ChildProcess& process = std::get<ChildProcess>(spawned);
+  std::string output;
+  const auto ended = process.wait(timeout, append_to(output, kMaxOutput));
+  if (!ended) {
+    // On SIGINT ipmitool closes its session. A BMC has only a few, and fencing needs one.
+    process.send_signal(SIGINT);
+    const bool exited = process.wait(kLogoutTimeout, [](std::string_view) {}).has_value();
+    return Error{fmt::format("ipmitool took longer than {} and was {}", format_duration(timeout),
+                             exited ? "interrupted" : "killed")};
+  }
+  if (ended->succeeded() && is_usable(output)) return output;
+  OutputTail tail;
+  tail.append(output);
+  std::string problem = ended->succeeded() ? unusable : "ipmitool failed";
+  const std::string quoted = last_lines(tail.shown(secrets), kMaxQuoted);
+  return Error{quoted.empty() ? problem : problem + ": " + quoted};
+}
+
+// ipmitool may print warnings around the line with the 16 bytes.
+std::optional<Uuid> parse_guid(std::string_view output) {
+  for (const std::string_view line : separated_by('\n', output)) {
+    std::string digits(line);
+    std::erase(digits, ' ');
+    if (const auto guid = Uuid::parse(digits)) return guid;
+  }
+  return std::nullopt;
+}
+
 }  // namespace
 
 SensorReadings parse_sensors(std::string_view output) {
@@ -136,45 +194,21 @@ std::optional<FenceDevice> ipmi_device_of(const Configuration& config, const std
 
 Result<SensorReadings> read_sensors(const std::optional<FenceDevice>& device,
                                     const std::string& search_path, Duration timeout) {
-  static constexpr std::size_t kMaxOutput = 256 * 1024;
-  static constexpr std::size_t kMaxQuoted = 200;
-  static constexpr Duration kLogoutTimeout{3000};
-  SpawnRequest request{{"/usr/bin/ipmitool"}, {"PATH=" + search_path, "LC_ALL=C"}, kSensorQueries};
-  std::vector<WipedText> secrets;
-  if (device) {
-    const auto agent = kIpmiAgents.find(device->agent);
-    if (agent == kIpmiAgents.end()) return Error{device->agent + " is not an IPMI agent"};
-    auto call = prepare_call(*device, "status", "localhost", search_path);
-    if (!call) return call.error();
-    const Status added = add_ipmi_login(request, call.value(), agent->second);
-    if (!added) return added.error();
-    secrets = std::move(call).value().secrets;
-  } else {
-    request.command.insert(request.command.end(), {"-I", "open"});
-  }
-  request.command.insert(request.command.end(), {"exec", "/dev/stdin"});
-  auto spawned = ChildProcess::spawn(request);
-  for (std::string& variable : request.environment)
-    explicit_bzero(variable.data(), variable.size());
-  if (const auto* failed = std::get_if<NotSpawned>(&spawned)) return Error{failed->problem};
-  ChildProcess& process = std::get<ChildProcess>(spawned);
-  std::string output;
-  const auto ended = process.wait(timeout, append_to(output, kMaxOutput));
-  if (!ended) {
-    // On SIGINT ipmitool closes its session. A BMC has only a few, and fencing needs one.
-    process.send_signal(SIGINT);
-    const bool exited = process.wait(kLogoutTimeout, [](std::string_view) {}).has_value();
-    return Error{fmt::format("ipmitool took longer than {} and was {}", format_duration(timeout),
-                             exited ? "interrupted" : "killed")};
-  }
-  SensorReadings readings = parse_sensors(output);
-  if (ended->succeeded() && !readings.empty()) return readings;
-  OutputTail tail;
-  tail.append(output);
-  std::string problem =
-      ended->succeeded() ? "ipmitool found no readable sensor" : "ipmitool failed";
-  const std::string quoted = last_lines(tail.shown(secrets), kMaxQuoted);
-  return Error{quoted.empty() ? problem : problem + ": " + quoted};
+  const auto output = run_ipmitool(
+      device, search_path, timeout, kSensorQueries,
+      [](std::string_view text) { return !parse_sensors(text).empty(); },
+      "ipmitool found no readable sensor");
+  if (!output) return output.error();
+  return parse_sensors(output.value());
+}
+
+Result<Uuid> read_system_guid(const FenceDevice& device, const std::string& search_path) {
+  const auto output = run_ipmitool(
+      device, search_path, device.timeout, kGuidQuery,
+      [](std::string_view text) { return parse_guid(text).has_value(); },
+      "the BMC has reported no GUID");
+  if (!output) return output.error();
+  return *parse_guid(output.value());
 }
 
 }  // namespace clusterd::agent

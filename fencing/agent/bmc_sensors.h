@@ -1,4 +1,4 @@
-// Reads the power supplies, fans and temperatures of a BMC with ipmitool.
+// Reads the power supplies, fans and temperatures of a BMC, and its identity, with ipmitool.
 #pragma once
 
 #include <map>
@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "clusterd/base/result.h"
+#include "clusterd/base/uuid.h"
 #include "clusterd/model/config/declarations.h"
 
 namespace clusterd::agent {
@@ -28,5 +29,10 @@ using SensorReadings = std::map<std::string, std::optional<std::string>>;
 // `search_path` is that of prepare_call().
 [[nodiscard]] Result<SensorReadings> read_sensors(const std::optional<FenceDevice>& device,
                                                   const std::string& search_path, Duration timeout);
+
+// Returns the 16 bytes with which the BMC identifies its host, in the order in which it sends them.
+// Blocks for up to the device's timeout, and fails like read_sensors().
+[[nodiscard]] Result<Uuid> read_system_guid(const FenceDevice& device,
+                                            const std::string& search_path);
 
 }  // namespace clusterd::agent

@@ -260,6 +260,11 @@ class Describer {
   std::string operator()(const CredentialCommandEntry& b) const {
     return (b.request.revoke ? "command: revoke " : "command: create ") + b.request.name;
   }
+  std::string operator()(const DrillCommandEntry& b) const {
+    const auto* fence = std::get_if<FenceForDrill>(&b.request.action);
+    if (fence == nullptr) return fmt::format("DrillCommand {}", b.request.action.index());
+    return "DrillCommand fence " + fence->node + (fence->level.empty() ? " by watchdog" : "");
+  }
   std::string operator()(const AcknowledgeAlarmEntry& b) const {
     return "command: acknowledge " + b.request.problem;
   }

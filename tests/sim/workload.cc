@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/api/password.h"
 #include "tests/sim/devices.h"
 
@@ -40,6 +41,10 @@ void Workload::plan(Schedule& schedule, SimTime begin, SimTime end) {
       {"acknowledge", 50, &Workload::acknowledge}};
   Prng access_prng(seed_ ^ 0x746f6b65);
   if (access_prng.chance(500)) plan(schedule, begin, end, kAccess, access_prng, seconds(40));
+  static constexpr WeightedAction kDrills[] = {{"drill", 60, &Workload::drill},
+                                               {"undrain", 40, &Workload::undrain}};
+  Prng drill_prng(seed_ ^ 0x6472696c);
+  if (drill_prng.chance(250)) plan(schedule, begin, end, kDrills, drill_prng, seconds(40));
 }
 
 // The weights of `habits` must add up to 100.
@@ -206,6 +211,29 @@ void Workload::acknowledge(Prng& prng) {
   const std::string fingerprint = std::to_string(prng.below(2));
   send_to_any_node(
       prng, AcknowledgeAlarm{problem, fingerprint, "known", Duration(1 + prng.below(200'000))});
+}
+
+// Unlike clusterctl, this client checks nothing, and does not wait for the drain. One of the node's
+// VMs stands in for the canary, so the log must reject the fence if there is another.
+void Workload::drill(Prng& prng) {
+  const SimNode* best = cluster_.authority();
+  if (best == nullptr) return;
+  const NodeId target = any_node(prng);
+  const NodeId via = any_node(prng);
+  const ClusterState& state = best->state();
+  const NodeDeclaration* declared = node_declaration(state, target);
+  if (declared == nullptr) return;
+  VmId canary = vm_id(1);
+  for (const auto& [id, vm] : state.vms.on(target)) canary = id;
+  if (state.drill.run) canary = state.drill.run->canary;
+  FenceForDrill fence{name_of(target), {}};
+  if (!declared->fencing.empty() && prng.chance(500)) {
+    fence.level = declared->fencing[prng.below(declared->fencing.size())];
+  }
+  cluster_.send(via, DrillCommand{canary, 1, BeginDrill{}});
+  cluster_.send(via, NodeCommand{name_of(target), NodeCommandKind::drain});
+  cluster_.send(via, DrillCommand{canary, 1, fence});
+  cluster_.send(via, DrillCommand{canary, 1, EndDrill{}});
 }
 
 void Workload::quiet() {

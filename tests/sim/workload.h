@@ -45,6 +45,7 @@ class Workload final : public Actor {
   void change_credential(Prng& prng);
   void change_password(Prng& prng);
   void acknowledge(Prng& prng);
+  void drill(Prng& prng);
   void apply(NodeId to, ApplyConfiguration what);
   [[nodiscard]] NodeId any_node(Prng& prng) const;
   void send_to_any_node(Prng& prng, ControlRequest request);

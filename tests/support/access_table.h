@@ -200,6 +200,7 @@ inline std::vector<AccessCase> access_cases() {
       {"token revoke", CredentialCommand{"ci", {}, true}, administrator},
       {"token list", GetCredentials{}, administrator},
       {"alarm acknowledge", AcknowledgeAlarm{"vm_drift", "1-1.", "known"}, operator_},
+      {"drill", DrillCommand{{}, 1, BeginDrill{}}, administrator},
       {"alarm unacknowledge", UnacknowledgeAlarm{"vm_drift"}, operator_},
       {"audit", GetAudit{}, administrator},
       {"report an action", ReportAction{{"backup files"}}, administrator},

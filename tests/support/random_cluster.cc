@@ -333,6 +333,10 @@ RandomCluster::Submission RandomCluster::command_entry() {
     if (prng_.chance(400)) return submit(sender, UnacknowledgeAlarmEntry{{"vm_drift"}, 1});
     return submit(sender, AcknowledgeAlarmEntry{{"vm_drift", "1-1.", "known"}, 1});
   }
+  if (prng_.chance(40)) {
+    const auto action = state_.drill.run ? DrillCommand::Action(EndDrill{}) : BeginDrill{};
+    return submit(sender, DrillCommandEntry{{{}, 1, action}, 1});
+  }
   if (!state_.sites.credentials.empty() && prng_.chance(40)) {
     return submit(sender, RenewSiteCertificates{state_.sites.credentials.begin()->first});
   }

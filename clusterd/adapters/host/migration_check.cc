@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
-#include <signal.h>
 #include <sys/file.h>
 #include <unistd.h>
 
@@ -18,6 +17,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/model/config/libvirt_uri.h"
 #include "clusterd/notices/ctl.h"
+#include "clusterd/os/deferred_signals.h"
 #include "clusterd/os/memory_file.h"
 #include "clusterd/os/migration_ports.h"
 #include "clusterd/os/settings_file.h"
@@ -97,32 +97,6 @@ Descriptor lock_rehearsals() {
   if (file && ::flock(file.get(), LOCK_EX) != 0) file.reset();
   return file;
 }
-
-// Blocks the signals with which an operator ends a command, also in the threads that start
-// meanwhile.
-class DeferredSignals {
- public:
-  DeferredSignals() {
-    sigset_t blocked;
-    ::sigemptyset(&blocked);
-    for (const int signal : kSignals) ::sigaddset(&blocked, signal);
-    ::pthread_sigmask(SIG_BLOCK, &blocked, &before_);
-  }
-  ~DeferredSignals() { ::pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-  DeferredSignals(const DeferredSignals&) = delete;
-  DeferredSignals& operator=(const DeferredSignals&) = delete;
-
-  [[nodiscard]] bool is_pending() const {
-    sigset_t pending;
-    ::sigpending(&pending);
-    return std::ranges::any_of(kSignals,
-                               [&](int one) { return ::sigismember(&pending, one) == 1; });
-  }
-
- private:
-  static constexpr int kSignals[] = {SIGINT, SIGTERM, SIGHUP};
-  sigset_t before_{};
-};
 
 }  // namespace
 

@@ -140,6 +140,23 @@ void add_downtimes(Page& page, const MetricsSnapshot& now) {
   for (MetricFamily* each : {&wanted, &predicted, &measured}) page.push_back(std::move(*each));
 }
 
+void add_drills(Page& page, const MetricsSnapshot& now) {
+  const auto unix_time = [](ClusterTime at) { return seconds(Duration(at.ms)); };
+  MetricFamily proven = gauge("clusterd_drill_proven_timestamp_seconds",
+                              "Time at which this part of the node last passed a drill, or 0.");
+  MetricFamily failed =
+      gauge("clusterd_drill_part_failed", "1 if this part of the node has failed its last drill.");
+  for (const auto& [node, part, device, found] : now.proofs) {
+    const LabelList labels = {{"node", node}, {"part", part}, {"device", device}};
+    add_gauge(proven, labels, unix_time(found.passed.value_or(ClusterTime{})));
+    add_gauge(failed, labels, found.failure ? 1 : 0);
+  }
+  for (MetricFamily* each : {&proven, &failed}) page.push_back(std::move(*each));
+  page.push_back(single_gauge("clusterd_drill_last_timestamp_seconds",
+                              "Time at which the last drill reached a result, or 0.",
+                              now.last_drill ? unix_time(now.last_drill->at) : 0));
+}
+
 void add_violations(Page& page, const MetricsSnapshot& now) {
   MetricFamily violated = gauge("clusterd_vm_rule_violated",
                                 "Hard placement rule that the running VM violates; always 1.");
@@ -454,6 +471,7 @@ Page MetricsPage::families() const {
   add_nodes(page, *snapshot);
   add_vm_states(page, *snapshot);
   add_downtimes(page, *snapshot);
+  add_drills(page, *snapshot);
   add_backup_families(page, snapshot->backups);
   add_load_families(page, snapshot->load);
   add_mirror_families(page, snapshot->mirrors);

@@ -26,6 +26,10 @@ namespace clusterd::ctl {
 // the id of a job, the result includes that job.
 [[nodiscard]] int run_backup_job(const Options& options, const ControlRequest& request);
 
+// Does what `backup restore VM POINT --overwrite` does, and returns the result.
+[[nodiscard]] ControlReply overwrite_from_point(const Options& options, const std::string& vm,
+                                                const std::string& point);
+
 // The options that select a repository for a command that reads it directly.
 struct RepositoryArguments {
   std::string repository;  // a declared name or, with `password_file`, a location

@@ -4,7 +4,6 @@
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <random>
 #include <tuple>
 
 #include "clusterd/base/rfc3339.h"
@@ -15,6 +14,7 @@
 #include "clusterd/ctl/backup/backup.h"
 #include "clusterd/ctl/backup/restored_vm.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/random_uuid.h"
 #include "clusterd/domain/domain.h"
 #include "clusterd/domain/running_devices.h"
 #include "clusterd/domain/source.h"
@@ -51,15 +51,6 @@ struct RestoreArguments {
 
 ControlReply refusal(Notice cause) {
   return {ReplyCode::rejected, {std::move(cause)}};
-}
-
-Uuid random_uuid() {
-  std::random_device random;
-  Uuid uuid;
-  for (std::uint8_t& byte : uuid.bytes) byte = static_cast<std::uint8_t>(random());
-  uuid.bytes[6] = static_cast<std::uint8_t>((uuid.bytes[6] & 0x0f) | 0x40);  // version 4
-  uuid.bytes[8] = static_cast<std::uint8_t>((uuid.bytes[8] & 0x3f) | 0x80);
-  return uuid;
 }
 
 struct NextStart {
@@ -428,6 +419,12 @@ ControlReply restore_vm(const Options& options, const RestoreArguments& argument
 }
 
 }  // namespace
+
+ControlReply overwrite_from_point(const Options& options, const std::string& vm,
+                                  const std::string& point) {
+  Json details;
+  return restore_vm(options, {.vm = vm, .point = point, .overwrite = true}, details);
+}
 
 Command backup_restore_command() {
   static RestoreArguments given;

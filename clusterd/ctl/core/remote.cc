@@ -184,6 +184,9 @@ int run_against_host(const Options& options, const Command& command, const std::
   if (path == "support-bundle" && is_path_given(command, "-o,--output")) {
     print_error(render(notice::remote_path_on_host("-o,--output", options.host)));
   }
+  if (path == "drill" && is_path_given(command, "--report")) {
+    print_error(render(notice::remote_path_on_host("--report", options.host)));
+  }
   // Without a remote terminal, a secret that is typed here would be echoed.
   const bool pipes_secret = (path == "cluster set-secret" || path == "backup replace-password") &&
                             ::isatty(STDIN_FILENO) != 1;

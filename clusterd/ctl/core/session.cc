@@ -119,6 +119,12 @@ void print_json_text(const std::string& text) {
   needs_escaping(text) ? print_json(Json::parse(text)) : print_text(text + "\n");
 }
 
+void print_progress(const Options& options, const Notice& progress) {
+  if (options.quiet) return;
+  if (!options.json) return print_text(render(progress) + "\n");
+  print_json({{"result", "in_progress"}, {"notices", Json::array({notice_json(progress)})}});
+}
+
 void print_error(std::string_view line) {
   std::cerr << line << '\n';
 }

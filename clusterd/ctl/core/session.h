@@ -37,6 +37,8 @@ void print_text(std::string_view text);
 void print_json(const Json& json);
 // The same for the text of a document.
 void print_json_text(const std::string& text);
+// Prints a line of progress, as text or JSON, unless --quiet is set.
+void print_progress(const Options& options, const Notice& progress);
 // Writes one line to standard error.
 void print_error(std::string_view line);
 

@@ -58,8 +58,8 @@ std::string format_audit(const Json& page, bool with_nodes) {
 bool is_permitted_read(const Json& record) {
   static const std::set<std::string> kReads{"audit",          "cluster recheck", "config export",
                                             "config history", "config review",   "discover",
-                                            "fence-test",     "token list",      "user list",
-                                            "vm diagnostics", "vm export"};
+                                            "drill record",   "fence-test",      "token list",
+                                            "user list",      "vm diagnostics",  "vm export"};
   return kReads.contains(field(record, "action")) && field(record, "outcome") != "denied";
 }
 
@@ -259,11 +259,13 @@ int run_audited(const Options& options, const Command& command, const std::strin
       "node remove",         "vm console",
       "vm pause-captures",   "backup replace-password",
       "cluster replace-key", "cluster replace-certificates",
-      "cluster update"};
+      "cluster update",      "drill"};
   if (!kReported.contains(path)) return command.run(options);
   ReportAction report{action_of_command(command, path)};
   // The daemon records this form of `vm console` itself.
   if (report.action.arguments.contains("graphical")) return command.run(options);
+  // The timer runs this every hour. The daemon records the requests of a drill that is due.
+  if (report.action.arguments.contains("scheduled")) return command.run(options);
   report.record = send_audit_report(options, report);
   const int code = command.run(options);
   // `vm pause-captures` returns the exit code of another program.

@@ -17,6 +17,7 @@
 #include "clusterd/ctl/mirror/mirror_output.h"
 #include "clusterd/ctl/site/site_status.h"
 #include "clusterd/ctl/status/alarm_text.h"
+#include "clusterd/ctl/status/proofs.h"
 #include "clusterd/ctl/status/watch.h"
 #include "clusterd/notices/ctl.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -294,8 +295,9 @@ int run_get(Options options, std::string kind) {
   if (yaml) return print_declarations(options, {kind == "config" ? "" : kind, {}});
   if (kind == "config") return run_query(options, GetConfiguration{}, format_configuration);
   return print_status(options, filter, [&](const StatusReport& status) {
-    return kind == "nodes" ? format_nodes(status, true) + format_load(status)
-                           : format_vms(status, {given_listing.filter, true});
+    return kind == "nodes"
+               ? format_nodes(status, true) + format_proofs(status) + format_load(status)
+               : format_vms(status, {given_listing.filter, true});
   });
 }
 
@@ -319,7 +321,8 @@ std::string format_status(const StatusReport& status, bool colour, const VmSelec
   text += format_mirror_summary(status, colour);
   text += format_backup_summary(status, colour);
   text += format_plan_summaries(status, colour);
-  text += "\n" + format_nodes(status, false) + format_load(status) + "\n" +
+  text += format_drill_summary(status, colour);
+  text += "\n" + format_nodes(status, false) + format_proofs(status) + format_load(status) + "\n" +
           format_vms(status, selection);
   std::size_t changes = 0;
   for (const VmReport& vm : status.vms) {

@@ -52,14 +52,14 @@ class UpdatePlanner {
       findings_.push_back(notice::setup_nothing_changed());
       return finish(options_, {ReplyCode::done, findings_}, update_details(plan_));
     }
-    for (const Notice& finding : findings_) print_update_progress(options_, finding);
+    for (const Notice& finding : findings_) print_progress(options_, finding);
     if (!ask_to_confirm(options_, "Update these nodes, one at a time?")) {
       rejections_.push_back(notice::update_not_confirmed());
       return reject_all();
     }
     announce_to_other_hosts();
     if (!rejections_.empty()) return reject_all();
-    print_update_progress(options_, notice::update_how_to_resume());
+    print_progress(options_, notice::update_how_to_resume());
     return run_update_plan(options_, plan_, leases_);
   }
 

@@ -145,8 +145,8 @@ bool is_drained(const Json& status, const std::string& node) {
   return found != nullptr && field(*found, "state") == "maintenance";
 }
 
-std::vector<Notice> outage_blockers(const Json& status, const Json& forecast,
-                                    const Outage& outage) {
+std::vector<Notice> outage_obstacles(const Json& status, const Json& forecast,
+                                     const Outage& outage) {
   std::set<std::string> needed = outage.members;
   needed.insert(outage.node);
   std::vector<Notice> causes = absences(status, needed);
@@ -167,6 +167,12 @@ std::vector<Notice> outage_blockers(const Json& status, const Json& forecast,
       }
     }
   }
+  return causes;
+}
+
+std::vector<Notice> outage_blockers(const Json& status, const Json& forecast,
+                                    const Outage& outage) {
+  std::vector<Notice> causes = outage_obstacles(status, forecast, outage);
   for (Notice& cause : causes) cause = notice::update_node_blocked(outage.node, cause);
   return causes;
 }

@@ -25,6 +25,9 @@ struct Outage {
 };
 
 // Returns the reasons against the outage. `forecast` is that for a drain of the node.
+[[nodiscard]] std::vector<Notice> outage_obstacles(const Json& status, const Json& forecast,
+                                                   const Outage& outage);
+// Returns each of those as the reason why the node cannot be updated.
 [[nodiscard]] std::vector<Notice> outage_blockers(const Json& status, const Json& forecast,
                                                   const Outage& outage);
 

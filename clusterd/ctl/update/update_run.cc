@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "clusterd/base/text.h"
-#include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/notices/setup.h"
@@ -72,7 +71,7 @@ class NodeUpdate {
   bool enter(Notice step) {
     step_ = std::move(step);
     if (!holds_locks()) return false;
-    print_update_progress(options_, step_);
+    print_progress(options_, step_);
     return true;
   }
 
@@ -136,7 +135,7 @@ class NodeUpdate {
   bool empty_node() {
     if (!enter(notice::update_step_check(name_)) || !wait_dispensable()) return false;
     if (const auto stopped = stopped_vms(forecast_); !stopped.empty()) {
-      print_update_progress(options_, notice::update_stops_vms(name_, stopped));
+      print_progress(options_, notice::update_stops_vms(name_, stopped));
     }
     if (!record_origin() || !enter(notice::setup_step_drain(name_))) return false;
     std::vector<std::string> drain{"node", "drain", name_, "--reason", "cluster update"};
@@ -285,12 +284,6 @@ Result<Outlook> query_outlook(const UpdatePlan& plan, const UpdateHost& host) {
   const Outage outage{host.name, plan.members, plan.request.reboot != "never", plan.request.force};
   return Outlook{status.value(), forecast.value(),
                  outage_blockers(status.value(), forecast.value(), outage)};
-}
-
-void print_update_progress(const Options& options, const Notice& progress) {
-  if (options.quiet) return;
-  if (!options.json) return print_text(render(progress) + "\n");
-  print_json({{"result", "in_progress"}, {"notices", Json::array({notice_json(progress)})}});
 }
 
 Json update_details(const UpdatePlan& plan) {

@@ -26,9 +26,6 @@ struct Outlook {
 // Queries the host's own daemon. Fails if that is unreachable.
 [[nodiscard]] Result<Outlook> query_outlook(const UpdatePlan& plan, const UpdateHost& host);
 
-// Prints a line of progress, as text or JSON, unless --quiet is set.
-void print_update_progress(const Options& options, const Notice& progress);
-
 // Returns the keys that the JSON of the result has in addition to the usual ones.
 [[nodiscard]] Json update_details(const UpdatePlan& plan);
 

@@ -378,6 +378,7 @@ std::optional<Notice> fence_rate_blocker(const ClusterState& state, ClusterTime 
   for (const auto& [id, node] : state.nodes) {
     if (node.power && node.power->kind == PowerOpKind::fence) ++fences;
     for (const auto& [boot, death] : node.dead) {
+      if (death.for_drill) continue;
       if ((death.cause == DeathCause::fenced || death.announced) && now - death.at < kHour)
         ++fences;
     }

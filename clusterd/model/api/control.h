@@ -21,6 +21,7 @@
 #include "clusterd/model/data/backup.h"
 #include "clusterd/model/data/restore.h"
 #include "clusterd/model/data/site_state.h"
+#include "clusterd/model/drill.h"
 #include "clusterd/model/task.h"
 #include "clusterd/model/vm/disk_snapshot.h"
 #include "clusterd/model/vm/mirror.h"
@@ -254,7 +255,7 @@ struct ControlRequestTypes {
                    CheckPlan, PairSite, SiteTestRequest, GetTasks, CancelTask, CredentialCommand,
                    GetCredentials, GetAudit, ReportAction, GetConfigurationHistory, OpenConsole,
                    MirrorCommand, VolumeCommand, GetStorage, SnapshotCommand, GetSnapshots,
-                   AcknowledgeAlarm, UnacknowledgeAlarm>;
+                   AcknowledgeAlarm, UnacknowledgeAlarm, DrillCommand>;
 };
 using ControlRequest = LargeVariant<ControlRequestTypes>;
 extern template class LargeVariant<ControlRequestTypes>;

@@ -123,6 +123,7 @@ RequestClass classify(const ControlRequest& request) {
           [](const CancelTask& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const AcknowledgeAlarm& r) { return is_for_operators(r) ? kOperate : kChange; },
           [](const UnacknowledgeAlarm& r) { return is_for_operators(r) ? kOperate : kChange; },
+          [](const DrillCommand&) { return kChange; },
           [](const RecoverCluster&) { return kChange; },
           [](const RestoreRequest&) { return kChange; },
           [](const MirrorCommand&) { return kChange; },

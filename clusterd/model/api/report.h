@@ -22,6 +22,7 @@
 #include "clusterd/model/cluster/condition.h"
 #include "clusterd/model/cluster/watchdog.h"
 #include "clusterd/model/config/declarations.h"
+#include "clusterd/model/drill.h"
 #include "clusterd/model/history.h"
 #include "clusterd/model/outcome.h"
 #include "clusterd/model/vm/guest_details.h"
@@ -149,7 +150,9 @@ struct NodeReport {
     Duration duration{0};   // of the last status query; 0 if there was none
     std::vector<std::string> unreachable_from;  // nodes that get no reply, while others do
     bool fence_failed = false;                  // its last fence did not end with "off"
-    CLUSTERD_FIELDS(s.name, s.power, s.verified, s.duration, s.unreachable_from, s.fence_failed);
+    DrillProof proof{};
+    CLUSTERD_FIELDS(s.name, s.power, s.verified, s.duration, s.unreachable_from, s.fence_failed,
+                    s.proof);
   };
   std::vector<Device> fence_devices;
   std::string cpu_vendor;  // the three CPU fields are empty if unknown
@@ -171,11 +174,13 @@ struct NodeReport {
   std::uint32_t feature_level = 0;  // the highest that the daemon supports; 0 if it is absent
   std::optional<Notice> restart_blocked_by;   // why the daemon should not be restarted now
   std::vector<ConditionReport> conditions{};  // empty unless the node is a synced member
+  DrillProof vm_proof{};
+  DrillProof watchdog_proof{};
   CLUSTERD_FIELDS(s.id, s.name, s.state, s.reason, s.role, s.declared, s.capacity, s.memory_total,
                   s.memory_used, s.vcpus_total, s.vcpus_used, s.degraded, s.vms, s.fence_devices,
                   s.cpu_vendor, s.cpu_model, s.cpu_pool, s.fenceable, s.quarantined, s.votes,
                   s.watchdog, s.storages, s.version, s.feature_level, s.restart_blocked_by,
-                  s.conditions);
+                  s.conditions, s.vm_proof, s.watchdog_proof);
 };
 
 // The predicted downtime of a VM if its node crashed now, by phase.
@@ -449,11 +454,12 @@ struct StatusReport {
   std::vector<MirrorReport> mirrors;  // by name
   // All that have not expired. Their alarms are not among `alarms`.
   std::vector<AcknowledgedProblem> acknowledged;
+  DrillReport drill;
   CLUSTERD_FIELDS(s.name, s.uuid, s.initialized, s.quorate, s.synced, s.epoch, s.coordinator,
                   s.members, s.armed, s.wait_for_all, s.blocked_by, s.alarms, s.reserve, s.nodes,
                   s.vms, s.operations, s.config_version, s.feature_level, s.time, s.undeclared,
                   s.coverage, s.resources, s.backups, s.disaster_recovery, s.scheduling, s.tasks,
-                  s.mirrors, s.acknowledged);
+                  s.mirrors, s.acknowledged, s.drill);
 };
 
 enum class ActionKind : std::uint8_t {

@@ -37,8 +37,9 @@ struct Death {
   // The boot had announced an exit for its fence. It counts against the limits on fences, even if
   // its watchdog has ended it.
   bool announced = false;
+  bool for_drill = false;  // a drill has caused it, so it counts against no limit
 
-  CLUSTERD_FIELDS(s.cause, s.at, s.detail, s.epoch, s.announced);
+  CLUSTERD_FIELDS(s.cause, s.at, s.detail, s.epoch, s.announced, s.for_drill);
   friend bool operator==(const Death&, const Death&) = default;
 };
 
@@ -175,8 +176,9 @@ struct PowerOperationResult {
   std::vector<std::string> level;         // the devices of the level that decided the outcome
   std::string detail;                     // the output of the fence agent
   std::optional<Notice> reason = {};      // why the daemon ran no agent
+  Duration took{0};  // from the intent until the last agent had ended; 0 if unknown
 
-  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason);
+  CLUSTERD_FIELDS(s.op, s.target, s.outcome, s.statuses, s.level, s.detail, s.reason, s.took);
 };
 
 // Log entry for a successful power pre-check (R18): the node's links failed, and its devices twice
@@ -230,9 +232,10 @@ struct NamedDevice {
 enum class FenceExitCause : std::uint8_t {
   stuck_start,   // R23
   lost_storage,  // R38
+  drill,         // R39; only DrillCommand announces it
 };
 constexpr FenceExitCause enum_last(FenceExitCause) {
-  return FenceExitCause::lost_storage;
+  return FenceExitCause::drill;
 }
 
 // Log entry: the sender's daemon is about to leave the group, so that its node can be fenced (S6).

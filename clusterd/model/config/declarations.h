@@ -242,6 +242,7 @@ struct ClusterSettings {
   bool confirm_power_off = true;     // queries the power of an absent node that is not fenced (R18)
   bool automatic_heartbeats = true;  // on each shared file system that has disks of VMs
   bool reserve_power_loss = true;    // false accepts that a loss of power needs an operator
+  Duration drill_every{0};           // 0: drills run only on request
 
   CLUSTERD_KEYS(
       Key("name", s.name, as::kName),
@@ -268,7 +269,8 @@ struct ClusterSettings {
       Key("access.groups", s.access_groups), Key("drain_on_shutdown", s.drain_on_shutdown),
       Key("fencing.confirm_power_off", s.confirm_power_off),
       Key("automatic_heartbeats", s.automatic_heartbeats),
-      Key("reserve.power_loss", s.reserve_power_loss));
+      Key("reserve.power_loss", s.reserve_power_loss),
+      Key("drill_every", s.drill_every, as::duration(std::chrono::hours(1)).or_zero()));
   friend bool operator==(const ClusterSettings&, const ClusterSettings&) = default;
 };
 

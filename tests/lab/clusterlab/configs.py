@@ -1,5 +1,7 @@
 """Generates the configuration files of a node from the topology."""
 
+import uuid
+
 from .topology import QNETD_ADDRESS
 
 WATCHDOG_FILE = "/var/lib/clusterd/watchdog-device"  # exists only if a test starts watchdog.py
@@ -99,7 +101,12 @@ def _quorum_device(topology):
 """
 
 
-def libvirtd_conf(host_uuid):
+def system_uuid(node):
+    """Returns the UUID that both the BMC and the libvirt of a node report."""
+    return uuid.UUID(int=node.index)
+
+
+def libvirtd_conf(node):
     # With the short keepalive, a migration to an unresponsive host fails after 4 s instead of 29 s.
     return f"""auth_unix_rw = "none"
 unix_sock_group = "root"
@@ -108,7 +115,7 @@ unix_sock_rw_perms = "0770"
 listen_tls = 0
 listen_tcp = 1
 auth_tcp = "none"
-host_uuid = "{host_uuid}"
+host_uuid = "{system_uuid(node)}"
 keepalive_interval = 1
 keepalive_count = 3
 """
@@ -155,7 +162,7 @@ startlan 1
   allowed_auths_user none md2 md5 straight
   allowed_auths_operator none md2 md5 straight
   allowed_auths_admin none md2 md5 straight
-  guid {node.index:032x}
+  guid {system_uuid(node).hex}
 endlan
 chassis_control "{power_command}"
 user 1 false "" "test" user 10 none md2 md5 straight

@@ -74,7 +74,7 @@ class Node:
         write_file(self.disk("/etc/hosts"), configs.hosts(self.topology))
         write_file(self.disk("/etc/corosync/corosync.conf"), configs.corosync_conf(self.topology))
         write_file(self.disk("/etc/corosync/authkey"), configs.corosync_key(self.topology), 0o400)
-        write_file(self.disk("/etc/libvirt/libvirtd.conf"), configs.libvirtd_conf(machine_id))
+        write_file(self.disk("/etc/libvirt/libvirtd.conf"), configs.libvirtd_conf(self.plan))
         write_file(self.disk("/etc/libvirt/qemu.conf"), configs.QEMU_CONF)
         write_file(self.disk(f"{CREDENTIALS}/secrets-encryption-key"), uuid.uuid4().hex, 0o400)
         write_file(self.disk("/etc/clusterd/clusterd.yaml"), configs.CLUSTERD_YAML)

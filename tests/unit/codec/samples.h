@@ -94,6 +94,7 @@ inline std::vector<Message> sample_guest_messages(const VmId& vm, const OpId& op
       sample_of(CredentialCommandEntry{
           {"ci", {CredentialKind::token, {Role::operator_, {{"team", {"shop"}}}}, "0f"}}, 9}),
       sample_of(AcknowledgeAlarmEntry{{"vm_drift", "1f-1.", "known", Duration(60'000)}, 9, "root"}),
+      sample_of(DrillCommandEntry{{{}, 7, FenceForDrill{"n1", {"bmc-n1"}}}, 9, "root"}),
       sample_of(UnacknowledgeAlarmEntry{{"vm_drift"}, 9, "root"}),
       sample_of(ExpireTask{{op}}),
       sample_of(ReconfigureVm{vm}),

@@ -22,6 +22,7 @@ std::optional<Notice> on(ApplyContext& entry, const AcceptState& body);
 std::optional<Notice> on(ApplyContext& entry, const CredentialCommandEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const AcknowledgeAlarmEntry& body);
 std::optional<Notice> on(ApplyContext& entry, const UnacknowledgeAlarmEntry& body);
+std::optional<Notice> on(ApplyContext& entry, const DrillCommandEntry& body);
 
 // Returns why the VM cannot be migrated, regardless of capacity, or nullopt. Precondition:
 // `state` contains the VM.

@@ -12,6 +12,7 @@
 #include "clusterd/engine/data/sites/operations.h"
 #include "clusterd/engine/data/sites/ownership.h"
 #include "clusterd/engine/data/sites/plan_members.h"
+#include "clusterd/engine/kernel/calendar.h"
 #include "clusterd/engine/kernel/effective_domain.h"
 #include "clusterd/engine/kernel/hold.h"
 #include "clusterd/engine/kernel/node_names.h"
@@ -175,6 +176,7 @@ void reset_changed_devices(ClusterState& state, const Configuration& next) {
                         !(is_renamed && may_use_node_name(before));
       if (same) continue;
       node.device_status.erase(name);
+      node.proofs.devices.erase(name);
       if (node.power && node.power->kind == PowerOpKind::power_status) node.power.reset();
     }
   }
@@ -182,6 +184,9 @@ void reset_changed_devices(ClusterState& state, const Configuration& next) {
 
 void install_configuration(ClusterState& state, Configuration config) {
   reset_changed_devices(state, config);
+  if (config.cluster.drill_every != state.config.cluster.drill_every) {
+    state.drill.scheduled_since = date_of(state, state.time);
+  }
   const VmDeclarations before = state.config.vms;
   const Affected affected = affected_by(state, config);
   for (const auto& [name, after] : affected.vms) {

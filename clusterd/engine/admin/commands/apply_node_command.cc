@@ -6,12 +6,14 @@
 #include "clusterd/engine/admin/commands/apply_admin.h"
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/model/cluster/heartbeat_tracker.h"
 #include "clusterd/notices/admin.h"
 #include "clusterd/notices/conditions.h"
+#include "clusterd/notices/drill.h"
 
 namespace clusterd {
 namespace {
@@ -65,6 +67,7 @@ std::optional<Notice> request_fence(ApplyContext& entry, const NodeCommandEntry&
   } else if (!node.loss || node.loss->boot != body.host.boot) {
     return notice::command_node_not_lost(name);
   }
+  node.drill_fence.reset();  // the operator's fence tries all levels
   // `loss` can be set for a live node too, if it is back in Corosync's ring without its daemon.
   if (node.loss) {
     node.loss->manual = ManualFence::requested;
@@ -93,6 +96,7 @@ std::optional<Notice> cancel_fence(ApplyContext& entry, const NodeCommandEntry& 
     return notice::command_node_not_lost(name);
   }
   node.fence_requested.reset();
+  node.drill_fence.reset();
   restart_daemon_wait(state, node);
   if (node.loss) node.loss->manual = ManualFence::cancelled;
   cancel_power_on(node);
@@ -210,6 +214,10 @@ std::optional<Notice> drain_node(ApplyContext& entry, const NodeCommandEntry& bo
 std::optional<Notice> undrain_node(ClusterState& state, const NodeCommandEntry& body) {
   const NodeId id = body.host.node;
   if (!state.nodes.at(id).maintenance) return notice::undrain_not_drained(node_name(state, id));
+  if (awaits_drill_fence(state, state.nodes.at(id), state.time)) {
+    return notice::drill_fence_pending(node_name(state, id));
+  }
+  state.nodes.at(id).drill_fence.reset();
   record_node_command(state, id, notice::command_undrain(node_name(state, id), body.reason));
   end_maintenance(state, id);
   return std::nullopt;

@@ -197,6 +197,7 @@ void RequestTracker::on(StepContext& context, const ClientRequest& event, const 
           [&](const UnacknowledgeAlarm& request) {
             enqueue(context, event, UnacknowledgeAlarmEntry{request});
           },
+          [&](const DrillCommand& request) { enqueue(context, event, DrillCommandEntry{request}); },
           [&](const MirrorCommand& request) {
             enqueue(context, event, MirrorCommandEntry{request.mirror, request.kind, request.node},
                     follow_task(request.wait));

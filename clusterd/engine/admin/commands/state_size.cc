@@ -49,6 +49,14 @@ constexpr std::size_t kMirrorAllowance = 2048 + kTaskAllowance + 4 * kMirrorProb
 // A VM is assumed to have a failed start on at most this many nodes at a time.
 constexpr std::size_t kMaxFailedNodes = 32;
 
+std::size_t drill_allowance(const Configuration& config, std::size_t nodes) {
+  std::size_t proofs = 2 * nodes + 1;
+  for (const auto& [name, node] : config.nodes) {
+    for (const auto& level : node.fencing) proofs += level.size();
+  }
+  return kDrillSetupLimit + proofs * (kDrillFailureLimit + 2 * limits::kName);
+}
+
 std::size_t vm_allowance(std::size_t nodes) {
   return kVmAllowance + kVmAllowancePerNode * std::min(nodes, kMaxFailedNodes) + kFailoverEntry;
 }
@@ -230,6 +238,7 @@ std::size_t budget_with(const ClusterState& state, const Configuration& config,
   size += config.sites.size() * (10 * kMaxPemBytes + limits::kName + 192);  // their credentials
   size += kAdditionsLimit + kSnapshotMetadataLimit + config.mirrors.size() * kMirrorAllowance;
   size += volume_allowance(config, nodes) + Acknowledgement::kMaxCount * kAcknowledgementAllowance;
+  size += drill_allowance(config, nodes);
   size += kDiskSnapshotsLimit + kSnapshotJobLimit * (kOutcomeAllowance + kTaskAllowance);
   size += firmware_budget(state, config) + backup_allowance(config) + ownership_allowance(config);
   size += (config.recovery_plans.size() + config.sites.size() * kMaxRefusedOffers) * 2 *

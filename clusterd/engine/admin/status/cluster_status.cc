@@ -6,6 +6,7 @@
 #include "clusterd/engine/admin/status/alarms.h"
 #include "clusterd/engine/admin/status/backup_status.h"
 #include "clusterd/engine/admin/status/current_status.h"
+#include "clusterd/engine/admin/status/drill_status.h"
 #include "clusterd/engine/admin/status/guest_status.h"
 #include "clusterd/engine/admin/status/node_status.h"
 #include "clusterd/engine/admin/status/site_status.h"
@@ -180,6 +181,7 @@ StatusReport report_status(const ClusterState& state, const LocalView& local, Cl
   report_backup_alarms(report);
   report.tasks = report_tasks(state, local, now, kEndedTasks);
   report_task_alarms(report.tasks, report.alarms);
+  report_drills(state, now, report);
   report.alarms.insert(report.alarms.end(), local.alarms.begin(), local.alarms.end());
   for (Undeclared& found : undeclared_domains(state)) {
     report.undeclared.push_back({std::move(found.domain.name), found.vm.str(),

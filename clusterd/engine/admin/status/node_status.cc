@@ -12,6 +12,7 @@
 #include "clusterd/engine/kernel/upgrade.h"
 #include "clusterd/engine/placement/migration/drain.h"
 #include "clusterd/engine/placement/protection/protection.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/membership.h"
 #include "clusterd/notices/status.h"
 
@@ -102,6 +103,7 @@ std::optional<WatchdogReport> report_watchdog(const ClusterState& state, const N
   const auto& status = node.watchdog;
   if (!status || (!status->armed && !status->problem)) return std::nullopt;
   std::optional<Notice> problem = status->problem;
+  if (!problem && node.proofs.watchdog.failure) problem = notice::watchdog_failed_drill();
   if (!problem && !status->unsafe.empty()) problem = notice::external_message(status->unsafe);
   return WatchdogReport{status->armed,      has_trusted_watchdog(state, node),    status->device,
                         std::move(problem), watchdog_expiry_wait(state, *status), status->paths};
@@ -183,6 +185,8 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   if (member != nullptr) report.feature_level = member->feature_level;
   report.restart_blocked_by = daemon_restart_blocker(state, id);
   report.conditions = report_conditions(state, id);
+  report.vm_proof = node.proofs.vms;
+  report.watchdog_proof = node.proofs.watchdog;
   const NodeDeclaration* declaration = node_declaration(state, id);
   if (declaration == nullptr) return report;
   report.declared = true;
@@ -191,6 +195,8 @@ NodeReport report_node(const ClusterState& state, NodeId id, const Capacity& cap
   for (const auto& level : declaration->fencing) {
     for (const std::string& device : level) {
       report.fence_devices.push_back(report_device(state, node, device));
+      const auto proof = node.proofs.devices.find(device);
+      if (proof != node.proofs.devices.end()) report.fence_devices.back().proof = proof->second;
     }
   }
   return report;

@@ -4,11 +4,13 @@
 
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/model/config/fence_target.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/standby_rules.h"
@@ -131,6 +133,11 @@ void close_fence_of_live_node(ClusterState& state, const PowerOperationResult& b
   NodeState& node = state.nodes.at(id);
   node.fence_requested.reset();
   restart_daemon_wait(state, node);
+  if (problem && node.drill_fence) {
+    // The device may still act, and the node must then be powered on again.
+    node.settle_until = state.time + state.config.cluster.timers.post_fence_delay;
+    if (body.outcome == Outcome::failed_without_effect) node.drill_fence.reset();
+  }
   if (problem) {
     record(state, EventKind::fence_failed, id, std::nullopt,
            notice::fence_failed_node_alive(node_name(state, id), *problem));
@@ -144,8 +151,9 @@ void close_fence_of_live_node(ClusterState& state, const PowerOperationResult& b
 }
 
 // A technician may be working on a host that an operator has drained or shut down. The drain of a
-// reboot that has hung is no such sign.
+// reboot that has hung is no such sign, and neither is that of a drill.
 bool may_power_on(const ClusterState& state, const NodeState& node) {
+  if (drill_fence_of(state, node, node.boot) != nullptr) return true;
   const bool is_drained_for_shutdown = is_shutting_down(node) && node.drained_boot == node.boot;
   if (node.maintenance && !is_drained_for_shutdown) return false;
   return state.config.cluster.after_fence == AfterFence::power_on &&
@@ -196,6 +204,13 @@ std::optional<Notice> check_other_losses(const ClusterState& state, const Loss& 
   return {};
 }
 
+void record_fence_time(NodeState& node, const PowerOperationResult& body) {
+  for (const std::string& device : body.level) {
+    // A device that was reconfigured during the fence has no status.
+    if (node.device_status.contains(device)) node.proofs.devices[device].took = body.took;
+  }
+}
+
 // A fence confirms a death only if a whole level reports "off", the target is outside the ring, the
 // devices are trusted, and no other node can have been powered off instead.
 void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeState& node,
@@ -205,6 +220,7 @@ void close_fence(ApplyContext& entry, const PowerOperationResult& body, NodeStat
   const std::string name = node_name(state, target.node);
   const bool off = body.outcome == Outcome::done && all_off(body);
   record_fence_statuses(node, body.statuses);
+  if (off && drill_fence_of(state, node, target.boot) != nullptr) record_fence_time(node, body);
   std::optional<Notice> problem;
   if (!off) {
     problem = body.detail.empty() ? body.reason.value_or(notice::fence_off_not_reported())
@@ -456,6 +472,8 @@ Notice fence_started_notice(const ClusterState& state, NodeId id, const std::str
         return notice::fence_started_stuck_start(name, executor);
       case FenceExitCause::lost_storage:
         return notice::fence_started_storage_loss(name, executor);
+      case FenceExitCause::drill:
+        return notice::fence_started_drill(name, executor);
     }
   }
   const auto due = daemon_down_fence(state, id, state.time);
@@ -590,6 +608,7 @@ void admit_replacement(ClusterState& state, const NodeObserver& observer, const 
                      member->machine != node.machine;
   if (!waits) return;
   node.machine = member->machine;
+  node.proofs = {};
   node.boot = member->boot;
   observer.boot_joined(state, dead.node);
   node.replaced = false;
@@ -631,8 +650,9 @@ void record_death(ClusterState& state, const NodeObserver& observer, const NodeB
   const bool power_on = may_power_on(state, node);
   if (node.boot == host.boot) node.power_watch.reset();
   const bool announced = node.announced_exit && node.announced_exit->boot == host.boot;
-  node.dead.insert_or_assign(host.boot,
-                             Death{cause, state.time, detail, state.position.epoch, announced});
+  const bool for_drill = drill_fence_of(state, node, host.boot) != nullptr;
+  node.dead.insert_or_assign(
+      host.boot, Death{cause, state.time, detail, state.position.epoch, announced, for_drill});
   forget_old_boots(node);
   record(state, EventKind::node_dead, host.node, std::nullopt,
          notice::node_confirmed_dead(node_name(state, host.node), detail))

@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/fence_levels.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/model/limits.h"
 #include "clusterd/notices/fencing.h"
 
 namespace clusterd {
@@ -20,6 +22,16 @@ FenceLevels levels_for_operation(const ClusterState& state, NodeId target, const
     }
   }
   if (operation.kind == PowerOpKind::power_on) return levels;
+  const DrillFence* drill = drill_fence_of(state, node, operation.target.boot);
+  // The operator has accepted the risk of only one level. The first one backs up the watchdog.
+  if (operation.kind == PowerOpKind::fence && !node.loss && drill != nullptr &&
+      (node.fence_requested || drill->level.empty())) {
+    std::erase_if(levels, [&](const std::vector<NamedDevice>& level) {
+      return !drill->level.empty() &&
+             !std::ranges::equal(level, drill->level, {}, &NamedDevice::name);
+    });
+    if (levels.size() > 1) levels.resize(1);
+  }
   // Fencing levels are tried until one succeeds. A level whose "off" confirms nothing (R17) comes
   // last, or its success would keep a trusted level from being tried.
   const auto is_trusted = [&](const std::vector<NamedDevice>& level) {
@@ -47,6 +59,12 @@ void FenceExecutor::on(StepContext& context, const PowerOperationEnded& event) {
   found->second.ended_at = context.now();
   found->second.result = PowerOperationResult{event.op,       event.target, event.outcome,
                                               event.statuses, event.level,  event.detail};
+  const auto target = context.state().nodes.find(event.target);
+  if (target == context.state().nodes.end()) return;
+  if (const auto& power = target->second.power; power && power->id == event.op) {
+    found->second.result->took =
+        std::clamp(context.cluster_now() - power->since, Duration(0), limits::kDuration);
+  }
 }
 
 void FenceExecutor::on_applied(StepContext& context, const Tick& tick) {

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/heartbeats/storage_loss.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/storage.h"
 
@@ -47,14 +49,21 @@ bool has_open_announcement(const NodeState& node, ClusterTime now) {
 Duration pause_for_fence(const NodeState& node) {
   constexpr Duration kShortestPause{60000};
   if (!may_be_armed(node)) return kShortestPause;
-  return std::max(kShortestPause, shortest_wait(node.watchdog->lease, node.watchdog->timeout));
+  const Duration wait = shortest_wait(node.watchdog->lease, node.watchdog->timeout);
+  // In a drill, the devices begin only at the end of that wait.
+  const bool is_drill = node.announced_exit && node.announced_exit->cause == FenceExitCause::drill;
+  return is_drill ? wait + kShortestPause : std::max(kShortestPause, wait);
 }
 
 std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
-  if (!state.is_armed()) return disarm_notice(state);
-  if (!has_trusted_level(state, id) && !can_confirm_by_watchdog(state, id)) {
+  if (state.is_armed() && !has_trusted_level(state, id) && !can_confirm_by_watchdog(state, id)) {
     return notice::member_fence_no_trusted_device();
   }
+  return member_outage_blocker(state, id, now);
+}
+
+std::optional<Notice> member_outage_blocker(const ClusterState& state, NodeId id, ClusterTime now) {
+  if (!state.is_armed()) return disarm_notice(state);
   if (is_needed_for_quorum(state, id)) return notice::member_fence_needed_for_quorum();
   for (const auto& [other, node] : state.nodes) {
     // The fence of a lost node may be retried for hours, so only that of a member counts.
@@ -68,7 +77,8 @@ std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId id,
 std::optional<PendingFence> announced_fence(const ClusterState& state, NodeId id, ClusterTime now) {
   const NodeState& node = state.nodes.at(id);
   if (node.loss || !node.daemon_died || !has_open_announcement(node, now)) return std::nullopt;
-  return PendingFence{node.announced_exit->at, member_fence_blocker(state, id, now)};
+  return PendingFence{end_of_watchdog_test(state, node).value_or(node.announced_exit->at),
+                      member_fence_blocker(state, id, now)};
 }
 
 bool awaits_watchdog_reset(const ClusterState& state, NodeId id, ClusterTime now) {
@@ -81,6 +91,7 @@ std::optional<Notice> on(ApplyContext& entry, const AnnounceFenceExit& body) {
   const Member* member = synced_member(state, entry.sender);
   if (member == nullptr) return notice::sender_not_synced();
   if (member->incarnation != entry.message.incarnation) return notice::sender_not_member();
+  if (body.cause == FenceExitCause::drill) return notice::drill_not_due();
   if (auto blocker = member_fence_blocker(state, entry.sender, state.time)) return blocker;
   // Since the sender decided, the storage may have returned, and may even have been lost again.
   if (body.cause == FenceExitCause::lost_storage) {

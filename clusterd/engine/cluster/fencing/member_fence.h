@@ -13,12 +13,16 @@
 namespace clusterd {
 
 // Returns how long a daemon that has exited for this fence stays out of the group: 60 s, or until
-// an armed watchdog has certainly reset the node if that takes longer.
+// an armed watchdog has certainly reset the node if that takes longer. For a drill, it is the sum.
 [[nodiscard]] Duration pause_for_fence(const NodeState& node);
 
-// Returns why the node must not be fenced for either cause, or nullopt: the cluster is disarmed,
-// neither a device nor a watchdog could confirm the death, quorum needs the node, another node is
-// being fenced, or a limit of R19 applies.
+// Returns why the cluster must not take the node down on purpose, or nullopt: the cluster is
+// disarmed, quorum needs the node, another node is being fenced, or a limit of R19 applies.
+[[nodiscard]] std::optional<Notice> member_outage_blocker(const ClusterState& state, NodeId node,
+                                                          ClusterTime now);
+
+// The same for a fence with either cause, which also needs a device or a watchdog that could
+// confirm the death.
 [[nodiscard]] std::optional<Notice> member_fence_blocker(const ClusterState& state, NodeId node,
                                                          ClusterTime now);
 

@@ -5,11 +5,13 @@
 
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
 #include "clusterd/engine/cluster/fencing/device_monitor.h"
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/heartbeats/heartbeats.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/node_lifecycle.h"
 #include "clusterd/engine/kernel/queries.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
 
@@ -177,7 +179,8 @@ void plan_lost(const ClusterState& state, NodeId id, ClusterTime now, PowerPlan&
   }
   // During the delay, only the power status is queried. A node that is already off is fenced at
   // once, which does no harm and confirms its death.
-  const ClusterTime due = end_of_fence_delay(state, id);
+  const ClusterTime due = std::max(end_of_fence_delay(state, id),
+                                   end_of_watchdog_test(state, node).value_or(ClusterTime{}));
   const bool wait =
       loss.manual != ManualFence::requested && loss.last_status != Power::off && now < due;
   if (wait) keep_earliest(plan.next, due);
@@ -257,6 +260,9 @@ Notice describe_next_attempt(const ClusterState& state, NodeId id, ClusterTime n
   if ((loss.cold_start || loss.may_be_booting) && loss.last_status != Power::off &&
       now < loss.since + startup) {
     return notice::fence_waits_for_boot(until(loss.since + startup));
+  }
+  if (const auto end = end_of_watchdog_test(state, node); end && now < *end) {
+    return notice::fence_waits_for_drill(until(*end));
   }
   const ClusterTime first = loss.since + fence_delay(state, id);
   if (loss.attempts == 0 && now < first) return notice::fence_waits_for_priority(until(first));

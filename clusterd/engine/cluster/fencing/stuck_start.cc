@@ -51,6 +51,7 @@ std::optional<Notice> common_cause_blocker(const ClusterState& state, NodeId id,
       return notice::stuck_start_on_other_node(node_name(state, other));
     }
     for (const auto& [boot, death] : node.dead) {
+      if (death.for_drill) continue;
       if ((death.cause != DeathCause::new_boot || death.announced) && now - death.at < kWindow)
         ++deaths;
     }

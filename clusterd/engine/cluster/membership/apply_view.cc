@@ -4,6 +4,7 @@
 
 #include "clusterd/engine/cluster/fencing/apply_fencing.h"
 #include "clusterd/engine/cluster/fencing/daemon_down.h"
+#include "clusterd/engine/cluster/fencing/drill_fence.h"
 #include "clusterd/engine/cluster/fencing/member_fence.h"
 #include "clusterd/engine/cluster/watchdog/lease.h"
 #include "clusterd/engine/kernel/failover_records.h"
@@ -19,6 +20,7 @@ namespace {
 // Counts a loss or an unannounced reboot. Too many within an hour put the node in quarantine.
 void note_unclean_exit(ClusterState& state, NodeId id) {
   NodeState& node = state.nodes.at(id);
+  if (drill_fence_of(state, node, node.boot) != nullptr) return;
   const bool before = quarantined_until(node, state.time).has_value();
   std::erase_if(node.unclean_exits,
                 [&](ClusterTime at) { return at + kUncleanWindow <= state.time; });
@@ -110,7 +112,12 @@ void admit_member(ApplyContext& entry, NodeId id, Member& member, const ActiveVi
   const bool returned =
       node.loss || previous == before.members.end() || previous->second.boot == BootId{};
   note_return(state, node, member);
-  if (node.machine != member.machine) release_name(state, id);
+  if (node.machine != member.machine) {
+    release_name(state, id);
+    node.proofs = {};
+  }
+  // The boot has survived the test of its watchdog, or has ended.
+  if (!known && !node.fence_requested) node.drill_fence.reset();
   node.machine = member.machine;
   node.replaced = false;
   if (node.boot != member.boot) {

@@ -6,6 +6,7 @@
 #include "clusterd/engine/kernel/queries.h"
 #include "clusterd/model/cluster/lease_renewer.h"
 #include "clusterd/model/cluster/watchdog_timing.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/watchdog.h"
 
@@ -151,7 +152,7 @@ bool are_last_watchdogs_closing(const ClusterState& state) {
 bool has_trusted_watchdog(const ClusterState& state, const NodeState& node) {
   const auto& watchdog = node.watchdog;
   return watchdog && watchdog->armed && watchdog->boot == node.boot &&
-         is_reliable(state, *watchdog);
+         is_reliable(state, *watchdog) && !node.proofs.watchdog.failure;
 }
 
 Notice daemon_loss_outlook(const ClusterState& state, NodeId id) {
@@ -183,6 +184,7 @@ std::optional<Notice> watchdog_fencing_blocker(const ClusterState& state, const 
   // The watchdog stops while a host is suspended (Linux, drivers/watchdog/iTCO_wdt.c).
   if (node.facts.may_sleep) return notice::watchdog_may_be_suspended(name);
   if (!is_reliable(state, *watchdog)) return notice::watchdog_unsafe(watchdog->unsafe);
+  if (node.proofs.watchdog.failure) return notice::watchdog_failed_drill();
   return {};
 }
 

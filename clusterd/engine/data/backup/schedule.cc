@@ -54,6 +54,8 @@ std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind
     return periodic_job(std::move(task), record.test, record.since, policy.test_every,
                         window_of(state, policy.window));
   }
+  // A drill deletes its point at once, and a copy of it would stay for good.
+  if (state.drill.run && state.drill.run->canary == task.vm) return std::nullopt;
   task.copy_to = copy_target(state.config, policy);
   const auto& copied = record.copy.success;
   if (kind != BackupJobKind::copy || task.copy_to.empty() ||

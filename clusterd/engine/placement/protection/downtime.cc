@@ -45,6 +45,19 @@ class Spans {
   std::map<Key, Duration> longest_;
 };
 
+// Returns how long the level took in its last drill, or 0 unless that is known and it still works.
+Duration drilled_fence(const NodeState& node, const std::vector<std::string>& level) {
+  Duration took{0};
+  for (const std::string& device : level) {
+    const auto proof = node.proofs.devices.find(device);
+    const bool works = proof != node.proofs.devices.end() && !proof->second.failure &&
+                       is_device_verified(node, device, node.boot);
+    if (!works) return Duration(0);
+    took = std::max(took, proof->second.took);
+  }
+  return took;
+}
+
 // Returns how many nodes would share the VMs of `lost`. A spare node takes all of them.
 std::size_t recovery_targets(const ClusterState& state, NodeId lost) {
   std::size_t workers = 0;
@@ -86,7 +99,11 @@ Downtime::Downtime(const ClusterState& state, Duration detection)
         boots.forget(*event.vm);
       }
     } else if (event.node) {
-      if (event.kind == EventKind::node_lost) losses.begin(*event.node, event.at);
+      if (event.kind == EventKind::node_lost) {
+        // The fence of a running node includes the time in which Corosync notices its effect.
+        fences.since(*event.node) ? fences.forget(*event.node)
+                                  : losses.begin(*event.node, event.at);
+      }
       if (event.kind == EventKind::fence_started) fences.begin(*event.node, event.at);
       if (event.kind == EventKind::node_dead) {
         // A death confirmed at once, without a fence, means that the node was found powered off
@@ -105,6 +122,9 @@ Downtime::Downtime(const ClusterState& state, Duration detection)
   boots_ = std::move(boots).take();
   fences_ = std::move(fences).take();
   for (const auto& [vm, took] : starts_) longest_start_ = std::max(longest_start_, took);
+  for (const auto& [id, node] : state.nodes) {
+    longest_start_ = std::max(longest_start_, node.proofs.vms.took);
+  }
   for (const auto& [id, record] : state.failovers) {
     agreement_ = std::max(agreement_, record.view_installed - record.ring);
   }
@@ -177,13 +197,19 @@ Duration Downtime::until_up(const VmId& id, NodeId lost, int depth) const {
   return up;
 }
 
-// Returns how long it would take to confirm the node's death: its longest observed fence, or else
-// an estimate from the query time of its first usable fencing level, or else the watchdog wait.
+// Returns how long it would take to confirm the node's death: its longest observed fence, which
+// includes the last drill of its first fencing level. Without one, it is an estimate from the query
+// time of its first usable level, or else the watchdog wait.
 std::optional<Duration> Downtime::fence(NodeId id) const {
   if (!can_be_fenced(state_, id)) return std::nullopt;
-  if (const auto seen = fences_.find(id); seen != fences_.end()) return seen->second;
   const NodeState& node = state_.nodes.at(id);
-  for (const auto& level : node_declaration(state_, id)->fencing) {
+  const auto& levels = node_declaration(state_, id)->fencing;
+  const Duration drilled = levels.empty() ? Duration(0) : drilled_fence(node, levels.front());
+  if (const auto seen = fences_.find(id); seen != fences_.end()) {
+    return std::max(seen->second, drilled);
+  }
+  if (drilled > Duration(0)) return drilled;
+  for (const auto& level : levels) {
     Duration slowest{0};
     bool usable = !level.empty();
     for (const std::string& device : level) {

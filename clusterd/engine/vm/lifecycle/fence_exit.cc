@@ -15,6 +15,7 @@
 #include "clusterd/engine/vm/disks/storage_health.h"
 #include "clusterd/engine/vm/readiness/needs.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
+#include "clusterd/notices/drill.h"
 #include "clusterd/notices/fencing.h"
 #include "clusterd/notices/hung_libvirt.h"
 #include "clusterd/notices/storage.h"
@@ -254,6 +255,8 @@ Notice fence_exit_notice(FenceExitCause cause, Duration pause) {
       break;
     case FenceExitCause::lost_storage:
       return notice::exit_for_storage_loss(pause);
+    case FenceExitCause::drill:
+      return notice::exit_for_drill(pause);
   }
   return notice::exit_for_stuck_start(pause);
 }

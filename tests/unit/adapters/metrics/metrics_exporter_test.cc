@@ -139,6 +139,7 @@ MetricsSnapshot snapshot() {
               Duration(7250)},
              {"db1", VmStatus::pending, Health::none, {}}};
   now.devices = {{"n1", "bmc-n1", true, Duration(120)}, {"n2", "bmc-n2", false, Duration(0)}};
+  now.proofs = {{"n1", "device", "bmc-n1", {}}};
   now.undeclared = {{"n2", "stranger"}};
   now.vms.at(1).start_blocked = StartError::image_locked;
   now.violations = {{"db1", "n1", HardRule::avoid, Repair::impossible, {}}};

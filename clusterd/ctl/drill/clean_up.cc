@@ -1,0 +1,132 @@
+#include "clusterd/ctl/drill/clean_up.h"
+
+#include <algorithm>
+
+#include "clusterd/ctl/storage/volume_plan.h"
+#include "clusterd/notices/ctl_drill.h"
+
+namespace clusterd::ctl::drill {
+namespace {
+
+// Repeats an action until it succeeds, because a job of the canary or another change of the
+// configuration may be in its way.
+Failure repeat(DrillSession& session, const char* goal, const std::function<Failure()>& action) {
+  return session.wait(goal, {}, [&] { return Poll{action()}; });
+}
+
+// The UUID is random, so no other VM has it.
+const VmDeclaration* find_canary(const Configuration& config, const VmId& canary) {
+  const auto found = config.vms.find(canary_name(canary));
+  return found != config.vms.end() && found->second.domain.uuid == canary ? &found->second
+                                                                          : nullptr;
+}
+
+// Sets `result` if the point cannot be deleted by design.
+Failure delete_point(DrillSession& session, const Configuration& config, Notice& result) {
+  const std::string name = canary_name(session.canary());
+  std::string point;
+  std::string repository;
+  Failure failure = session.wait_for_status("idle", kLongStep, [&](const StatusReport& status) {
+    point = canary_point(status, name);
+    for (const VmBackupReport& vm : status.backups.vms) {
+      if (vm.name == name) repository = vm.repository;
+    }
+    const auto job = std::ranges::find(status.backups.jobs, name, &BackupJobReport::vm);
+    if (job == status.backups.jobs.end()) return Poll{};
+    // A backup may be queued behind others for hours. The job may also have just ended.
+    const bool waits = job->kind == BackupJobKind::backup && job->state == BackupJobStatus::queued;
+    const Failure kept = waits ? session.request(CancelBackup{{}, name}) : Failure();
+    return Poll{kept.value_or(notice::drill_awaits_job(job->reason))};
+  });
+  if (failure || point.empty() || !config.repositories.contains(repository)) return failure;
+  if (config.repositories.at(repository).append_only) {
+    result = notice::drill_point_kept(point, repository);
+    return std::nullopt;
+  }
+  return session.request(
+      BackupCommand{.kind = BackupJobKind::delete_point, .vm = name, .point = point, .wait = true},
+      kLongStep);
+}
+
+Failure delete_declaration(DrillSession& session) {
+  const auto stored = fetch_configuration(session.options());
+  if (const auto* reply = std::get_if<ControlReply>(&stored)) return failure_of(*reply);
+  const auto& config = std::get<Configuration>(stored);
+  if (find_canary(config, session.canary()) == nullptr) return std::nullopt;
+  const std::string name = canary_name(session.canary());
+  if (Failure running = session.request(VmCommand{name, VmCommandKind::force_stop})) return running;
+  ApplyConfiguration deletion{.base = config.version, .deletions = {{ConfigSection::vms, name}}};
+  deletion.confirmed_removals = {"vms." + name};
+  return session.request(deletion);
+}
+
+// The cluster rejects the deletion of a volume that any VM has.
+Failure delete_volumes(DrillSession& session) {
+  const auto fetched = fetch_storage(session.options());
+  if (const auto* reply = std::get_if<ControlReply>(&fetched)) return failure_of(*reply);
+  const std::string name = canary_name(session.canary());
+  for (const VolumeReport& volume : std::get<StorageReport>(fetched).volumes) {
+    if (volume.record.vm != name || !volume.name.name.starts_with(name + "-vda-")) continue;
+    if (!volume.used_by.empty()) return notice::drill_awaits_volume(volume.name.str());
+    const VolumeCommand deletion{{VolumeAction::remove, volume.name}};
+    if (Failure failure = session.request(deletion)) return failure;
+  }
+  return std::nullopt;
+}
+
+// A volume that is still being created has no record yet.
+Failure await_volume_job(DrillSession& session) {
+  const std::string prefix = "/" + canary_name(session.canary()) + "-vda-";
+  return session.wait_for_status("idle", {}, [&](const StatusReport& status) {
+    for (const TaskReport& report : status.tasks) {
+      if (report.task.ended || report.task.subject.find(prefix) == std::string::npos) continue;
+      return Poll{notice::drill_awaits_volume(report.task.subject)};
+    }
+    return Poll{};
+  });
+}
+
+}  // namespace
+
+std::string canary_point(const StatusReport& status, const std::string& canary) {
+  const auto vm = std::ranges::find(status.backups.vms, canary, &VmBackupReport::name);
+  if (vm == status.backups.vms.end() || !vm->backup.success) return "";
+  return vm->backup.success->result ? vm->backup.success->result->point : "";
+}
+
+Failure release_node(DrillSession& session) {
+  std::string drained;
+  const Failure failure =
+      session.wait_for_status("fenced", kLongStep, [&](const StatusReport& status) {
+        drained = status.drill.run ? status.drill.run->drained : "";
+        return Poll{status.drill.is_fencing ? Failure(notice::drill_awaits_fence(drained))
+                                            : Failure()};
+      });
+  if (failure || drained.empty()) return failure;
+  const NodeCommand undrain{.name = drained, .kind = NodeCommandKind::undrain, .reason = "drill"};
+  if (Failure kept = repeat(session, "undrained", [&] { return session.request(undrain); })) {
+    return kept;
+  }
+  return session.send(RecordDrillDrain{});
+}
+
+StepOutcome clean_up(DrillSession& session) {
+  // A failure to undrain the node or to delete the point must not leave the canary running.
+  Failure failure = release_node(session);
+  const auto keep_first = [&](Failure next) { failure = failure ? failure : std::move(next); };
+  const auto stored = fetch_configuration(session.options());
+  if (const auto* reply = std::get_if<ControlReply>(&stored)) return failed(*failure_of(*reply));
+  const auto& config = std::get<Configuration>(stored);
+  Notice result = notice::drill_cleaned_up();
+  if (find_canary(config, session.canary()) != nullptr) {
+    if (Failure kept = delete_point(session, config, result)) {
+      result = notice::drill_point_not_deleted(*kept);
+    }
+  }
+  keep_first(repeat(session, "deleted", [&] { return delete_declaration(session); }));
+  if (!failure) keep_first(await_volume_job(session));
+  if (!failure) keep_first(repeat(session, "deleted", [&] { return delete_volumes(session); }));
+  return failure ? failed(*failure) : passed(result);
+}
+
+}  // namespace clusterd::ctl::drill

@@ -1,0 +1,10 @@
+// `clusterctl drill` (decision 0150).
+#pragma once
+
+#include "clusterd/ctl/core/command.h"
+
+namespace clusterd::ctl {
+
+[[nodiscard]] Commands drill_commands();
+
+}  // namespace clusterd::ctl

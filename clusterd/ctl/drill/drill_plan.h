@@ -1,0 +1,54 @@
+// Chooses what a drill tests, and decides whether it may fence a node. Nothing here does I/O.
+#pragma once
+
+#include <optional>
+#include <set>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "clusterd/model/api/report.h"
+#include "clusterd/model/drill.h"
+
+namespace clusterd::ctl::drill {
+
+struct DrillPlan {
+  std::vector<std::string> nodes;    // online and able to run VMs; the drill's own node is first
+  std::vector<std::string> skipped;  // the nodes that would be among them if they were online
+  std::string storage;
+  std::vector<DeclaredNetwork> networks;
+  std::string repository;  // empty if none is declared
+};
+
+// Fills in what `setup` leaves open: all nodes, the storage and the repository that most VMs use,
+// and the bridges of the VMs that may run on every node. `self` is the node of this host. Returns
+// the rejection if an object is unknown or unsuitable.
+[[nodiscard]] std::variant<DrillPlan, Notice> plan_drill(const Configuration& config,
+                                                         const StatusReport& status,
+                                                         const DrillSetup& setup,
+                                                         const std::string& self);
+
+// Returns a name such as "br0" or "br0.12".
+[[nodiscard]] std::string network_name(const DeclaredNetwork& network);
+
+// The devices of one fencing level. An empty list stands for the watchdog.
+using FenceMethod = std::vector<std::string>;
+
+// Returns the levels that have the devices in `by`, and then the watchdog if `by` has "watchdog".
+// If it is empty, returns the first level and the watchdog. Rejects any other name.
+[[nodiscard]] std::variant<std::vector<FenceMethod>, Notice> fence_methods(
+    const std::string& node, const NodeDeclaration& declaration, const std::set<std::string>& by);
+
+struct FenceRisk {
+  std::set<std::string> unidentified;  // the devices that may power off another node
+  bool spends_reserve = false;         // the operator accepts an insufficient reserve
+};
+
+// Returns why the outage of a node would endanger VMs other than `canary`. `reserve` is the
+// forecast for the cluster without that node.
+[[nodiscard]] std::optional<Notice> reserve_obstacle(const StatusReport& status,
+                                                     const std::optional<ReserveReport>& reserve,
+                                                     const FenceRisk& risk,
+                                                     const std::string& canary);
+
+}  // namespace clusterd::ctl::drill

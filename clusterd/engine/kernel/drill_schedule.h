@@ -1,0 +1,19 @@
+// When a drill is due, and when it is abandoned. No function here can fail.
+#pragma once
+
+#include <optional>
+
+#include "clusterd/model/state.h"
+
+namespace clusterd {
+
+// Returns the date from which a scheduled drill is due, or nullopt without a schedule.
+[[nodiscard]] std::optional<ClusterTime> next_drill(const ClusterState& state);
+
+// Returns whether a scheduled drill is due at the cluster time `now`.
+[[nodiscard]] bool is_drill_due(const ClusterState& state, ClusterTime now);
+
+// Returns whether the client of the drill has been silent for kDrillLease at the time `now`.
+[[nodiscard]] bool is_abandoned(const DrillRun& run, ClusterTime now);
+
+}  // namespace clusterd
