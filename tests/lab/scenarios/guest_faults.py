@@ -86,6 +86,8 @@ def boot_never_ends(scenario, cluster):
 
 def watchdog_fires(scenario, cluster):
     scenario.step("vm1's watchdog device resets the guest, and clusterd does not intervene")
+    # The reboot of a guest that has not passed a check yet is logged in another form.
+    wait_until(lambda: vms(cluster, "n1")["vm1"]["health"] == "healthy", DEADLINE, "vm1 is healthy")
     since, before = last_event(cluster, "n1"), cluster.qemu_pids()
     in_guest(cluster, "vm1", START_WATCHDOG)
 
