@@ -184,6 +184,15 @@ class Container(Host):
         write_file(self.disk("/etc/hostname"), f"{self.name}\n")
         write_file(self.disk("/etc/machine-id"), f"{uuid.uuid4().hex}\n")
 
+    def reboot(self):
+        # No command may run at the end of the shutdown, when systemd stops all processes. Its
+        # nsenter would then stop too, and the zombie that remains would keep the container alive.
+        previous, systemd = self.boot_id, self._require_init()
+        self.run(["systemctl", "reboot"], check=False)
+        if not systemd.wait_gone(self.boot_timeout):
+            raise LabError(f"{self.name} has not shut down; see {self.init_log}")
+        self.wait_booted(previous)
+
     def _launcher(self):
         return _script(
             CONTAINER, lower=self.topology.root, node=self.directory, name=self.name,
@@ -293,7 +302,7 @@ def prepare(directory, bin_directory, full):
     packages = f"{directory}/shared/packages"
     if "CLUSTERD_PACKAGES" in os.environ:  # set by programs that create several labs
         shutil.copytree(os.environ["CLUSTERD_PACKAGES"], packages,
-                        ignore=shutil.ignore_patterns("clusterd-sim_*"))
+                        ignore=shutil.ignore_patterns("clusterd-sim_*", "fence-*"))
     else:
         build_packages(bin_directory, packages)
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", f"{directory}/ssh_key"])
@@ -306,7 +315,7 @@ def prepare(directory, bin_directory, full):
 def build_packages(bin_directory, target):
     """Writes the packages of a finished build to the directory `target`. Raises CommandFailed."""
     run([f"{REPOSITORY}/tests/packaging/build", os.path.dirname(bin_directory), target,
-         "clusterd", "clusterctl"], timeout=600)
+         "clusterd", "clusterctl", "clusterd-backup"], timeout=600)
 
 
 def domain_xml(guest):
