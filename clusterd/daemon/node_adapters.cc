@@ -135,6 +135,7 @@ block::JobOptions NodeAdapters::job_options() {
   options.uri = settings_.libvirt_uri;
   options.scratch_dir = settings_.scratch_dir;
   options.scratch_reserve = settings_.scratch_reserve;
+  options.min_free_space = settings_.min_free_space;
   options.state_dir = settings_.state_dir;
   options.run_dir = settings_.run_dir;
   options.virt_type = settings_.virt_type;

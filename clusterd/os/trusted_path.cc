@@ -11,6 +11,7 @@
 #include <deque>
 #include <filesystem>
 #include <fstream>
+#include <functional>
 #include <string_view>
 
 namespace clusterd {
@@ -36,6 +37,61 @@ std::vector<std::string> split(const std::string& text, const char* separators) 
 // are its mask, so they cover named users too.
 bool is_shared(const struct stat& info) {
   return !S_ISLNK(info.st_mode) && (info.st_mode & (S_IWGRP | S_IWOTH)) != 0;
+}
+
+// Returns true unless only this host can write to the file system. FUSE includes GlusterFS.
+bool is_on_shared_file_system(const fs::path& path) {
+  // The last five are SMB, SMB2, GFS2, Lustre and GPFS.
+  static constexpr std::uint32_t kTypes[] = {
+      NFS_SUPER_MAGIC, CEPH_SUPER_MAGIC, FUSE_SUPER_MAGIC, OCFS2_SUPER_MAGIC, V9FS_MAGIC,
+      0xff534d42,      0xfe534d42,       0x01161970,       0x0bd00bd0,        0x47504653};
+  struct statfs system {};
+  return ::statfs(path.c_str(), &system) != 0 ||
+         std::ranges::count(kTypes, static_cast<std::uint32_t>(system.f_type)) != 0;
+}
+
+struct PathWalk {
+  fs::path reached = "/";  // the last component that was examined; no link leads to it
+  std::deque<fs::path> rest;
+  std::optional<UntrustedPath> violation;
+};
+
+// Resolves `path` up to the first violation of check_path(), or until `ends` returns true.
+PathWalk walk_path(const std::string& path, uid_t user,
+                   const std::function<bool(const fs::path&, const struct stat&)>& ends) {
+  const fs::path whole(path);
+  PathWalk walk{.rest = {whole.begin(), whole.end()}};
+  const auto violated = [&](PathCause cause) {
+    walk.violation = UntrustedPath{path, walk.reached, cause};
+    return walk;
+  };
+  fs::path directory = "/";  // never contains a symbolic link
+  bool in_shared_directory = false;
+  for (int links = 0; !walk.rest.empty() && links <= kMaxLinks;) {
+    const fs::path& here = walk.reached = (directory / walk.rest.front()).lexically_normal();
+    walk.rest.pop_front();
+    struct stat info {};
+    if (::lstat(here.c_str(), &info) != 0) {
+      return errno == ENOENT && in_shared_directory ? violated(PathCause::creatable) : walk;
+    }
+    if (ends(here, info)) break;
+    if (info.st_uid != 0 && info.st_uid != user) return violated(PathCause::owner);
+    const bool sticky = S_ISDIR(info.st_mode) && (info.st_mode & S_ISVTX) != 0;
+    // writing to a device such as /dev/null is harmless
+    const bool has_content = !S_ISCHR(info.st_mode);
+    if (is_shared(info) && !sticky && has_content) return violated(PathCause::writable);
+    if (S_ISLNK(info.st_mode)) {
+      std::error_code error;
+      const fs::path target = fs::read_symlink(here, error);
+      if (error) break;
+      walk.rest.insert(walk.rest.begin(), target.begin(), target.end());
+      ++links;
+    } else {
+      directory = here;
+      in_shared_directory = is_shared(info);
+    }
+  }
+  return walk;
 }
 
 // Returns true for programs that run the file named in their arguments.
@@ -97,37 +153,24 @@ std::string UntrustedPath::message() const {
 }
 
 std::optional<UntrustedPath> check_path(const std::string& path, uid_t user) {
-  const fs::path whole(path);
-  std::deque<fs::path> rest(whole.begin(), whole.end());
-  fs::path directory = "/";  // never contains a symbolic link
-  bool in_shared_directory = false;
-  for (int links = 0; !rest.empty() && links <= kMaxLinks;) {
-    const fs::path here = (directory / rest.front()).lexically_normal();
-    rest.pop_front();
-    struct stat info {};
-    if (::lstat(here.c_str(), &info) != 0) {
-      if (errno != ENOENT || !in_shared_directory) return std::nullopt;
-      return UntrustedPath{path, here, PathCause::creatable};
-    }
-    if (info.st_uid != 0 && info.st_uid != user) return UntrustedPath{path, here, PathCause::owner};
-    const bool sticky = S_ISDIR(info.st_mode) && (info.st_mode & S_ISVTX) != 0;
-    // writing to a device such as /dev/null is harmless
-    const bool has_content = !S_ISCHR(info.st_mode);
-    if (is_shared(info) && !sticky && has_content) {
-      return UntrustedPath{path, here, PathCause::writable};
-    }
-    if (S_ISLNK(info.st_mode)) {
-      std::error_code error;
-      const fs::path target = fs::read_symlink(here, error);
-      if (error) return std::nullopt;
-      rest.insert(rest.begin(), target.begin(), target.end());
-      ++links;
-    } else {
-      directory = here;
-      in_shared_directory = is_shared(info);
-    }
-  }
-  return std::nullopt;
+  return walk_path(path, user, [](const fs::path&, const struct stat&) { return false; }).violation;
+}
+
+ResolvedPath resolve_trusted_links(const std::string& path) {
+  struct stat root {};
+  const bool has_root = ::stat("/", &root) == 0;
+  ResolvedPath resolved;
+  // The server of the root file system controls this host anyway.
+  const auto is_foreign = [&](const fs::path& here, const struct stat& info) {
+    if (!S_ISDIR(info.st_mode) || (has_root && info.st_dev == root.st_dev)) return false;
+    if (is_on_shared_file_system(here)) resolved.shared_device = info.st_dev;
+    return resolved.shared_device.has_value();
+  };
+  const PathWalk walk = walk_path(path, 0, is_foreign);
+  fs::path whole = walk.reached;
+  for (const fs::path& component : walk.rest) whole /= component;
+  resolved.path = whole.lexically_normal();
+  return resolved;
 }
 
 std::optional<UntrustedPath> check_shared_path(const std::string& path) {

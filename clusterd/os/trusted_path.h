@@ -35,6 +35,17 @@ struct UntrustedPath {
 // Applies check_path() for this process's user. On NFS, that is the user to which root is squashed.
 [[nodiscard]] std::optional<UntrustedPath> check_shared_path(const std::string& path);
 
+struct ResolvedPath {
+  std::string path;
+  // The file system at which the resolution has ended, if other hosts can write to it.
+  std::optional<dev_t> shared_device{};
+};
+
+// Replaces the symbolic links in the absolute `path` that only root on this host can have made. The
+// resolution ends at a missing component, at one that check_path() rejects for root, and at a
+// network or cluster file system. The rest is appended as it is. Can block on the storage.
+[[nodiscard]] ResolvedPath resolve_trusted_links(const std::string& path);
+
 // Applies check_path() to the program of `command`, to the interpreter in its "#!" line, and, if
 // the program is an interpreter such as sh or python3, to the script that it is given. Files that
 // the program opens by itself are not examined.

@@ -317,9 +317,9 @@ class RestoreJob {
 
   // Writes those of `disks` that are not staged, and then installs the staged ones.
   Failed write_disks(const block::JobContext& context, const Disks& disks) {
-    const Disks direct = unstaged(disks);
+    Disks direct = unstaged(disks);
     std::vector<mover::TargetDisk> targets;
-    for (const block::Destination& disk : direct) {
+    for (block::Destination& disk : direct) {
       const auto prepared = prepare(context, disk);
       if (!prepared) return check(prepared);
       mover::TargetDisk& target = targets.emplace_back();
@@ -327,6 +327,7 @@ class RestoreJob {
       target.compare = prepared.value() != block::PreparedDisk::created;
       if (prepared.value() == block::PreparedDisk::kept)
         target.changes = changes_.disks[disk.image.target];
+      if (!target.compare && disk.is_file()) disk = disk.as_new_file(disk.image.path);
     }
     Failed failed = copy_point(context, direct, std::move(targets));
     if (!failed) failed = check_staged_unlocked();

@@ -83,9 +83,9 @@ class DeviceVolume final : public VolumeStore {
       return system_error("cannot write to " + image_.path, errno);
     }
     Status done = sync();
-    if (done) done = source->copy(image_, kFirstBlock, source->size(), false);
+    if (done) done = source->copy(image_, kFirstBlock, source->size());
     if (done) done = sync();
-    if (done) done = source->copy(image_, 0, std::min(source->size(), kFirstBlock), false);
+    if (done) done = source->copy(image_, 0, std::min(source->size(), kFirstBlock));
     return done ? sync() : done;
   }
 

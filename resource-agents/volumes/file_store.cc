@@ -6,6 +6,7 @@
 
 #include <array>
 #include <cstdio>
+#include <filesystem>
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/mounts.h"
@@ -68,7 +69,7 @@ class FileVolume final : public VolumeStore {
       return Error{image_.path + " seems to be a qcow2 image, so its name must end in .qcow2"};
     }
     block::DiskImage foreign = image_;
-    foreign.is_confined = !foreign.user;
+    foreign.confinement = block::Confinement::read_only;
     foreign.options.erase("backing");
     const auto info =
         block::query_qemu_img(context_, foreign, "info", {"--force-share", foreign.name()});
@@ -81,7 +82,11 @@ class FileVolume final : public VolumeStore {
     const block::Destination file =
         block::Destination{.image = image_, .hides_chain = false}.as_new_file(partial_);
     Status done = block::create_image(context_, file, size);
-    if (done && source != nullptr) done = source->copy(file.image, 0, source->size(), true);
+    const auto measure = [&] {
+      const block::ActingAs acting(image_.user);
+      return measure_space(std::filesystem::path(partial_).parent_path());
+    };
+    if (done && source != nullptr) done = source->fill(file.image, measure);
     if (done) done = block::allocate_first_block(file.image);
     if (done) done = block::sync_image(file.image);
     return done ? publish() : done;

@@ -78,7 +78,8 @@ class RbdVolume final : public VolumeStore {
       return cloned ? ok_status() : cloned.error();
     }
     const Status created = block::create_image(context_, {.image = partial_}, size);
-    return created && source != nullptr ? source->copy(partial_, 0, source->size(), true) : created;
+    if (!created || source == nullptr) return created;
+    return source->fill(partial_, [this] { return measure_rbd_pool(context_.session, pool_); });
   }
 
   Status remove_image(const block::DiskImage& image, int wait_seconds) const {

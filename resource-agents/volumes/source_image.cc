@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <filesystem>
 
@@ -17,6 +18,9 @@ namespace clusterd::volumes {
 namespace {
 
 constexpr Duration kSeedTimeout = std::chrono::minutes(1);
+constexpr Duration kShortestSpacePause{100};
+// Measuring the free space takes at most this fraction of the time, because it is slow on Ceph.
+constexpr int kSpaceDutyDivisor = 10;
 
 // Returns the file as a raw image, with the user that may read it.
 Result<block::DiskImage> locate_image(const block::JobContext& context, const std::string& path) {
@@ -37,7 +41,7 @@ Result<block::DiskImage> locate_image(const block::JobContext& context, const st
   image.path = path;
   image.options["file"] = {{"driver", S_ISBLK(status.st_mode) ? "host_device" : "file"},
                            {"filename", path}};
-  image.is_confined = !image.user;  // root could not bind a file that only this user can reach
+  image.confinement = block::Confinement::read_only;
   return image;
 }
 
@@ -133,7 +137,7 @@ Result<SourceImage> SourceImage::open_snapshot(const block::JobContext& context,
   } else {
     image.options["backing"] = nullptr;
     image.options["force-share"] = true;
-    image.is_confined = !image.user;  // a writer of the storage can name any file as the data file
+    image.confinement = block::Confinement::read_only;
     arguments.push_back("--load-snapshot=snapshot.name=" + source.tag);
   }
   auto server = block::DiskServer::start(context, image, arguments);
@@ -151,35 +155,74 @@ Result<SourceImage> SourceImage::open_snapshot(const block::JobContext& context,
   return Result<SourceImage>(std::move(opened));
 }
 
-Status SourceImage::copy(const block::DiskImage& target, std::uint64_t begin, std::uint64_t end,
-                         bool is_zero) const {
+Status SourceImage::copy(const block::DiskImage& device, std::uint64_t begin,
+                         std::uint64_t end) const {
   if (begin >= end) return ok_status();
+  // The page cache of a shared device would be outdated on the next node.
+  return convert(context_, {"-t", "none", part_of(server_.as_image().options, begin, end)}, device,
+                 begin, end);
+}
+
+Status SourceImage::fill(const block::DiskImage& target,
+                         const std::function<Result<FreeSpace>()>& measure) const {
+  Status room = ok_status();
+  libvirt::Clock::time_point due;
+  const auto check_room = [&] {
+    const auto begun = libvirt::Clock::now();
+    const auto space = measure();
+    if (!space) {
+      room = space.error();
+    } else if (const auto shortage =
+                   describe_shortage(space.value(), context_.options.min_free_space)) {
+      room = Error{"the storage has too little space for the image: " + *shortage +
+                   ". Add space, or lower min_free_space in clusterd.yaml"};
+    }
+    const auto now = libvirt::Clock::now();
+    due = now + std::max(kShortestSpacePause,
+                         std::chrono::ceil<Duration>(kSpaceDutyDivisor * (now - begun)));
+  };
+  block::JobContext watched = context_;
+  watched.cancelled = [&] {
+    if (room && libvirt::Clock::now() >= due) check_room();
+    return !room || context_.cancelled();
+  };
+  const auto uid_of = [](const block::DiskImage& image) {
+    return image.user ? image.user->uid : 0;
+  };
+  block::DiskImage written = target;
+  std::vector<std::string> arguments{"-t", "writeback", "--target-is-zero"};
+  // The file may have changed since it was checked, so root opens it again only in a sandbox.
+  if (file_ && target.confinement == block::Confinement::writable &&
+      uid_of(*file_) == uid_of(target)) {
+    // With -C, a file system that has reflinks shares the blocks between both files.
+    arguments.insert(arguments.end(),
+                     {"-C", "-l", "snapshot.name=" + snapshot_->tag, file_->name()});
+    written.inputs.push_back(file_->path);
+  } else {
+    arguments.push_back(part_of(server_.as_image().options, 0, size_));
+  }
+  check_room();
+  const Status copied = room ? convert(watched, std::move(arguments), written, 0, size_) : room;
+  if (copied) check_room();
+  return room ? copied : room;
+}
+
+Status SourceImage::convert(const block::JobContext& context, std::vector<std::string> arguments,
+                            const block::DiskImage& target, std::uint64_t begin,
+                            std::uint64_t end) const {
   const std::string directory = std::filesystem::path(server_.socket()).parent_path();
   for (const std::string& path : {server_.socket(), directory}) {
     if (!target.user || ::chown(path.c_str(), target.user->uid, target.user->gid) == 0) continue;
     return system_error("cannot give " + path + " to QEMU's user", errno);
   }
-  // The page cache of a shared device would be outdated on the next node.
-  std::vector<std::string> arguments{"-p", "-n", "-t", is_zero ? "writeback" : "none", "-O", "raw"};
-  if (is_zero) arguments.push_back("--target-is-zero");
-  const auto uid_of = [](const block::DiskImage& image) {
-    return image.user ? image.user->uid : 0;
-  };
-  if (file_ && is_zero && end - begin == size_ && !target.path.empty() &&
-      uid_of(*file_) == uid_of(target)) {
-    // With -C, a file system that has reflinks shares the blocks between both files.
-    arguments.insert(arguments.end(), {"-C", "-l", "snapshot.name=" + snapshot_->tag});
-    arguments.push_back(file_->name());
-  } else {
-    arguments.push_back(part_of(server_.as_image().options, begin, end));
-  }
+  arguments.insert(arguments.begin(), {"-p", "-n", "-O", "raw"});
   arguments.push_back(part_of(target.options, begin, end));
   const auto show = [&](std::string_view output) {
     unsigned percent = 0;
     if (std::sscanf(std::string(output).c_str(), " (%3u", &percent) != 1) return;
-    context_.progress(begin + (end - begin) / 100 * percent, size_);
+    context.progress(begin + (end - begin) / 100 * percent, size_);
   };
-  const auto copied = block::run_qemu_img(context_, target, "convert", arguments, show);
+  const auto copied = block::run_qemu_img(context, target, "convert", arguments, show);
   return copied ? ok_status() : copied.error();
 }
 

@@ -3,11 +3,14 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "clusterd/model/vm/volume.h"
+#include "clusterd/os/free_space.h"
 #include "resource-agents/block/image/disk_image.h"
 
 namespace clusterd::volumes {
@@ -39,12 +42,22 @@ class SourceImage {
   // Returns the bytes that a guest would see.
   [[nodiscard]] std::uint64_t size() const { return size_; }
 
-  // Writes the bytes from `begin` to `end` to the same place of `target`, and reports the progress.
-  // With `is_zero`, that place has only zeros. Fails if qemu-img does, or if the job is cancelled.
-  [[nodiscard]] Status copy(const block::DiskImage& target, std::uint64_t begin, std::uint64_t end,
-                            bool is_zero) const;
+  // Writes the bytes from `begin` to `end` to the same place of a device, and reports the progress.
+  // Fails if qemu-img does, or if the job is cancelled.
+  [[nodiscard]] Status copy(const block::DiskImage& device, std::uint64_t begin,
+                            std::uint64_t end) const;
+  // Like copy(), but writes all bytes to a new image. `measure` returns the space of its storage.
+  // Also fails as soon as that has a shortage (describe_shortage()) or cannot be measured, because
+  // a small compressed image can expand until the other VMs of the storage are paused.
+  [[nodiscard]] Status fill(const block::DiskImage& target,
+                            const std::function<Result<FreeSpace>()>& measure) const;
 
  private:
+  // Runs `qemu-img convert`. The last of `arguments` is the source.
+  [[nodiscard]] Status convert(const block::JobContext& context, std::vector<std::string> arguments,
+                               const block::DiskImage& target, std::uint64_t begin,
+                               std::uint64_t end) const;
+
   SourceImage(const block::JobContext& context, block::DiskServer server, std::uint64_t size)
       : context_(context), server_(std::move(server)), size_(size) {}
 

@@ -1,5 +1,7 @@
 // Replicas that are seeded from a real restic repository, or are on a block device, and the
-// identity of a loop device. Needs root.
+// identity of a loop device, and new images on a shared file system. Needs root.
+
+#include <sys/mount.h>
 
 #include "clusterd/base/text.h"
 #include "resource-agents/backup/mover_job.h"
@@ -31,6 +33,43 @@ void back_up(Bench& bench, block::JobContext& context, const std::string& data) 
   request.files[mover::kDomainFile] = bench.kept().vm.xml;
   const auto done = mover::run_mover(mover::repository_of(*bench.plan.seed), request, options);
   if (const auto* failure = std::get_if<mover::Failure>(&done)) FAIL(failure->message);
+}
+
+TEST_CASE("A link of root on a shared file system may lead only to a file of that file system") {
+  namespace fs = std::filesystem;
+  const test::TemporaryFolder job, host, exported, mounted;
+  Bench::run(
+      {"sh", "-c", "setsid bindfs \"$0\" \"$1\" >/dev/null 2>&1", exported.path, mounted.path});
+  const std::shared_ptr<void> unmount(
+      nullptr, [&](void*) { CHECK(::umount2(mounted.path.c_str(), MNT_DETACH) == 0); });
+  const bool stays = GENERATE(false, true);
+  const std::string other = (stays ? mounted : host).path + "/disk";
+  std::ofstream(other) << "data";
+  std::string path = mounted.path + "/link";
+  SECTION("the file is a link") {
+    fs::create_symlink(other, path);
+  }
+  SECTION("its directory is a link") {
+    fs::create_symlink(fs::path(other).parent_path(), path);
+    path += "/disk";
+  }
+  SECTION("a local link leads to the link") {
+    fs::create_symlink(other, path);
+    fs::create_symlink(path, host.path + "/link");
+    path = host.path + "/link";
+  }
+  const block::JobOptions options;
+  libvirt::CallCounter calls;
+  libvirt::Session session("test:///default", calls);
+  const block::JobContext context{
+      .options = options, .session = session, .directory = job.path, .cancelled = [] {
+        return false;
+      }};
+  const block::DiskImage image{
+      "vda", "raw", path, {{"driver", "raw"}, {"file", {{"driver", "file"}, {"filename", path}}}}};
+  CHECK(block::create_image(context, {.image = image, .overwrite = true}, kDeltaBlock).ok() ==
+        stays);
+  CHECK((Bench::read(other) == (stays ? std::string(kDeltaBlock, '\0') : "data")));
 }
 
 TEST_CASE("A seeded replica receives only the differences, and is no point before them") {

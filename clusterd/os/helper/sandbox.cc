@@ -81,6 +81,18 @@ bool has_untrusted_link(const std::string& path) {
                        S_ISDIR(status.st_mode) || S_ISLNK(status.st_mode));
 }
 
+// Returns whether another user or another host could have made `path` lead to `file`, which is open
+// and has this `status`. A link on shared storage may lead only to a regular file of that storage.
+bool is_redirected(const std::string& path, const Descriptor& file, const struct stat& status) {
+  std::error_code ignored;  // then the name is empty, and counts as another one
+  const auto name =
+      std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(file.get()), ignored);
+  const ResolvedPath expected = resolve_trusted_links(path);
+  if (expected.shared_device && !S_ISREG(status.st_mode)) return true;
+  return name != expected.path &&
+         (expected.shared_device != status.st_dev || has_untrusted_link(path));
+}
+
 // Copies the mount of `path`. Returns a closed descriptor if the path does not exist. A file is
 // examined and copied through one descriptor, so it cannot be replaced with a link in between.
 Result<Descriptor> copy_tree(const std::string& path) {
@@ -89,13 +101,9 @@ Result<Descriptor> copy_tree(const std::string& path) {
   if (!place && errno == ENOENT) return Descriptor();
   struct stat status {};
   if (!place || ::fstat(place.get(), &status) != 0) return sandbox_error("open " + path);
-  std::error_code ignored;  // then the name is empty, and counts as another one
-  const auto name =
-      std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(place.get()), ignored);
-  if (!S_ISDIR(status.st_mode) && name != std::filesystem::path(path).lexically_normal() &&
-      has_untrusted_link(path)) {
-    return Error{path + " leads through a symbolic link that a user other than root may have " +
-                 "made. Name the file itself"};
+  if (!S_ISDIR(status.st_mode) && is_redirected(path, place, status)) {
+    return Error{path + " leads through a symbolic link or a device file that another host, or a " +
+                 "user other than root, may have made. Name the file itself"};
   }
   Descriptor tree(::open_tree(place.get(), "",
                               OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_RECURSIVE | AT_EMPTY_PATH));

@@ -11,6 +11,7 @@
 
 #include "clusterd/os/file.h"
 #include "clusterd/os/mounts.h"
+#include "clusterd/os/trusted_path.h"
 
 namespace clusterd::block {
 namespace {
@@ -98,6 +99,21 @@ Status hide_other_data(const JobContext& context, const Destination& disk, std::
   return found ? write_zeros(context, disk.image, size, found.value().size) : found.error();
 }
 
+// qemu-img would make a new file readable by all users, and would not refuse an existing one.
+Status provide_image_file(const Destination& disk) {
+  const ActingAs acting(disk.image.user);
+  const std::string& path = disk.image.path;
+  // Root creates no file at the end of a doubtful link. The sandbox decides about an existing one.
+  const bool is_guarded = disk.overwrite && !disk.image.user && ::geteuid() == 0;
+  const std::string name = is_guarded ? resolve_trusted_links(path).path : path;
+  const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL) |
+                    (is_guarded ? O_NOFOLLOW : 0);
+  if (!Descriptor(::open(name.c_str(), flags, 0600)) && !(is_guarded && errno == ELOOP)) {
+    return system_error("cannot create " + path, errno);
+  }
+  return sync_directory_of(path);
+}
+
 // QEMU locks the first byte while it may write, and the second one to forbid that to others.
 constexpr off_t kWriterLock = 101;
 constexpr off_t kNoWriterLock = 201;
@@ -128,6 +144,8 @@ Destination Destination::as_new_file(const std::string& path) const {
   file.overwrite = false;
   file.image.path = path;
   file.image.options["file"] = {{"driver", "file"}, {"filename", path}};
+  if (file.image.options.contains("backing")) file.image.options["backing"] = nullptr;
+  file.image.confinement = Confinement::writable;
   return file;
 }
 
@@ -135,6 +153,7 @@ Destination Destination::as_overlay(const std::string& path) const {
   Destination overlay = as_new_file(path);
   nlohmann::json& options = overlay.image.options;
   overlay.hides_chain = false;
+  overlay.image.confinement = Confinement::none;  // only the headers may name the disk's chain
   overlay.image.format = "qcow2";
   options = {{"driver", "qcow2"}, {"file", options.at("file")}, {"backing", image.options}};
   if (const std::string id = image.passphrase_id(); !id.empty()) {
@@ -165,19 +184,14 @@ Status create_image(const JobContext& context, const Destination& disk, std::uin
   if (disk.image.path.empty() && storage.at("driver") != "rbd") {
     return Error{"the disk " + disk.image.target + " is missing and cannot be created"};
   }
-  if (disk.is_file()) {
-    const ActingAs acting(disk.image.user);
-    // qemu-img would make a new file readable by all users, and would not refuse an existing one.
-    const int flags = O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK | (disk.overwrite ? 0 : O_EXCL);
-    if (!Descriptor(::open(disk.image.path.c_str(), flags, 0600))) {
-      return system_error("cannot create " + disk.image.path, errno);
-    }
-    if (Status synced = sync_directory_of(disk.image.path); !synced) return synced;
+  if (Status provided = disk.is_file() ? provide_image_file(disk) : ok_status(); !provided) {
+    return provided;
   }
+  const Destination empty = disk.is_file() ? disk.as_new_file(disk.image.path) : disk;
   arguments.push_back(disk.image.path.empty() ? rbd_file_name(storage) : disk.image.path);
   arguments.push_back(std::to_string(size));
-  const auto created = run_qemu_img(context, disk.image, "create", arguments);
-  const Status hidden = created ? hide_other_data(context, disk, size) : created.error();
+  const auto created = run_qemu_img(context, empty.image, "create", arguments);
+  const Status hidden = created ? hide_other_data(context, empty, size) : created.error();
   return hidden ? sync_image(disk.image) : hidden;
 }
 

@@ -25,7 +25,8 @@ struct Destination {
   bool hides_chain = true;
 
   [[nodiscard]] bool is_file() const { return image.options.at("file").at("driver") == "file"; }
-  // Returns a new file with the format and the encryption of this disk.
+  // Returns a new file with the format and the encryption of this disk, and without a backing
+  // chain. QEMU's tools are confined to it.
   [[nodiscard]] Destination as_new_file(const std::string& path) const;
   // Returns a new qcow2 file above this disk. It is encrypted with the disk's passphrase, if any.
   [[nodiscard]] Destination as_overlay(const std::string& path) const;
@@ -54,7 +55,9 @@ enum class PreparedDisk : std::uint8_t { kept, resized, created };
 
 // Creates an empty image. Fails if an RBD image exists. A device, or a file with `overwrite`, is
 // overwritten unless it is locked. With `hides_chain`, a qcow2 image reads as zeros above any
-// backing chain. A raw device keeps its first `size` bytes, and reads as zeros after them.
+// backing chain. A raw device keeps its first `size` bytes, and reads as zeros after them. Fails if
+// the path of a file has a link that another user or host may have made; see as_new_file() for
+// filling the file with the same protection.
 [[nodiscard]] Status create_image(const JobContext& context, const Destination& disk,
                                   std::uint64_t size);
 // Like create_image(), but with `overwrite` it also replaces the image on an existing network disk.

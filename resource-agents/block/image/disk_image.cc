@@ -48,11 +48,17 @@ libvirt::DiskLookups lookups_through(libvirt::Session& session) {
 
 // An image can name its backing files and servers, and these can belong to any user.
 helper::Sandbox qemu_tool_sandbox(const JobContext& context, const DiskImage& image) {
-  if (image.is_confined) {
-    return {.calls = helper::SystemCalls::ordinary,
-            .capabilities = {CAP_DAC_READ_SEARCH},
-            .readable = helper::system_paths({"/dev/null", "/dev/urandom", image.path}),
-            .writable = {context.directory}};
+  // Root could not bind a file that only QEMU's user can reach.
+  if (image.confinement != Confinement::none && (!image.user || image.user->uid == 0)) {
+    const bool writes = image.confinement == Confinement::writable;
+    helper::Sandbox confined{.calls = helper::SystemCalls::ordinary,
+                             .capabilities = {writes ? CAP_DAC_OVERRIDE : CAP_DAC_READ_SEARCH},
+                             .readable = helper::system_paths(image.inputs),
+                             .writable = {context.directory}};
+    confined.readable.insert(confined.readable.end(), {"/dev/null", "/dev/urandom"});
+    if (!image.secrets.empty()) confined.readable.push_back("/proc/self/fd");
+    (writes ? confined.writable : confined.readable).push_back(image.path);
+    return confined;
   }
   helper::Sandbox sandbox{.user = image.user.value_or(Account{}),
                           .calls = helper::SystemCalls::ordinary,

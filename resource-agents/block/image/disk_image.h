@@ -34,6 +34,11 @@ struct WritableDisk {
 [[nodiscard]] std::map<std::string, KnownDisk> identified_disks(const KnownDisks& known,
                                                                 const std::string& xml);
 
+// What QEMU's tools can reach if they run as root. A writer of the storage can replace an image
+// with a link, or name any file of the host in its header. Confined tools get only the image's own
+// file, the system's programs and the job's directory, and no network.
+enum class Confinement : std::uint8_t { none, read_only, writable };
+
 struct DiskImage {
   std::string target;
   std::string format;      // as libvirt names it
@@ -41,7 +46,8 @@ struct DiskImage {
   nlohmann::json options;  // QEMU's block options; those of the storage are below "file"
   std::map<std::string, std::string> secrets;  // values in base64, by their id in `options`
   StorageUser user{};                          // accesses the file and its directory
-  bool is_confined = false;  // QEMU's tools get only `path`, read-only, and the job's directory
+  Confinement confinement = Confinement::none;
+  std::vector<std::string> inputs{};  // other files that confined tools may read
 
   // Returns the name under which QEMU's tools open the image.
   [[nodiscard]] std::string name() const { return "json:" + options.dump(); }

@@ -19,7 +19,8 @@ namespace clusterd::block {
 struct JobOptions {
   std::string uri;  // of libvirt
   std::string scratch_dir;
-  std::uint64_t scratch_reserve = 0;  // bytes for each disk; see scratch_file.h
+  std::uint64_t scratch_reserve = 0;            // bytes for each disk; see scratch_file.h
+  std::optional<std::uint64_t> min_free_space;  // see describe_shortage()
   // A helper program is killed after this long without progress. One flush can take minutes.
   Duration stall_timeout = std::chrono::minutes(5);
   std::string state_dir;
