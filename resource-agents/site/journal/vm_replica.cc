@@ -74,6 +74,18 @@ bool is_redefined(const KeptPlan& before, const KeptPlan& after, const VmId& id)
   return inputs(before) != inputs(after);
 }
 
+// A test is admitted with the memory of the declaration (D7), but the other site chooses that of a
+// point. The disks of a larger point therefore boot in the declared domain.
+Result<PointFiles> within_declared_memory(const KeptVm& vm, PointFiles files) {
+  const auto declared = declared_vm(vm);
+  if (!declared) return declared.error();
+  const auto memory_of = [](const std::string& xml) { return domain::read(xml).facts.size.memory; };
+  if (!files.standby.empty() && memory_of(files.standby) > memory_of(declared.value().xml)) {
+    files.standby.clear();
+  }
+  return files;
+}
+
 }  // namespace
 
 bool await_end(const std::weak_ptr<void>& object, const block::JobRunner& runner) {
@@ -761,11 +773,13 @@ Result<PinnedPoint> VmReplica::pin(std::optional<ClusterTime> time,
   const JournalContent& content = journal_.log->content();
   const auto number = content.select(time);
   if (!number || content.record.activated) return Error{"the VM has no such recovery point"};
-  const auto files = journal_.log->files_at(*number);
+  const auto plan = orders().plan;
+  const KeptVm& vm = plan->kept.vms.at(vm_);
+  const auto stored = journal_.log->files_at(*number);
+  const auto files = stored ? within_declared_memory(vm, stored.value()) : stored.error();
   if (!files) return files.error();
   const PointDisks& layout = content.at(*number).layout;
-  const auto recovered =
-      recovered_point(orders().plan->kept.vms.at(vm_), layout, files.value(), disks_);
+  const auto recovered = recovered_point(vm, layout, files.value(), disks_);
   if (!recovered) return recovered.error();
   point.xml = recovered.value().xml;
   point.firmware = files.value().firmware;

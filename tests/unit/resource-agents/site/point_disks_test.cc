@@ -1,4 +1,5 @@
 // A recovery gives a VM the disks and the domain of its point, whatever is declared (V10, V11).
+#include "clusterd/domain/domain.h"
 #include "clusterd/domain/recovered_domain.h"
 #include "tests/support/catch.h"
 #include "tests/support/replica_bench.h"
@@ -49,6 +50,19 @@ TEST_CASE("A failover gives the disks and the domain of its point, not the decla
   CHECK(ended.recovered->domain.value().size.memory == 64U << 20);
   CHECK((bench.read_disk("vdb") == disks.at("vdb")));
   CHECK_FALSE(fs::exists(bench.path("vdc")));
+}
+
+TEST_CASE("A test gets the domain of its point, but never more memory than is declared") {
+  Bench bench;
+  const std::uint64_t kib = GENERATE(32768U, 98304U);
+  std::string& xml = bench.running.emplace(bench.kept().vm.xml);
+  xml.replace(xml.find("65536"), 5, std::to_string(kib));
+  bench.replicate({{"vda", bench.noise(kDeltaBlock)}});
+  const auto pinned = bench.node->pin(bench.vm, std::nullopt, [] { return false; });
+  REQUIRE(pinned);
+  CHECK(domain::read(pinned.value().xml).facts.size.memory == std::min<std::uint64_t>(kib, 65536)
+                                                                  << 10);
+  CHECK(pinned.value().images.at("vda").path == bench.path("vda"));
 }
 
 TEST_CASE("Disks that exchange their targets are not sent again") {
