@@ -46,10 +46,11 @@ ControlService::ControlService(Loop& loop, Metrics& metrics, audit::AuditTrail& 
       public_({.path = run_dir + control::kPublicSocket, .first_client = kFirstPublicClient},
               handlers()) {
   for (std::size_t index = 0; index < workers_.size(); ++index) {
-    const int nice =
-        index < index_of(control::ClientClass::administrator) ? kUserQueryNice : kAdminQueryNice;
+    const bool administers = index >= index_of(control::ClientClass::administrator);
+    const int nice = administers ? kAdminQueryNice : kUserQueryNice;
     workers_[index] = std::make_unique<QueryWorker>(
-        *this, hooks_.make_cache, [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
+        administers ? Role::administrator : Role::reader, *this, hooks_.make_cache,
+        [nice] { ::setpriority(PRIO_PROCESS, 0, nice); });
   }
 }
 

@@ -2,6 +2,7 @@
 
 #include <atomic>
 #include <map>
+#include <mutex>
 #include <variant>
 
 #include "clusterd/codec/json_points.h"
@@ -40,37 +41,24 @@ struct PointApi::Query {
   Clock::time_point received;
 };
 
-// Only the jobs use it, except for its atomic members and now().
+// The listing of one repository. Only its jobs use it, except for its atomic members.
 class PointApi::Lister {
  public:
   Lister(List list, std::function<Clock::time_point()> now)
       : list_(std::move(list)), now_(std::move(now)) {}
 
-  [[nodiscard]] Clock::time_point now() const { return now_(); }
-
-  // A client could mistake a partial list for the whole, so one failure fails the request.
-  HttpResponse respond_to(const Query& query) {
-    RestorePointList found;
-    for (const auto& [name, repository] : query.repositories) {
-      if (const auto failure = renew(name, repository, query)) {
-        const auto error = yaml_value(mover::error_of(failure->code));
-        return web::api_error(503, notice::ctl_repository_failed(name, error, failure->message));
-      }
-      for (const mover::Point& point : listings_.at(name).points) {
-        // The name also finds the points of a VM that was deleted and declared with another UUID.
-        const bool of_vm = query.vm.empty() || point.vm_name == query.vm || point.vm == query.vm ||
-                           point.vm == query.uuid;
-        if (!of_vm || (!query.id.empty() && point.id != query.id)) continue;
-        found.points.push_back(mover::report_point(name, point));
-      }
+  // Returns the points that the query selects.
+  mover::Outcome<std::vector<mover::Point>> select(const Repository& repository,
+                                                   const Query& query) {
+    if (auto failure = renew(repository, query)) return std::move(*failure);
+    std::vector<mover::Point> found;
+    for (const mover::Point& point : listing_->points) {
+      // The name also finds the points of a VM that was deleted and declared with another UUID.
+      const bool of_vm = query.vm.empty() || point.vm_name == query.vm || point.vm == query.vm ||
+                         point.vm == query.uuid;
+      if (of_vm && (query.id.empty() || point.id == query.id)) found.push_back(point);
     }
-    if (found.points.empty() && !query.vm.empty() && query.uuid.empty()) {
-      return web::api_not_found(notice::unknown_vm(query.vm), query.synced);
-    }
-    if (found.points.empty() && !query.id.empty()) {
-      return web::api_not_found(notice::api_unknown_point(query.id), query.synced);
-    }
-    return {200, "application/json", points_json(found)};
+    return found;
   }
 
   std::atomic<std::size_t> waiting = 0;
@@ -86,15 +74,13 @@ class PointApi::Lister {
   };
 
   // Lists the repository, unless its listing is recent enough for the query.
-  std::optional<mover::Failure> renew(const std::string& name, const Repository& repository,
-                                      const Query& query) {
-    std::erase_if(listings_, [&](const auto& one) { return one.second.expires <= query.received; });
-    if (const auto known = listings_.find(name); known != listings_.end() &&
-                                                 known->second.repository == repository &&
-                                                 known->second.last_task == query.last_task) {
-      return known->second.damage;
+  std::optional<mover::Failure> renew(const Repository& repository, const Query& query) {
+    if (listing_ && listing_->expires > query.received && listing_->repository == repository &&
+        listing_->last_task == query.last_task) {
+      return listing_->damage;
     }
-    const auto is_over = [&] { return stopping || now() >= query.received + kTimeout; };
+    listing_.reset();
+    const auto is_over = [&] { return stopping || now_() >= query.received + kTimeout; };
     const mover::Failure late{mover::FailureCode::repository_stalled, "it was not listed in time"};
     if (is_over()) return late;
     auto listed = list_(mover::repository_of(repository), is_over);
@@ -104,13 +90,60 @@ class PointApi::Lister {
     auto& [points, unreadable] = std::get<mover::Points>(listed);
     std::optional<mover::Failure> damage;
     if (!unreadable.empty()) damage = {mover::FailureCode::repository_damaged, unreadable};
-    listings_[name] = {repository, query.last_task, now() + kLifetime, std::move(points), damage};
+    listing_ = Listing{repository, query.last_task, now_() + kLifetime, std::move(points), damage};
     return damage;
   }
 
   const List list_;
   const std::function<Clock::time_point()> now_;
-  std::map<std::string, Listing> listings_;
+  std::optional<Listing> listing_;
+};
+
+// Collects the results of the jobs of one request. Any thread may use it.
+class PointApi::Reply {
+ public:
+  Reply(Query wanted, PostHandler::Respond respond)
+      : query(std::move(wanted)), respond_(std::move(respond)) {}
+
+  // Takes the result for one of the query's repositories, and responds after the last one.
+  void add(const std::string& repository, mover::Outcome<std::vector<mover::Point>> result) {
+    std::unique_lock lock(mutex_);
+    results_.emplace(repository, std::move(result));
+    if (results_.size() != query.repositories.size()) return;
+    lock.unlock();
+    send();
+  }
+
+  // Precondition: each of the query's repositories has its result.
+  void send() const { respond_(response()); }
+
+  const Query query;
+
+ private:
+  // A client could mistake a partial list for the whole, so one failure fails the request.
+  [[nodiscard]] HttpResponse response() const {
+    RestorePointList found;
+    for (const auto& [name, result] : results_) {
+      if (const auto* failure = std::get_if<mover::Failure>(&result)) {
+        const auto error = yaml_value(mover::error_of(failure->code));
+        return web::api_error(503, notice::ctl_repository_failed(name, error, failure->message));
+      }
+      for (const mover::Point& point : std::get<std::vector<mover::Point>>(result)) {
+        found.points.push_back(mover::report_point(name, point));
+      }
+    }
+    if (found.points.empty() && !query.vm.empty() && query.uuid.empty()) {
+      return web::api_not_found(notice::unknown_vm(query.vm), query.synced);
+    }
+    if (found.points.empty() && !query.id.empty()) {
+      return web::api_not_found(notice::api_unknown_point(query.id), query.synced);
+    }
+    return {200, "application/json", points_json(found)};
+  }
+
+  const PostHandler::Respond respond_;
+  std::mutex mutex_;
+  std::map<std::string, mover::Outcome<std::vector<mover::Point>>> results_;
 };
 
 mover::Outcome<mover::Points> PointApi::list_with_mover(const mover::Repository& repository,
@@ -118,12 +151,10 @@ mover::Outcome<mover::Points> PointApi::list_with_mover(const mover::Repository&
   return mover::run_mover(repository, mover::List{}, {}, cancelled);
 }
 
-PointApi::PointApi(Ports ports)
-    : submit_(std::move(ports.submit)),
-      lister_(std::make_shared<Lister>(std::move(ports.list), std::move(ports.now))) {}
+PointApi::PointApi(Ports ports) : ports_(std::move(ports)) {}
 
 PointApi::~PointApi() {
-  lister_->stopping = true;
+  for (const auto& entry : listers_) entry.second->stopping = true;
 }
 
 bool PointApi::serves(const std::string& path) {
@@ -140,7 +171,7 @@ void PointApi::get(const HttpRequest& request, const ClusterState& state, bool s
   const web::Arguments given(std::move(parameters));
   const Configuration& config = state.config;
   Query query{.id = given.text("id"), .vm = given.text("vm"), .synced = synced};
-  query.received = lister_->now();
+  query.received = ports_.now();
   if (!state.tasks.ended.empty()) query.last_task = state.tasks.ended.back().id;
   std::string wanted = given.text("repository");
   if (const auto declared = config.vms.find(query.vm); declared != config.vms.end()) {
@@ -154,13 +185,22 @@ void PointApi::get(const HttpRequest& request, const ClusterState& state, bool s
   if (!wanted.empty() && query.repositories.empty()) {
     return respond(web::api_not_found(notice::repository_unknown(wanted), synced));
   }
-  if (lister_->waiting >= kMaxWaiting) return respond(web::api_error(503, notice::api_busy()));
-  ++lister_->waiting;
-  submit_([lister = lister_, query = std::move(query), respond] {
-    HttpResponse response = lister->respond_to(query);
-    --lister->waiting;
-    respond(std::move(response));
-  });
+  for (const auto& entry : query.repositories) {
+    std::shared_ptr<Lister>& lister = listers_[entry.first];
+    if (!lister) lister = std::make_shared<Lister>(ports_.list, ports_.now);
+    if (lister->waiting >= kMaxWaiting) return respond(web::api_error(503, notice::api_busy()));
+  }
+  const auto reply = std::make_shared<Reply>(std::move(query), respond);
+  if (reply->query.repositories.empty()) return reply->send();
+  for (const auto& entry : reply->query.repositories) {
+    const std::shared_ptr<Lister>& lister = listers_.at(entry.first);
+    ++lister->waiting;
+    ports_.submit(entry.first, [lister, reply, name = entry.first] {
+      auto result = lister->select(reply->query.repositories.at(name), reply->query);
+      --lister->waiting;
+      reply->add(name, std::move(result));
+    });
+  }
 }
 
 }  // namespace clusterd::node_daemon

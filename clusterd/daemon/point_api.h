@@ -1,12 +1,14 @@
 // PointApi: the restore points in the HTTP API (decision 0140).
 //
 // The cluster state does not list the points, so clusterd-mover reads them from the repositories.
-// Only one listing runs at a time, and later requests reuse it. Readers therefore cannot start more
-// than one process, or keep a working repository busy.
+// Each repository has its own queue, in which one listing runs at a time, and later requests reuse
+// it. Readers therefore cannot start more than one process for a repository, keep a working one
+// busy, or delay its listing with requests for a failing one.
 #pragma once
 
 #include <chrono>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 
@@ -22,9 +24,9 @@ namespace clusterd::node_daemon {
 
 class PointApi {
  public:
-  static constexpr Duration kTimeout{30'000};   // of a request, including its time in the queue
-  static constexpr Duration kLifetime{30'000};  // of a listing, unless a task ends earlier
-  static constexpr std::size_t kMaxWaiting = 8;
+  static constexpr Duration kTimeout{30'000};    // of a request, including its time in the queue
+  static constexpr Duration kLifetime{30'000};   // of a listing, unless a task ends earlier
+  static constexpr std::size_t kMaxWaiting = 8;  // for each repository
 
   using Clock = std::chrono::steady_clock;
   // Returns the points of a repository. It must end soon after `cancelled` has returned true.
@@ -35,8 +37,9 @@ class PointApi {
                                                        const std::function<bool()>& cancelled);
 
   struct Ports {
-    // Runs the jobs one after the other, on another thread. They may outlive the PointApi.
-    std::function<void(std::function<void()> job)> submit;
+    // Runs the jobs of each repository one after the other, on a thread that only they use. They
+    // may outlive the PointApi.
+    std::function<void(const std::string& repository, std::function<void()> job)> submit;
     List list = list_with_mover;
     std::function<Clock::time_point()> now = Clock::now;
   };
@@ -56,9 +59,10 @@ class PointApi {
  private:
   struct Query;
   class Lister;
+  class Reply;
 
-  const std::function<void(std::function<void()>)> submit_;
-  const std::shared_ptr<Lister> lister_;
+  const Ports ports_;
+  std::map<std::string, std::shared_ptr<Lister>> listers_;  // by repository
 };
 
 }  // namespace clusterd::node_daemon

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <utility>
@@ -25,7 +26,7 @@ class WebFrontend {
       : cache_(std::move(cache)),
         site_(
             node, [this] { return cache_->responder(); }, with_actions),
-        worker_(loop),
+        loop_(loop),
         points_({std::bind_front(&WebFrontend::run_on_worker, this)}),
         listener_(loop, site_, with_points(std::move(options)), "web_listen",
                   std::move(on_change)) {}
@@ -35,8 +36,8 @@ class WebFrontend {
   [[nodiscard]] HttpListener& listener() { return listener_; }
 
  private:
-  void run_on_worker(std::function<void()> job) {
-    worker_.submit([job = std::move(job)] {
+  void run_on_worker(const std::string& repository, std::function<void()> job) {
+    workers_.try_emplace(repository, loop_).first->second.submit([job = std::move(job)] {
       job();
       return Worker::Completion([] {});
     });
@@ -59,7 +60,8 @@ class WebFrontend {
 
   const std::unique_ptr<StateCache> cache_;
   web::Site site_;
-  Worker worker_;
+  Loop& loop_;
+  std::map<std::string, Worker> workers_;  // by repository; for the server's thread
   PointApi points_;
   HttpListener listener_;
 };

@@ -2,6 +2,8 @@
 
 #include <exception>
 
+#include "clusterd/model/api/storage_report.h"
+#include "clusterd/model/serialization.h"
 #include "clusterd/notices/runtime.h"
 
 namespace clusterd {
@@ -10,9 +12,23 @@ namespace {
 // The cache holds the last proof of the reserve, which is freed after this time without a query.
 constexpr Duration kCacheIdleTimeout{60'000};
 
-ControlReply reply_to(const ControlRequest& request, StateCache& cache) {
+// The digest of a cloud-init seed would confirm a guessed password. Only the binary report has it,
+// and only `apply` needs it.
+std::string without_content_digests(const std::string& payload) {
+  StorageReport report = from_bytes<StorageReport>(payload).value();
+  for (VolumeReport& volume : report.volumes) volume.record.pristine.reset();
+  return to_bytes(report);
+}
+
+ControlReply reply_to(const ControlRequest& request, Role role, StateCache& cache) {
   try {
-    return cache.query(request);
+    ControlReply reply = cache.query(request);
+    const auto* storage = std::get_if<GetStorage>(&request);
+    if (storage != nullptr && storage->binary && role != Role::administrator &&
+        reply.code == ReplyCode::done) {
+      reply.payload = without_content_digests(reply.payload);
+    }
+    return reply;
   } catch (const std::exception& error) {
     return {ReplyCode::rejected, {notice::query_failed(std::string_view(error.what()))}};
   }
@@ -20,8 +36,10 @@ ControlReply reply_to(const ControlRequest& request, StateCache& cache) {
 
 }  // namespace
 
-QueryWorker::QueryWorker(Control& replies, MakeCache make_cache, std::function<void()> on_start)
-    : replies_(replies),
+QueryWorker::QueryWorker(Role role, Control& replies, MakeCache make_cache,
+                         std::function<void()> on_start)
+    : role_(role),
+      replies_(replies),
       make_cache_(std::move(make_cache)),
       thread_([this, start = std::move(on_start)] {
         start();
@@ -73,7 +91,7 @@ void QueryWorker::run() {
     if (!cache_) cache_ = make_cache_();
     const Query query = take_next();
     lock.unlock();
-    replies_.reply(query.client, reply_to(query.request, *cache_));
+    replies_.reply(query.client, reply_to(query.request, role_, *cache_));
   }
 }
 

@@ -15,6 +15,7 @@
 #include <thread>
 #include <utility>
 
+#include "clusterd/model/config/roles.h"
 #include "clusterd/ports/control.h"
 #include "clusterd/runtime/state_cache.h"
 
@@ -24,9 +25,9 @@ class QueryWorker {
  public:
   using MakeCache = std::function<std::unique_ptr<StateCache>()>;
 
-  // `replies` must outlive the worker. `replies`, `make_cache` and `on_start` are called on the
-  // worker's thread, `on_start` once when the thread starts.
-  QueryWorker(Control& replies, MakeCache make_cache, std::function<void()> on_start);
+  // The replies have only what `role` may read. `replies` must outlive the worker. `replies`,
+  // `make_cache` and `on_start` are called on the worker's thread, `on_start` once when it starts.
+  QueryWorker(Role role, Control& replies, MakeCache make_cache, std::function<void()> on_start);
   // Waits for the query in progress. Queued queries get no reply.
   ~QueryWorker();
   QueryWorker(const QueryWorker&) = delete;
@@ -49,6 +50,7 @@ class QueryWorker {
   void run();
   [[nodiscard]] Query take_next();
 
+  const Role role_;
   Control& replies_;
   const MakeCache make_cache_;
   std::mutex mutex_;  // guards the next four; only the worker's thread replaces cache_

@@ -31,6 +31,33 @@ async function pretendLogin(page, role) {
   await page.reload();
 }
 
+// Without web_actions, the page has neither actions.js nor login.js.
+async function idleBehindProxy(browser) {
+  await serving("healthy", async (origin) => {
+    const page = await openPage(browser, origin);
+    const serveEmpty = (pattern, contentType, headers) =>
+      page.route(pattern, (route) => route.fulfill({ contentType, headers, body: "" }));
+    await serveEmpty(/\/(actions|login)\.js$/, "text/javascript");
+    await serveEmpty("**/sign-out", "text/html");
+    await page.reload();
+    const idleFor = (minutes) =>
+      page.evaluate((ms) => localStorage.setItem("last-input", Date.now() - ms), minutes * 60_000);
+    const survivesProbes = async () => {
+      for (let i = 0; i < 2; i++) await page.waitForResponse("**/icon.svg");
+      assert.equal(new URL(page.url()).pathname, "/");
+    };
+    await idleFor(31);
+    await survivesProbes();
+    await idleFor(29);
+    await serveEmpty("**/icon.svg", "image/svg+xml", { "Clusterd-User": "ann" });
+    await survivesProbes();
+    await idleFor(31);
+    await page.waitForURL("**/sign-out");
+    await page.finish();
+    console.log("an idle page without actions logs out of the proxy");
+  });
+}
+
 // The overview must name the worst problem first, and fit on one screen.
 async function checkOverview(browser, state, code, subjects, firstAlarm) {
   await serving(state, async (origin) => {
@@ -467,6 +494,7 @@ try {
     ["#batch [data-code=planned]", "#vm-mail [data-code=skipped]"]);
   await runbookLink(browser);
   await silentNode(browser);
+  await idleBehindProxy(browser);
   await vmTable(browser);
   await checkOverview(browser, "healthy", "healthy", "", null);
   await checkOverview(browser, "lost", "node_lost", "n1", "alarm_node_fencing");

@@ -4,19 +4,16 @@
 "use strict";
 
 const SESSION_CHECK_MS = 15_000;
-const IDLE_TIMEOUT_MS = 30 * 60_000; // Sessions::kIdleTimeout
-const LAST_INPUT = "last-input"; // the key in localStorage, for all tabs
 
 const loginForm = byId("login").firstElementChild;
 const loginError = byId("login-error");
 const passwordButton = element("button", { id: "change-password", hidden: true }, "Change password");
 let signedOut = false; // then only a new page, which has passed the proxy, signs on again
-let viaProxy = false; // the proxy has a login, even if the sign-on has failed
-const hasProxyLogin = () => viaProxy || stored("login")?.by_proxy;
 
 // This only selects the visible buttons. The server checks every action.
 function showLogin() {
   const login = stored("login");
+  if (login?.by_proxy) viaProxy = true;
   const labels = Object.entries(login?.vm_selector ?? {}).map(([key, values]) => `${key}=${values.join("|")}`);
   // A user of the proxy can have several selectors.
   const scope = labels.length ? ` for ${login.by_proxy ? "some VMs" : labels.join(", ")}` : "";
@@ -47,11 +44,6 @@ async function signOn() {
   }
   return true;
 }
-
-const recordInput = () => localStorage.setItem(LAST_INPUT, Date.now());
-
-// The requests of an open page keep the proxy's login alive, so the page must end it.
-const isAbandoned = () => hasProxyLogin() && Date.now() - localStorage.getItem(LAST_INPUT) >= IDLE_TIMEOUT_MS;
 
 let sessionWasValid = false;
 
@@ -108,13 +100,12 @@ async function logIn(fields) {
 }
 
 async function logOut() {
-  const endsProxyLogin = hasProxyLogin();
   signedOut = true;
   const sent = post("/logout");
   setLogin(null);
   showResult(null);
   await sent;
-  if (endsProxyLogin) location.assign("/sign-out"); // the proxy serves this path
+  if (viaProxy) leaveProxy();
 }
 
 // The change ends all sessions of the user, so that a stolen copy of this one is useless too.
@@ -173,8 +164,7 @@ addEventListener("storage", ({ key }) => {
   if (stored("login") && shownResult?.code === "api_session_ended") showResult(null);
   checkSession();
 });
-for (const input of ["keydown", "pointerdown"]) addEventListener(input, () => (isAbandoned() ? logOut() : recordInput()), true);
-recordInput(); // the proxy has admitted this page, perhaps after a new login
+onAbandoned = logOut;
 document.addEventListener("visibilitychange", checkSession);
 setInterval(checkSession, SESSION_CHECK_MS);
 checkSession();

@@ -5,6 +5,8 @@
 const PROBE_INTERVAL_MS = 3000;
 const PROBE_TIMEOUT_MS = 5000;
 const PAGE_TIMEOUT_MS = 30_000;
+const IDLE_TIMEOUT_MS = 30 * 60_000; // Sessions::kIdleTimeout
+const LAST_INPUT = "last-input"; // the key in localStorage, for all tabs
 
 const offline = () => document.getElementById("offline");
 const live = () => document.getElementById("live");
@@ -156,13 +158,23 @@ function listen() {
   stream.addEventListener("error", markDisconnected);
 }
 
+// The requests of an open page keep the login at the proxy for single sign-on alive, so the page
+// must end it.
+let viaProxy = false;
+const leaveProxy = () => location.assign("/sign-out"); // the proxy serves this path
+let onAbandoned = leaveProxy; // login.js also ends the session
+const isAbandoned = () => viaProxy && Date.now() - localStorage.getItem(LAST_INPUT) >= IDLE_TIMEOUT_MS;
+const recordInput = () => localStorage.setItem(LAST_INPUT, Date.now());
+
 // A host that loses power does not close the event stream, so only a request detects that. The
 // first response after a disconnection opens a new stream.
 async function probe() {
   try {
+    if (isAbandoned()) return await onAbandoned();
     if (document.hidden) return;
     const response = await fetch("/icon.svg", { cache: "no-store", signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
     await response.text();
+    if (response.headers.has("Clusterd-User")) viaProxy = true;
     if (!response.ok) markDisconnected();
     else if (live().className === "lost") listen();
   } catch (error) {
@@ -175,3 +187,5 @@ async function probe() {
 document.addEventListener("visibilitychange", listen);
 listen();
 setTimeout(probe, PROBE_INTERVAL_MS);
+for (const input of ["keydown", "pointerdown"]) addEventListener(input, () => (isAbandoned() ? onAbandoned() : recordInput()), true);
+recordInput(); // the proxy has admitted this page, perhaps after a new login

@@ -8,6 +8,7 @@
 #include "clusterd/adapters/qb/main_loop.h"
 #include "clusterd/base/serialize.h"
 #include "clusterd/codec/json_report.h"
+#include "clusterd/model/api/storage_report.h"
 #include "clusterd/runtime/query_worker.h"
 #include "clusterd/runtime/read_requests.h"
 #include "tests/support/catch.h"
@@ -195,7 +196,8 @@ TEST_CASE("query worker: users and request types take turns, and a cancelled que
     });
   };
   std::promise<void> submitted;
-  QueryWorker worker(replies, make_cache, [gate = submitted.get_future().share()] { gate.wait(); });
+  QueryWorker worker(Role::reader, replies, make_cache,
+                     [gate = submitted.get_future().share()] { gate.wait(); });
   for (std::uint64_t client = 1; client <= 4; ++client) {
     worker.submit(ClientId(client), 1000, GetStatus{});
   }
@@ -205,6 +207,29 @@ TEST_CASE("query worker: users and request types take turns, and a cancelled que
   submitted.set_value();
   complete.wait();
   CHECK(replies.order == std::vector<std::uint64_t>{1, 5, 6, 3, 4});
+}
+
+TEST_CASE("query worker: only an administrator receives the digest of a volume's content") {
+  struct Replies final : Control {
+    void reply(ClientId, const ControlReply& reply) override { payload.set_value(reply.payload); }
+    std::promise<std::string> payload;
+  } replies;
+  auto payload = replies.payload.get_future();
+  ClusterBuilder cluster;
+  cluster.node("n1");
+  cluster.state().config.storage["nfs"].directory = "/srv";
+  cluster.state().volumes.records.insert_or_assign({"nfs", "seed"}, {.pristine = Digest(7)});
+  const RunningLoop running;
+  const auto make_cache = [&] {
+    return std::make_unique<StateCache>(*running.loop, [&] {
+      return StateCache::Source{cluster.state(), synced_view(), cluster.state().time};
+    });
+  };
+  const Role role = GENERATE(Role::reader, Role::operator_, Role::administrator);
+  QueryWorker worker(role, replies, make_cache, [] {});
+  worker.submit(ClientId(1), 1000, GetStorage{.binary = true});
+  const StorageReport report = from_bytes<StorageReport>(payload.get()).value();
+  CHECK(report.volumes.at(0).record.pristine.has_value() == (role == Role::administrator));
 }
 
 }  // namespace state_cache_test

@@ -272,7 +272,9 @@ struct PointFixture {
   // Returns the points as "REPOSITORY/ID ...", or the status and the code of the error.
   std::string get(const std::string& path, web::Parameters query = {}) {
     send(path, std::move(query));
-    for (const auto& job : std::exchange(jobs, {})) job();
+    for (const auto& [repository, queue] : std::exchange(jobs, {})) {
+      for (const auto& job : queue) job();
+    }
     const Json body = Json::parse(responses.back().body);
     if (responses.back().status != 200) {
       return std::to_string(responses.back().status) + " " + body.value("code", "");
@@ -290,9 +292,11 @@ struct PointFixture {
   std::string damaged;
   int listings = 0;
   PointApi::Clock::time_point now;
-  std::vector<std::function<void()>> jobs;
+  std::map<std::string, std::vector<std::function<void()>>> jobs;  // by repository
   std::vector<HttpResponse> responses;
-  PointApi api{{[this](std::function<void()> job) { jobs.push_back(std::move(job)); },
+  PointApi api{{[this](const std::string& repository, std::function<void()> job) {
+                  jobs[repository].push_back(std::move(job));
+                },
                 std::bind_front(&PointFixture::list, this), [this] { return now; }}};
 };
 
@@ -350,6 +354,17 @@ TEST_CASE("restore points: a failing repository gives no partial list, and the q
   CHECK(points.listings == 2);  // one for each repository: the later requests were already late
   points.hanging.clear();
   CHECK(points.get("/a1") == "far/a1 near/a1 ");
+}
+
+TEST_CASE("restore points: requests for a hanging repository do not delay those for another") {
+  PointFixture points;
+  points.hanging = "far";
+  for (std::size_t i = 0; i < PointApi::kMaxWaiting; ++i) points.send("", {{"repository", "far"}});
+  points.send("", {{"vm", "db1"}});
+  CHECK(points.responses.empty());
+  for (const auto& job : points.jobs.at("near")) job();
+  REQUIRE(points.responses.size() == 1);
+  CHECK(points.responses.front().status == 200);
 }
 
 TEST_CASE("web: no path leaves the library of noVNC") {

@@ -254,6 +254,16 @@ TEST_CASE_METHOD(Bench, "A raw LUKS disk needs its passphrase, and room for its 
   CHECK(!block::check_destination(device, kSize + 1));
 }
 
+TEST_CASE_METHOD(Bench, "The confined tools of a new file receive its passphrase") {
+  block::Destination disk = destination("raw", false);
+  disk.image.options.update({{"driver", "luks"}, {"key-secret", "key"}});
+  disk.image.secrets["key"] = "b25l";
+  REQUIRE(block::run_qemu_img(context, disk.image, "create",
+                              {"-f", "luks", "-o", "key-secret=key,hash-alg=sha512,iter-time=1",
+                               disk_path(), std::to_string(kSize)}));
+  CHECK(block::check_readable(context, disk.as_new_file(disk_path()).image));
+}
+
 TEST_CASE_METHOD(Bench, "A new restore discards the overlays of its own disks only") {
   const block::Destination disk = destination("raw", true);
   const std::string own = InstantOverlays(context, vm, ClusterTime{1}).path(disk);
