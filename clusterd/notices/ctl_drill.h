@@ -11,12 +11,28 @@ CLUSTERD_NOTICE(drill_needs_image, (path),
                 "The canary's image {path} is missing. It is in the package clusterd for amd64");
 CLUSTERD_NOTICE(drill_cluster_blocked, (reason), "The drill cannot begin: {reason}");
 CLUSTERD_NOTICE(drill_needs_storage, (),
-                "The drill needs a declared storage with `directory` or `rbd`, in which it creates "
-                "its own volume. Declare the one that holds the disks of your VMs");
+                "The drill needs a storage for its own volume. Declare the one that holds the "
+                "disks of your VMs in the section `storage`, and apply that file");
 CLUSTERD_NOTICE(drill_storage_unsuitable, (storage),
-                "{storage} is not a declared storage with `directory` or `rbd`");
+                "Invalid --storage {storage}: expected a declared storage, or STORAGE/LUN");
+CLUSTERD_NOTICE(drill_needs_lun, (storage, free),
+                "The storage {storage} consists of LUNs. Declare a small one for drills, which "
+                "they overwrite and erase, and add --storage {storage}/LUN{free:?. No VM uses %}");
+CLUSTERD_NOTICE(drill_lun_taken, (lun, vm),
+                "The LUN {lun} may have data of {vm}, and the drill would erase it. Name another");
+CLUSTERD_NOTICE(drill_lun_has_data, (lun),
+                "the LUN {lun} has data, and was left unchanged. Name a blank one");
+CLUSTERD_NOTICE(drill_lun_too_large, (lun, size, limit),
+                "The LUN {lun} has {size}, and the drill would back up and erase all of it. Name "
+                "one of at most {limit}");
+CLUSTERD_NOTICE(drill_lun_unreadable, (lun, error), "This node cannot use the LUN {lun}: {error}");
+CLUSTERD_NOTICE(drill_node_lacks_copy, (node, storage),
+                "{node} has no copy of the mirrors in {storage}. Select another --storage for it");
 CLUSTERD_NOTICE(drill_repository_unknown, (repository), "No repository {repository} is declared");
 CLUSTERD_NOTICE(drill_node_unusable, (node), "{node} is not an online node that can run VMs");
+CLUSTERD_NOTICE(drill_fence_needs_nodes, (node),
+                "To fence {node}, the drill must test it and a further online node, on which the "
+                "canary is recovered");
 CLUSTERD_NOTICE(drill_network_invalid, (text),
                 "Invalid --network \"{text}\": expected BRIDGE[,vlan=NUMBER][,openvswitch=true] or "
                 "`none`, at most eight times");
@@ -31,7 +47,7 @@ CLUSTERD_NOTICE(drill_spends_reserve, (limit),
                 "accept that, as for other maintenance");
 CLUSTERD_NOTICE(drill_identity_needs_reserve, (devices, limit),
                 "{devices} cannot be identified, and may power off another node. The cluster would "
-                "not recover from that: {limit}");
+                "not recover from that: {limit}. Stop the VMs for this drill");
 CLUSTERD_NOTICE(drill_identity_endangers_vm, (devices, vm),
                 "{devices} cannot be identified, and may power off another node, on which the "
                 "undeclared VM {vm} would not be recovered");
@@ -60,11 +76,10 @@ CLUSTERD_NOTICE(drill_storage_not_shared, (node, storage, problem),
                 "{node} does not share the storage {storage} with the other nodes: {problem}");
 CLUSTERD_NOTICE(drill_node_skipped, (state), "the node's state is {state}");
 CLUSTERD_NOTICE(drill_needs_earlier_step, (), "an earlier step has failed");
-CLUSTERD_NOTICE(drill_migrated, (source, records), "from {source}, with {records} intact records");
-CLUSTERD_NOTICE(drill_migration_failed, (source, node, causes),
-                "the migration from {source} to {node} has failed: {causes:*; }");
+CLUSTERD_NOTICE(drill_migrated, (source, records),
+                "from {source}, with {records:% intact record|% intact records}");
 CLUSTERD_NOTICE(drill_restarted, (start, records),
-                "it started again in {start}, with {records} intact records");
+                "it started again in {start}, with {records:% intact record|% intact records}");
 CLUSTERD_NOTICE(drill_restarted_elsewhere, (node, other, causes),
                 "the canary has not started on {node}, but on {other}{causes:?: %}");
 CLUSTERD_NOTICE(drill_frames_received, (node), "its broadcasts reach {node}");
@@ -80,11 +95,11 @@ CLUSTERD_NOTICE(drill_single_node, (), "the canary has run on no other node");
 CLUSTERD_NOTICE(drill_backed_up, (point), "the restore point is {point}");
 CLUSTERD_NOTICE(drill_restored, (records), "the disk is back at record {records}");
 CLUSTERD_NOTICE(drill_restore_wrong, (found, first, last),
-                "the restored disk has {found} records, but the canary had written {first} before "
-                "the backup, and {last} after it");
+                "the restored disk has {found:% record|% records}, but the canary had written "
+                "{first} before the backup, and {last} after it");
 CLUSTERD_NOTICE(drill_fenced, (confirmed, recovered, records),
                 "its death was confirmed after {confirmed}, and the canary ran again after "
-                "{recovered}, with {records} intact records");
+                "{recovered}, with {records:% intact record|% intact records}");
 CLUSTERD_NOTICE(drill_device_failed, (devices, node, cause),
                 "{devices} has not powered {node} off{cause:?: %}");
 CLUSTERD_NOTICE(drill_other_node_lost, (cause, nodes), "{cause}. {nodes} was lost instead");
@@ -110,14 +125,17 @@ CLUSTERD_NOTICE(drill_point_kept, (point, repository),
 CLUSTERD_NOTICE(drill_canary_state, (state, reason), "the canary is {state}{reason:?: %}");
 CLUSTERD_NOTICE(drill_canary_unreadable, (node, error),
                 "cannot read the canary through libvirt on {node}: {error}");
-CLUSTERD_NOTICE(drill_canary_silent, (node), "the canary on {node} is not writing records");
+CLUSTERD_NOTICE(drill_canary_silent, (node), "the canary on {node} has not written a record yet");
 CLUSTERD_NOTICE(drill_canary_rebooted, (node), "the canary has booted again on {node}");
 CLUSTERD_NOTICE(drill_records_lost, (node, found, written),
-                "on {node}, the canary has found {found} intact records, although it had flushed "
-                "{written}. The storage loses writes, or is not the same on all nodes");
+                "on {node}, the canary has found {found:% intact record|% intact records}, "
+                "although it had flushed {written}. The storage loses writes, or is not the same "
+                "on all nodes");
 CLUSTERD_NOTICE(drill_canary_io_error, (node), "the canary's disk has failed on {node}");
 CLUSTERD_NOTICE(drill_canary_full, (), "the canary's disk is full after about four hours");
 CLUSTERD_NOTICE(drill_awaits_node, (node, state, reason), "{node} is {state}{reason:?: %}");
+CLUSTERD_NOTICE(drill_awaits_mirror, (mirror, state, reason),
+                "the mirror {mirror} is {state}{reason:?: %}");
 CLUSTERD_NOTICE(drill_awaits_fence, (node), "the fence of {node} has not ended");
 CLUSTERD_NOTICE(drill_awaits_volume, (volume), "the volume {volume} is still in use");
 CLUSTERD_NOTICE(drill_interrupted, (), "The drill was interrupted");

@@ -5,6 +5,7 @@
 
 #include "clusterd/engine/admin/status/current_status.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/notices/alarms.h"
 #include "clusterd/notices/calendar.h"
 #include "clusterd/notices/daemon.h"
@@ -186,7 +187,8 @@ void HistoryCounter::count(const ClusterState& state, const HistoryEvent& event)
   const bool failed = event.cause == Cause::restart_in_place || event.cause == Cause::relocation;
   const bool unhealthy = unhealthy_.erase(*event.vm) > 0 && failed;
   const auto vm = state.vms.find(*event.vm);
-  if (vm == state.vms.end()) return;
+  // A drill crashes its canary on every node, which would raise ClusterdVmFlapping.
+  if (vm == state.vms.end() || is_canary(state, vm->first)) return;
   metrics_.count_restart(vm->second.name, unhealthy ? Cause::unhealthy : *event.cause);
 }
 

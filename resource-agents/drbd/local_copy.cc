@@ -8,6 +8,7 @@
 #include <cstring>
 #include <thread>
 
+#include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/os/file.h"
 #include "clusterd/os/safe_file.h"
 #include "resource-agents/drbd/port_filter.h"
@@ -593,6 +594,7 @@ Status LocalCopy::remove() {
   Status done =
       path_exists(files_.resource()) && path_exists(kProcStatus) ? take_down() : ok_status();
   if (done && volume_) done = volume_->abandon_draft();
+  if (done && volume_ && is_canary_mirror(files_.mirror)) done = volume_->discard();
   if (done) done = release_port(files_);
   if (done) done = metadata_stamp_.forget();
   if (done) done = data_stamp_.forget();

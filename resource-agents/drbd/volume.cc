@@ -344,6 +344,14 @@ Status CopyVolume::abandon_draft() {
   return change_volumes({"lvremove", draft_});
 }
 
+Status CopyVolume::discard() const {
+  for (const std::string& path : {devices_.data, devices_.metadata}) {
+    if (group_.empty() || !path_exists(path)) continue;
+    if (Status removed = change_volumes({"lvremove", path}); !removed) return removed;
+  }
+  return ok_status();
+}
+
 Status CopyVolume::wipe() const {
   const auto found = examine();
   if (!found) return found.error();

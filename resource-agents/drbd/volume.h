@@ -60,6 +60,9 @@ class CopyVolume {
   [[nodiscard]] Status extend(std::uint64_t size);
   // Frees the space of an unfinished creation or extension.
   [[nodiscard]] Status abandon_draft();
+  // Removes the logical volumes with their data. Does nothing to an adopted copy. Fails if one of
+  // them is in use.
+  [[nodiscard]] Status discard() const;
   // Erases the metadata. Fails if the device is in use.
   [[nodiscard]] Status wipe() const;
   // Applies the activity log to the bitmap, which DRBD requires before each attachment. With

@@ -441,6 +441,17 @@ void Player::add_migration_faults() {
 
 void Player::add_operator() {
   commands_["ctl"] = [this](const Words& words) { ctl(words); };
+  // drill n2 begin|end vm1, drill n2 fence vm1 n1 bmc-n1|watchdog: the VM is the canary.
+  commands_["drill"] = [this](const Words& w) {
+    DrillCommand command{sim::vm_id(vm_number(word(w, 3))), 1, EndDrill{}};
+    if (w[2] == "fence") {
+      const Words level = word(w, 5) == "watchdog" ? Words{} : split(w[5], ',');
+      command.action = FenceForDrill{w[4], level};
+    } else if (either(w[2], "begin", "end")) {
+      command.action = BeginDrill{};
+    }
+    reply_ = cluster().request(node(w[1]).id(), command);
+  };
   commands_["apply"] = [this](const Words& words) { apply(words); };
   commands_["delete"] = [this](const Words& words) {
     sim::SimNode& at = running_node(word(words, 1));

@@ -236,7 +236,7 @@ class ConfigurationChange {
     for (const auto* more : {&plan.findings(), &warnings_}) {
       for (const Json& finding : json_of(*more)) findings.push_back(finding);
     }
-    if (shown_ && !contains_error(findings)) return std::nullopt;
+    if ((shown_ || mode_.hides_warnings) && !contains_error(findings)) return std::nullopt;
     findings = print_findings(findings, loaded_, "stored configuration");
     if (!contains_error(findings)) return std::nullopt;
     return ApplyResult{{ReplyCode::rejected, {notice::ctl_apply_invalid()}},

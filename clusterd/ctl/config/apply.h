@@ -28,6 +28,7 @@ struct ApplyMode {
   std::set<std::string> allowed_removals{};  // the command asks about any others
   bool reuse_volumes = false;                // a new disk may be a volume that has data
   std::string new_vm{};                      // this VM must not be declared yet
+  bool hides_warnings = false;               // unless there is also an error
 };
 
 // Does what `apply -f` does. Prints the findings and, without --json, the changes.

@@ -10,9 +10,12 @@
 #include "clusterd/ctl/config/apply.h"
 #include "clusterd/ctl/core/format.h"
 #include "clusterd/ctl/core/temporary_directory.h"
+#include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_drill.h"
+#include "clusterd/notices/render.h"
 #include "clusterd/notices/status.h"
+#include "clusterd/notices/volumes.h"
 #include "clusterd/os/helper/sandbox.h"
 
 namespace clusterd::ctl::drill {
@@ -66,6 +69,20 @@ std::string Canary::mac(std::size_t network) const {
   return fmt::format("52:{:02x}:{:02x}:{:02x}:{:02x}:{:02x}", id[0], id[1], id[2], id[3], network);
 }
 
+Json Canary::disk() const {
+  Json disk{{"image", canary_image()}, {"size", kDiskSize}, {"storage", plan_.storage}};
+  if (!plan_.lun.empty()) disk["volume"] = plan_.lun;
+  if (hosts_.config().storage.at(plan_.storage).mirrors) {
+    disk["volume"] = canary_mirror(session_.canary());
+  }
+  return disk;
+}
+
+bool Canary::is_own_volume(const std::string& volume) const {
+  return plan_.lun.empty() ? volume.starts_with(VolumeName{plan_.storage, name()}.str() + "-")
+                           : volume == VolumeName{plan_.storage, plan_.lun}.str();
+}
+
 // A preemptible VM needs no reserve, and gives way to every other VM. Within the short window, each
 // crash is the first one, and is followed at once by a start on the same node.
 Failure Canary::declare(bool stays) {
@@ -78,7 +95,7 @@ Failure Canary::declare(bool stays) {
           {"shutdown_timeout", "100ms"},
           {"restart", {{"window", "100ms"}}},
           {"placement", {{"allow", plan_.nodes}, {"prefer", Json::array({plan_.nodes.front()})}}}};
-  vm["disks"]["vda"] = {{"image", canary_image()}, {"size", kDiskSize}, {"storage", plan_.storage}};
+  vm["disks"]["vda"] = disk();
   for (std::size_t number = 0; number < plan_.networks.size(); ++number) {
     const DeclaredNetwork& network = plan_.networks[number];
     Json& nic = vm["networks"]["eth" + std::to_string(number)];
@@ -94,13 +111,24 @@ Failure Canary::declare(bool stays) {
   TemporaryDirectory directory;
   const Status written = directory.add("canary.yaml", file.dump(1));
   if (!written) return notice::external_message(written.error().message);
-  const ApplyMode mode{.new_vm = node_.empty() ? name() : ""};
-  ApplyResult result = apply_file(session_.options(), directory.path() + "/canary.yaml", mode);
-  for (const Json& finding : result.details.value("findings", Json::array())) {
-    if (field(finding, "severity") != "error") continue;
-    result.reply.notices.push_back(read_report<Finding>(finding).notice);
-  }
-  return failure_of(result.reply);
+  // The operator cannot act on a warning about the canary, such as that it has only one node.
+  const ApplyMode mode{.new_vm = node_.empty() ? name() : "", .hides_warnings = true};
+  const auto creates_disk = [&](const Task& task) {
+    return task.kind == TaskKind::create_volume && is_own_volume(task.subject);
+  };
+  return session_.run_task(creates_disk, {}, [&] {
+    ApplyResult result = apply_file(session_.options(), directory.path() + "/canary.yaml", mode);
+    for (const Json& finding : result.details.value("findings", Json::array())) {
+      if (field(finding, "severity") != "error") continue;
+      result.reply.notices.push_back(read_report<Finding>(finding).notice);
+    }
+    const Failure failure = failure_of(result.reply);
+    // The advice of that notice is an option of `apply`.
+    if (plan_.lun.empty() || !failure || !failure->contains(notice::volume_unexpected)) {
+      return failure;
+    }
+    return Failure(notice::drill_lun_has_data(VolumeName{plan_.storage, plan_.lun}.str()));
+  });
 }
 
 Result<std::string> Canary::monitor(const std::string& command) const {
@@ -140,17 +168,27 @@ Failure Canary::await_records(Boot boot, Duration limit) {
   return failure;
 }
 
+Failure Canary::await_copies() const {
+  const std::string own = canary_mirror(session_.canary());
+  return session_.await_mirrors([&](const MirrorReport& mirror) { return mirror.name == own; });
+}
+
 Failure Canary::migrate(const std::string& target) {
+  if (Failure unequal = await_copies()) return unequal;
   const std::string source = node_;
   const Failure failure =
       session_.request(VmCommand{.name = name(), .kind = VmCommandKind::migrate, .to = target});
   if (Failure lost = await_records(Boot::same); lost && !failure) return lost;
   if (!failure) return std::nullopt;
-  // The rehearsal of `doctor` names a closed port or a missing certificate.
-  std::vector<Notice> causes =
-      host::check_migration_paths(hosts_.config(), hosts_.self(), source, {target}).problems;
-  causes.push_back(*failure);
-  return notice::drill_migration_failed(source, target, causes);
+  // The rehearsal of `doctor` names a closed port or a missing certificate. Its last argument is
+  // that cause, which the failure may have already.
+  std::vector<Notice> causes{*failure};
+  for (const Notice& problem :
+       host::check_migration_paths(hosts_.config(), hosts_.self(), source, {target}).problems) {
+    const std::string_view cause = problem.parts.back().text;
+    if (render(*failure).find(cause) == std::string::npos) causes.push_back(problem);
+  }
+  return causes.size() == 1 ? *failure : notice::several_reasons(causes);
 }
 
 Failure Canary::destroy() const {

@@ -45,6 +45,8 @@ class Canary {
   // Waits until the VM runs, with the expected boot, and has written a further record and read all
   // of them back. Fails if a flushed record is lost. The guest is then unusable.
   [[nodiscard]] Failure await_records(Boot boot, Duration limit = {});
+  // Waits until both nodes of its mirror have the same data. Succeeds at once if it has no mirror.
+  [[nodiscard]] Failure await_copies() const;
   // Migrates it live, and checks its records.
   [[nodiscard]] Failure migrate(const std::string& target);
   // Ends its QEMU without notice to the cluster or the guest.
@@ -63,6 +65,8 @@ class Canary {
   [[nodiscard]] bool is_usable() const { return is_usable_; }
 
  private:
+  [[nodiscard]] Json disk() const;
+  [[nodiscard]] bool is_own_volume(const std::string& volume) const;
   [[nodiscard]] Poll observe(const StatusReport& status, Boot boot,
                              std::optional<CanaryState>& first);
   [[nodiscard]] Result<std::string> monitor(const std::string& command) const;

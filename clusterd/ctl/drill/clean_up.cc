@@ -3,6 +3,8 @@
 #include <algorithm>
 
 #include "clusterd/ctl/storage/volume_plan.h"
+#include "clusterd/model/config/sections.h"
+#include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/notices/ctl_drill.h"
 
 namespace clusterd::ctl::drill {
@@ -48,6 +50,13 @@ Failure delete_point(DrillSession& session, const Configuration& config, Notice&
       kLongStep);
 }
 
+Failure delete_object(DrillSession& session, const Configuration& config,
+                      const ObjectName& object) {
+  ApplyConfiguration deletion{.base = config.version, .deletions = {object}};
+  deletion.confirmed_removals = {object_path(object)};
+  return session.request(deletion);
+}
+
 Failure delete_declaration(DrillSession& session) {
   const auto stored = fetch_configuration(session.options());
   if (const auto* reply = std::get_if<ControlReply>(&stored)) return failure_of(*reply);
@@ -55,32 +64,53 @@ Failure delete_declaration(DrillSession& session) {
   if (find_canary(config, session.canary()) == nullptr) return std::nullopt;
   const std::string name = canary_name(session.canary());
   if (Failure running = session.request(VmCommand{name, VmCommandKind::force_stop})) return running;
-  ApplyConfiguration deletion{.base = config.version, .deletions = {{ConfigSection::vms, name}}};
-  deletion.confirmed_removals = {"vms." + name};
-  return session.request(deletion);
+  return delete_object(session, config, {ConfigSection::vms, name});
+}
+
+// The record of its volume goes with it, and its nodes remove its logical volumes.
+Failure delete_mirror(DrillSession& session) {
+  const auto stored = fetch_configuration(session.options());
+  if (const auto* reply = std::get_if<ControlReply>(&stored)) return failure_of(*reply);
+  const auto& config = std::get<Configuration>(stored);
+  const std::string name = canary_mirror(session.canary());
+  if (!config.mirrors.contains(name)) return std::nullopt;
+  return delete_object(session, config, {ConfigSection::mirrors, name});
+}
+
+// Returns whether a drill may have given this volume to its canary. The cluster records a LUN for a
+// canary only if it was blank.
+bool suits_canary(const Configuration& config, const std::string& canary,
+                  const VolumeName& volume) {
+  const auto pool = config.storage.find(volume.storage);
+  if (pool == config.storage.end()) return false;
+  return !pool->second.luns.empty() || volume.name.starts_with(canary + "-");
 }
 
 // The cluster rejects the deletion of a volume that any VM has.
-Failure delete_volumes(DrillSession& session) {
+Failure delete_volumes(DrillSession& session, const Configuration& config) {
   const auto fetched = fetch_storage(session.options());
   if (const auto* reply = std::get_if<ControlReply>(&fetched)) return failure_of(*reply);
   const std::string name = canary_name(session.canary());
   for (const VolumeReport& volume : std::get<StorageReport>(fetched).volumes) {
-    if (volume.record.vm != name || !volume.name.name.starts_with(name + "-vda-")) continue;
+    if (volume.record.vm != name || !suits_canary(config, name, volume.name)) continue;
     if (!volume.used_by.empty()) return notice::drill_awaits_volume(volume.name.str());
     const VolumeCommand deletion{{VolumeAction::remove, volume.name}};
-    if (Failure failure = session.request(deletion)) return failure;
+    if (Failure failure = session.request(deletion, kLongStep)) return failure;
   }
   return std::nullopt;
 }
 
-// A volume that is still being created has no record yet.
-Failure await_volume_job(DrillSession& session) {
-  const std::string prefix = "/" + canary_name(session.canary()) + "-vda-";
+// A volume that is still being created has no record yet, and its task names no VM.
+Failure await_volume_job(DrillSession& session, const Configuration& config) {
+  const std::string name = canary_name(session.canary());
   return session.wait_for_status("idle", {}, [&](const StatusReport& status) {
     for (const TaskReport& report : status.tasks) {
-      if (report.task.ended || report.task.subject.find(prefix) == std::string::npos) continue;
-      return Poll{notice::drill_awaits_volume(report.task.subject)};
+      const Task& task = report.task;
+      if (task.ended || task.kind != TaskKind::create_volume) continue;
+      const std::size_t slash = task.subject.find('/');
+      const VolumeName volume{task.subject.substr(0, slash), task.subject.substr(slash + 1)};
+      if (suits_canary(config, name, volume))
+        return Poll{notice::drill_awaits_volume(task.subject)};
     }
     return Poll{};
   });
@@ -118,14 +148,17 @@ StepOutcome clean_up(DrillSession& session) {
   if (const auto* reply = std::get_if<ControlReply>(&stored)) return failed(*failure_of(*reply));
   const auto& config = std::get<Configuration>(stored);
   Notice result = notice::drill_cleaned_up();
-  if (find_canary(config, session.canary()) != nullptr) {
+  const bool is_declared = find_canary(config, session.canary()) != nullptr;
+  if (is_declared) {
     if (Failure kept = delete_point(session, config, result)) {
       result = notice::drill_point_not_deleted(*kept);
     }
   }
   keep_first(repeat(session, "deleted", [&] { return delete_declaration(session); }));
-  if (!failure) keep_first(await_volume_job(session));
-  if (!failure) keep_first(repeat(session, "deleted", [&] { return delete_volumes(session); }));
+  if (!failure && !is_declared) failure = await_volume_job(session, config);
+  if (!failure) failure = repeat(session, "deleted", [&] { return delete_mirror(session); });
+  if (!failure)
+    failure = repeat(session, "deleted", [&] { return delete_volumes(session, config); });
   return failure ? failed(*failure) : passed(result);
 }
 

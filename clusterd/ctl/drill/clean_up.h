@@ -14,8 +14,9 @@ namespace clusterd::ctl::drill {
 // Does nothing if there is none.
 [[nodiscard]] Failure release_node(DrillSession& session);
 
-// Calls release_node(), and deletes the canary, its restore point and its volume. It finds them in
-// the cluster, so it also serves a drill that another process has begun, and can be repeated.
+// Calls release_node(), and deletes the canary, its restore point and its volume or mirror. It
+// finds them in the cluster, so it also serves a drill that another process has begun, and can be
+// repeated.
 [[nodiscard]] StepOutcome clean_up(DrillSession& session);
 
 }  // namespace clusterd::ctl::drill

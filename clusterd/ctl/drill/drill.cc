@@ -1,5 +1,6 @@
 #include "clusterd/ctl/drill/drill.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -19,6 +20,7 @@
 #include "clusterd/notices/ctl_drill.h"
 #include "clusterd/notices/ctl_operator.h"
 #include "clusterd/notices/drill.h"
+#include "clusterd/os/file.h"
 #include "clusterd/os/wall_clock.h"
 
 namespace clusterd::ctl::drill {
@@ -80,6 +82,10 @@ class Drill {
       session.step("check", node.name,
                    [&] { return skipped(notice::drill_node_skipped(text_of(node.state))); });
     }
+    for (const std::string& node : plan_.without_copy) {
+      session.step("check", node,
+                   [&] { return skipped(notice::drill_node_lacks_copy(node, plan_.storage)); });
+    }
     Canary canary(session, hosts_, plan_);
     run_vm_steps(session, canary, plan_, hosts_.self());
     if (fence_) run_fence_steps(session, canary, *fence_);
@@ -101,9 +107,15 @@ class Drill {
     if (node == hosts_.self()) {
       return notice::drill_fence_rejected(node, notice::drill_fence_own_node());
     }
-    if (std::ranges::count(plan_.nodes, node) == 0) return notice::drill_node_unusable(node);
-    // The canary needs a node on which it can be recovered.
-    if (plan_.nodes.size() < 2) return notice::drill_node_unusable(hosts_.self());
+    if (std::ranges::count(plan_.without_copy, node) != 0) {
+      return notice::drill_node_lacks_copy(node, plan_.storage);
+    }
+    if (std::ranges::count(plan_.nodes, node) == 0) {
+      const auto& selected = given_.setup.nodes;
+      const bool is_selected = selected.empty() || selected.contains(node);
+      return (is_selected ? notice::drill_node_unusable : notice::drill_fence_needs_nodes)(node);
+    }
+    if (plan_.nodes.size() < 2) return notice::drill_fence_needs_nodes(node);
     const NodeDeclaration& declared = hosts_.config().nodes.at(node);
     const auto methods = fence_methods(node, declared, given_.by);
     if (const auto* invalid = std::get_if<Notice>(&methods)) return *invalid;
@@ -245,6 +257,22 @@ Failure start_obstacle(const StatusReport& status, const DrillArguments& given) 
   return std::nullopt;
 }
 
+// A backup, a restore and the deletion each process the whole LUN. At 100 MB/s, the largest one
+// takes three minutes for each.
+Failure lun_obstacle(const Configuration& config, const DrillPlan& plan) {
+  constexpr std::uint64_t kLargestLun = std::uint64_t{16} << 30;
+  if (plan.lun.empty()) return std::nullopt;
+  const std::string lun = VolumeName{plan.storage, plan.lun}.str();
+  const std::string& path = config.storage.at(plan.storage).luns.at(plan.lun);
+  const auto device = File::open(path, O_RDONLY | O_NONBLOCK);
+  if (!device) return notice::drill_lun_unreadable(lun, device.error().message);
+  const off_t end = ::lseek(device.value().descriptor(), 0, SEEK_END);
+  if (end < 0) return notice::drill_lun_unreadable(lun, system_error(path, errno).message);
+  const auto size = static_cast<std::uint64_t>(end);
+  if (size <= kLargestLun) return std::nullopt;
+  return notice::drill_lun_too_large(lun, Bytes{size}, Bytes{kLargestLun});
+}
+
 int begin_drill(const Options& options, const DrillArguments& given) {
   auto fetched = fetch_status(options);
   if (const auto* failed = std::get_if<ControlReply>(&fetched)) return finish(options, *failed);
@@ -256,9 +284,13 @@ int begin_drill(const Options& options, const DrillArguments& given) {
   if (const auto* failed = std::get_if<ControlReply>(&storage)) return finish(options, *failed);
   const DrillHosts hosts(std::get<Configuration>(stored),
                          std::get<StorageReport>(storage).hosts.node);
-  const auto plan = plan_drill(hosts.config(), status, given.setup, hosts.self());
-  if (const auto* invalid = std::get_if<Notice>(&plan)) return reject(options, *invalid);
-  return Drill(options, given, hosts, std::get<DrillPlan>(plan), std::move(status)).run();
+  const auto planned = plan_drill(hosts.config(), status, std::get<StorageReport>(storage).volumes,
+                                  given.setup, hosts.self());
+  if (const auto* invalid = std::get_if<Notice>(&planned)) return reject(options, *invalid);
+  const auto& plan = std::get<DrillPlan>(planned);
+  if (const Failure unusable = lun_obstacle(hosts.config(), plan))
+    return reject(options, *unusable);
+  return Drill(options, given, hosts, plan, std::move(status)).run();
 }
 
 int run_drill(const Options& options, DrillArguments given) {
@@ -290,7 +322,8 @@ Commands drill_commands() {
            "Prove starts, migrations, backups and fencing on these hosts, with a canary VM",
            {{"--node", &given.setup.nodes, "Test only this node (repeatable; default: all)"},
             {"--storage", &given.setup.storage,
-             "Storage for the canary's disk (default: the one that most VMs use)"},
+             "Storage for the canary's disk (default: the one that most VMs use), or STORAGE/LUN "
+             "for a free LUN, which is erased"},
             {"--network", &given.setup.networks,
              "BRIDGE[,vlan=NUMBER][,openvswitch=true] or `none` (repeatable; default: those of "
              "the VMs)"},

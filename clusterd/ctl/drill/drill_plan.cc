@@ -7,6 +7,7 @@
 
 #include "clusterd/base/text.h"
 #include "clusterd/domain/generated_domain.h"
+#include "clusterd/model/config/disk_identity.h"
 #include "clusterd/model/config/resolve.h"
 #include "clusterd/notices/ctl_drill.h"
 
@@ -21,14 +22,13 @@ std::string most_used(const Counts& counts) {
   return most == counts.end() ? "" : most->first;
 }
 
+// Among storages with equally many disks, one that needs no choice of a LUN counts more.
 Counts count_storages(const Configuration& config) {
   Counts counts;
-  for (const auto& [name, pool] : config.storage) {
-    if (pool.rbd || !pool.directory.empty()) counts[name] = 0;
-  }
+  for (const auto& [name, pool] : config.storage) counts[name] = pool.luns.empty() ? 1 : 0;
   for (const auto& [name, vm] : config.vms) {
     for (const auto& [target, disk] : vm.hardware.disks) {
-      if (counts.contains(disk.storage)) ++counts[disk.storage];
+      if (counts.contains(disk.storage)) counts[disk.storage] += 2;
     }
   }
   return counts;
@@ -141,17 +141,82 @@ std::optional<Notice> choose_nodes(const StatusReport& status, const DrillSetup&
   return std::nullopt;
 }
 
+// Returns the VM that has the LUN, or has left its data there. Returns nullopt if the LUN is free.
+std::optional<std::string> lun_owner(const Configuration& config,
+                                     const std::vector<VolumeReport>& volumes,
+                                     const VolumeName& lun) {
+  const std::string& path = config.storage.at(lun.storage).luns.at(lun.name);
+  const auto is_it = [&](const std::string& source) { return is_same_disk(source, path); };
+  for (const VolumeReport& volume : volumes) {
+    if (volume.name == lun || is_it(volume.record.source)) return volume.record.vm;
+  }
+  for (const auto& [name, vm] : config.vms) {
+    for (const auto& [key, device] : vm.domain.devices) {
+      if (is_it(device.writes) || std::ranges::any_of(device.reads, is_it)) return name;
+    }
+  }
+  return std::nullopt;
+}
+
+std::optional<Notice> choose_storage(const Configuration& config,
+                                     const std::vector<VolumeReport>& volumes,
+                                     const DrillSetup& setup, DrillPlan& plan) {
+  const std::string given =
+      setup.storage.empty() ? most_used(count_storages(config)) : setup.storage;
+  if (given.empty()) return notice::drill_needs_storage();
+  const std::size_t slash = given.find('/');
+  plan.storage = given.substr(0, slash);
+  if (!config.storage.contains(plan.storage)) return notice::drill_storage_unsuitable(given);
+  const auto& luns = config.storage.at(plan.storage).luns;
+  if (slash == given.npos) {
+    if (luns.empty()) return std::nullopt;
+    constexpr std::size_t kListed = 8;
+    std::vector<std::string> free;
+    for (const auto& [name, path] : luns) {
+      if (free.size() == kListed) break;
+      if (!lun_owner(config, volumes, {plan.storage, name})) free.push_back(name);
+    }
+    return notice::drill_needs_lun(plan.storage, free);
+  }
+  plan.lun = given.substr(slash + 1);
+  if (!luns.contains(plan.lun)) return notice::drill_storage_unsuitable(given);
+  const auto owner = lun_owner(config, volumes, {plan.storage, plan.lun});
+  return owner ? std::optional(notice::drill_lun_taken(given, *owner)) : std::nullopt;
+}
+
+// A new mirror needs both of its nodes, even if the drill tests only one.
+std::optional<Notice> confine_to_mirror(const MirrorPool& pool, const StatusReport& status,
+                                        const DrillSetup& setup, DrillPlan& plan) {
+  const auto lacks_copy = [&](const std::string& node) {
+    return std::ranges::count(pool.nodes, node) == 0;
+  };
+  for (const std::string& node : setup.nodes) {
+    if (lacks_copy(node)) return notice::drill_node_lacks_copy(node, plan.storage);
+  }
+  for (const std::string& name : pool.nodes) {
+    const auto node = std::ranges::find(status.nodes, name, &NodeReport::name);
+    if (node == status.nodes.end() || node->state != NodeStatus::online) {
+      return notice::drill_node_unusable(name);
+    }
+  }
+  std::ranges::copy_if(plan.nodes, std::back_inserter(plan.without_copy), lacks_copy);
+  std::erase_if(plan.nodes, lacks_copy);
+  if (plan.nodes.empty()) return notice::drill_node_unusable(pool.nodes.front());
+  return std::nullopt;
+}
+
 }  // namespace
 
 std::variant<DrillPlan, Notice> plan_drill(const Configuration& config, const StatusReport& status,
+                                           const std::vector<VolumeReport>& volumes,
                                            const DrillSetup& setup, const std::string& self) {
   DrillPlan plan;
   if (auto rejection = choose_nodes(status, setup, self, plan)) return *rejection;
   if (auto rejection = choose_networks(config, setup, plan)) return *rejection;
-  const Counts storages = count_storages(config);
-  plan.storage = setup.storage.empty() ? most_used(storages) : setup.storage;
-  if (plan.storage.empty()) return notice::drill_needs_storage();
-  if (!storages.contains(plan.storage)) return notice::drill_storage_unsuitable(plan.storage);
+  if (auto rejection = choose_storage(config, volumes, setup, plan)) return *rejection;
+  if (const auto& mirrors = config.storage.at(plan.storage).mirrors) {
+    if (auto rejection = confine_to_mirror(*mirrors, status, setup, plan)) return *rejection;
+  }
   const Counts repositories = count_repositories(config);
   plan.repository = setup.repository.empty() ? most_used(repositories) : setup.repository;
   if (!plan.repository.empty() && !repositories.contains(plan.repository)) {

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "clusterd/model/api/report.h"
+#include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/drill.h"
 
 namespace clusterd::ctl::drill {
@@ -15,16 +16,20 @@ namespace clusterd::ctl::drill {
 struct DrillPlan {
   std::vector<std::string> nodes;    // online and able to run VMs; the drill's own node is first
   std::vector<std::string> skipped;  // the nodes that would be among them if they were online
+  std::vector<std::string> without_copy;  // likewise, if they had a copy of the canary's mirror
   std::string storage;
+  std::string lun;  // empty unless the storage consists of LUNs
   std::vector<DeclaredNetwork> networks;
   std::string repository;  // empty if none is declared
 };
 
 // Fills in what `setup` leaves open: all nodes, the storage and the repository that most VMs use,
 // and the bridges of the VMs that may run on every node. `self` is the node of this host. Returns
-// the rejection if an object is unknown or unsuitable.
+// the rejection if an object is unknown or unsuitable. A LUN is erased, so it is never a default,
+// and neither a VM nor one of the recorded `volumes` may have it.
 [[nodiscard]] std::variant<DrillPlan, Notice> plan_drill(const Configuration& config,
                                                          const StatusReport& status,
+                                                         const std::vector<VolumeReport>& volumes,
                                                          const DrillSetup& setup,
                                                          const std::string& self);
 

@@ -9,6 +9,7 @@
 #include "clusterd/base/text.h"
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/cluster/operator_commands.h"
+#include "clusterd/ctl/core/format.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_drill.h"
 #include "clusterd/notices/ctl_operator.h"
@@ -32,6 +33,18 @@ void shorten(Failure& failure) {
   });
   if (is_plain && encoded_size(failure) <= kDrillFailureLimit) return;
   failure = notice::external_message(sanitize_line(render(failure), kDrillFailureLimit / 2));
+}
+
+// Calls `action` after each `period`, until it returns false or the thread is stopped.
+std::jthread repeat_in_thread(Duration period, std::function<bool()> action) {
+  return std::jthread([period, action = std::move(action)](const std::stop_token& stop) {
+    std::mutex mutex;
+    std::condition_variable_any timer;
+    std::unique_lock lock(mutex);
+    while (!timer.wait_for(lock, stop, period, [&] { return stop.stop_requested(); })) {
+      if (!action()) return;
+    }
+  });
 }
 
 bool is_lease_lost(const ControlReply& reply) {
@@ -66,19 +79,13 @@ DrillSession::DrillSession(const Options& options, VmId canary)
 ControlReply DrillSession::acquire(const DrillCommand::Action& first) {
   const ControlReply reply = send_request(silent_, DrillCommand{canary_, owner_, first});
   if (reply.code != ReplyCode::done) return reply;
-  renewer_ = std::jthread([this](const std::stop_token& stop) {
-    Options brief = silent_;
-    brief.timeout = kDrillLease / 6;
-    std::mutex mutex;
-    std::condition_variable_any timer;
-    std::unique_lock lock(mutex);
-    while (!timer.wait_for(lock, stop, kDrillLease / 4, [&] { return stop.stop_requested(); })) {
-      // After any other failure, the lease lasts for further attempts.
-      if (is_lease_lost(send_request(brief, DrillCommand{canary_, owner_, RenewDrill{}}))) {
-        is_taken_over_ = true;
-        return;
-      }
-    }
+  Options brief = silent_;
+  brief.timeout = kDrillLease / 6;
+  renewer_ = repeat_in_thread(kDrillLease / 4, [this, brief] {
+    // After any other failure, the lease lasts for further attempts.
+    const DrillCommand renewal{canary_, owner_, RenewDrill{}};
+    if (is_lease_lost(send_request(brief, renewal))) is_taken_over_ = true;
+    return !is_taken_over_;
   });
   return reply;
 }
@@ -102,6 +109,39 @@ Failure DrillSession::request(const ControlRequest& request, Duration limit) con
   return failure_of(send_request(patient, request));
 }
 
+Failure DrillSession::run_task(const std::function<bool(const Task&)>& is_own, Duration limit,
+                               const std::function<Failure()>& action) const {
+  limit = std::max(limit, silent_.timeout);
+  const auto deadline = std::chrono::steady_clock::now() + limit;
+  std::vector<Notice> delays;  // what a cancelled task was waiting for
+  // The task may not be open yet, or may not allow a cancellation yet, so the attempts go on.
+  std::jthread canceller = repeat_in_thread(Duration(250), [&] {
+    const bool is_late = std::chrono::steady_clock::now() >= deadline;
+    if (!is_late && !signals_.is_pending()) return true;
+    const auto fetched = fetch_tasks(silent_, std::nullopt);
+    const auto* list = std::get_if<TaskListReport>(&fetched);
+    if (list == nullptr) return true;
+    for (const TaskReport& one : list->tasks) {
+      if (one.task.ended || !is_own(one.task) || request(CancelTask{one.task.id, false})) continue;
+      if (one.detail) delays.push_back(*one.detail);
+      if (is_late) delays.push_back(notice::ctl_wait_timed_out("done", limit));
+      return false;
+    }
+    return true;
+  });
+  const Failure failure = action();
+  canceller = {};
+  return failure && !delays.empty() ? notice::several_reasons(delays) : failure;
+}
+
+Failure DrillSession::run_task(TaskKind kind, const std::string& subject,
+                               const std::function<Failure()>& action) const {
+  const auto is_own = [&](const Task& task) {
+    return task.kind == kind && task.subject == subject;
+  };
+  return run_task(is_own, kLongStep, action);
+}
+
 Failure DrillSession::wait(const char* goal, Duration limit, const std::function<Poll()>& check) {
   Options patient = shown_;
   patient.timeout = std::max(patient.timeout, limit);
@@ -122,6 +162,16 @@ Failure DrillSession::wait_for_status(const char* goal, Duration limit,
     const auto& status = std::get<StatusReport>(fetched);
     if (!status.synced || !status.quorate) return {notice::ctl_wait_state_outdated()};
     return check(status);
+  });
+}
+
+Failure DrillSession::await_mirrors(const std::function<bool(const MirrorReport&)>& is_awaited) {
+  return wait_for_status("healthy", kLongStep, [&](const StatusReport& status) {
+    for (const MirrorReport& mirror : status.mirrors) {
+      if (mirror.state == MirrorCondition::healthy || !is_awaited(mirror)) continue;
+      return Poll{notice::drill_awaits_mirror(mirror.name, text_of(mirror.state), mirror.reason)};
+    }
+    return Poll{};
   });
 }
 

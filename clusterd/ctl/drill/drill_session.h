@@ -67,6 +67,14 @@ class DrillSession {
   [[nodiscard]] Failure send(DrillCommand::Action action);
   // Sends any other request, and waits for at most `limit`, or else for the usual timeout.
   [[nodiscard]] Failure request(const ControlRequest& request, Duration limit = {}) const;
+  // Returns the result of `action`, which opens a task and blocks until that has ended. Cancels the
+  // open tasks for which `is_own` holds, which it calls in another thread, when a signal arrives or
+  // after `limit` or the usual timeout, whichever is longer.
+  [[nodiscard]] Failure run_task(const std::function<bool(const Task&)>& is_own, Duration limit,
+                                 const std::function<Failure()>& action) const;
+  // The same for the task of this kind and subject, with kLongStep as its limit.
+  [[nodiscard]] Failure run_task(TaskKind kind, const std::string& subject,
+                                 const std::function<Failure()>& action) const;
 
   // Calls `check` until it ends the wait, and returns the failure if any. The wait also fails after
   // `limit` or the usual timeout, whichever is longer, and when the drill is stopped.
@@ -74,6 +82,8 @@ class DrillSession {
   // The same for a condition on the current status.
   [[nodiscard]] Failure wait_for_status(const char* goal, Duration limit,
                                         const std::function<Poll(const StatusReport&)>& check);
+  // Waits until all mirrors for which `is_awaited` holds are healthy, for at most kLongStep.
+  [[nodiscard]] Failure await_mirrors(const std::function<bool(const MirrorReport&)>& is_awaited);
   // Returns the matching events of the history, or none if the daemon does not reply.
   [[nodiscard]] std::vector<NamedEvent> events(const GetHistory& query) const;
 

@@ -85,7 +85,8 @@ class FenceSteps {
     is_drained_ = true;
     const NodeCommand command{
         .name = node_, .kind = NodeCommandKind::drain, .wait = true, .reason = "drill"};
-    return session_.request(command, kLongStep);
+    return session_.run_task(TaskKind::drain, node_,
+                             [&] { return session_.request(command, kLongStep); });
   }
 
   // Until a device has reported "on" in this boot, its "off" confirms nothing (R17).
@@ -164,6 +165,11 @@ class FenceSteps {
       return Poll{notice::drill_awaits_node(node_, text_of(node.state), node.reason)};
     });
     if (!failure) failure = release_node(session_);
+    // The next fence and the return of the VMs need the node's copies.
+    const auto has_copy = [&](const MirrorReport& mirror) {
+      return std::ranges::count(mirror.copies, node_, &MirrorCopyReport::node) != 0;
+    };
+    if (!failure) failure = session_.await_mirrors(has_copy);
     if (!failure) failure = canary_.declare(false);
     return failure ? failed(*failure) : passed(notice::drill_node_returned());
   }
@@ -175,7 +181,8 @@ class FenceSteps {
       const Failure failure = session_.wait_for_status("migrated", {}, [&](const auto& status) {
         const auto vm = std::ranges::find(status.vms, name, &VmReport::name);
         if (vm == status.vms.end() || vm->node.empty() || vm->node == node_) return Poll{};
-        return Poll{session_.request(back, kLongStep)};
+        return Poll{session_.run_task(TaskKind::migration, name,
+                                      [&] { return session_.request(back, kLongStep); })};
       });
       if (failure) return failed(notice::drill_vm_not_returned(name, node_, *failure));
     }

@@ -47,6 +47,7 @@ class VmSteps {
   StepOutcome create() {
     if (Failure failure = canary_.declare(false)) return failed(*failure);
     if (Failure failure = canary_.await_records(Boot::next)) return failed(*failure);
+    if (Failure failure = canary_.await_copies()) return failed(*failure);
     // The canary's node records its storage in one round, and the others compare it in the next.
     for (int round = 0; round < kRechecksAfterRestore; ++round) {
       if (Failure failure = failure_of(repeat_checks(session_.options()))) return failed(*failure);
@@ -196,7 +197,9 @@ class VmSteps {
     const std::uint32_t after_backup = canary_.state().written;
     Options patient = session_.options();
     patient.timeout = std::max(patient.timeout, kLongStep);
-    Failure failure = failure_of(overwrite_from_point(patient, canary_.name(), point_));
+    Failure failure = session_.run_task(TaskKind::restore, canary_.name(), [&] {
+      return failure_of(overwrite_from_point(patient, canary_.name(), point_));
+    });
     canary_.forget_records_after(before_backup_);
     if (!failure) failure = canary_.await_records(Boot::next);
     if (failure) return failed(*failure);

@@ -108,11 +108,14 @@ void add_node_health(const std::vector<NodeReport>& nodes, HealthResult& result)
   result.counts["nodes_online"] = online_nodes;
 }
 
-void add_vm_health(const std::vector<VmReport>& vms, HealthResult& result) {
+// A drill stops its canary on purpose, and has alarms of its own.
+void add_vm_health(const StatusReport& status, HealthResult& result) {
+  const std::vector<VmReport>& vms = status.vms;
+  const std::string canary = status.drill.run ? canary_name(status.drill.run->canary) : "";
   std::size_t running_vms = 0;
   for (const VmReport& vm : vms) {
     if (vm.state == VmStatus::running || vm.state == VmStatus::migrating) ++running_vms;
-    if (!has_problem(row_of(vm)) || result.failed_vms.contains(vm.name)) {
+    if (!has_problem(row_of(vm)) || result.failed_vms.contains(vm.name) || vm.name == canary) {
       continue;
     }
     result.warn(notice::monitor_vm_state(vm.name, name_of(vm.state), name_of(vm.health)));
@@ -158,7 +161,7 @@ HealthResult assess_cluster_health(const StatusReport& status) {
   add_acknowledged_health(status, result);
   if (status.blocked_by && !has_alarm(status.blocked_by->code())) result.warn(*status.blocked_by);
   add_node_health(status.nodes, result);
-  add_vm_health(status.vms, result);
+  add_vm_health(status, result);
   result.counts["alarms"] = status.alarms.size();
   result.unprotected = describe_unprotected(status);
   return result;

@@ -22,4 +22,8 @@ bool is_abandoned(const DrillRun& run, ClusterTime now) {
   return run.owner == 0 || run.renewed + kDrillLease <= now;
 }
 
+bool is_canary(const ClusterState& state, const VmId& vm) {
+  return state.drill.run && state.drill.run->canary == vm;
+}
+
 }  // namespace clusterd

@@ -1,4 +1,4 @@
-// When a drill is due, and when it is abandoned. No function here can fail.
+// When a drill is due, when it is abandoned, and which VM is its canary. No function here can fail.
 #pragma once
 
 #include <optional>
@@ -15,5 +15,8 @@ namespace clusterd {
 
 // Returns whether the client of the drill has been silent for kDrillLease at the time `now`.
 [[nodiscard]] bool is_abandoned(const DrillRun& run, ClusterTime now);
+
+// Returns whether the VM is the canary of the current drill, which may be abandoned.
+[[nodiscard]] bool is_canary(const ClusterState& state, const VmId& vm);
 
 }  // namespace clusterd

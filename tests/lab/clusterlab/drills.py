@@ -54,12 +54,15 @@ class DrillLab:
             ["timeout", str(DEADLINE), "clusterctl", "--json", "drill", *words], text=True,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
-    def read(self, process, until=None):
-        """Returns the documents of a drill up to the result of the step `until`, or to its end."""
+    def read(self, process, until=None, others=None):
+        """Returns the documents of a drill up to the result of the step `until`, or to its end.
+        Adds its other lines to `others`."""
         documents = []
         for line in process.stdout:
             if not line.startswith("{"):
                 print(f"    {line.rstrip()}", flush=True)
+                if others is not None:
+                    others.append(line)
                 continue
             documents.append(json.loads(line))
             if documents[-1]["result"] == "in_progress":
@@ -70,8 +73,9 @@ class DrillLab:
         return documents
 
     def finish(self, process):
-        documents = self.read(process)
-        return Reply(process.wait(), documents, "")
+        others = []
+        documents = self.read(process, others=others)
+        return Reply(process.wait(), documents, "".join(others))
 
     def status(self):
         return view.status(self.cluster, "n1")
@@ -103,6 +107,13 @@ class DrillLab:
 def results(reply):
     """Returns {(step, subject): result} of a drill that has begun."""
     return {(one["step"], one["subject"]): one["result"] for one in reply.final["steps"]}
+
+
+def require_passed(reply, steps):
+    """Fails unless the drill has passed, and so has each (step, subject) in `steps`."""
+    expect(reply.returncode == 0, f"the drill passes: {reply.final['notices']}")
+    passed = {key for key, result in results(reply).items() if result == "passed"}
+    expect(steps <= passed, f"these steps pass too: {steps - passed}")
 
 
 def failures(reply):

@@ -9,7 +9,7 @@ import contextlib
 import os
 import re
 
-from . import document, hosts, network
+from . import configs, document, hosts, network
 from .guests import Guest
 from .outages import plug_cords, pull_cords
 from .scenario import expect
@@ -21,6 +21,7 @@ from .watchdog import install_watchdog
 
 VM = "web1"
 SET_SECRET = "clusterctl cluster set-secret bmc"
+FENCE_DRILL = "clusterctl drill --fence n2 --spend-reserve"
 PLACE = re.compile(r"\*\*on (every host|[ns]\d)\*\*", re.I)
 DEADLINE = 60.0
 
@@ -31,7 +32,7 @@ mkdir -p /etc/systemd/system/corosync.service.d
 printf '[Service]\\nRestrictRealtime=yes\\nProtectControlGroups=yes\\n' \\
   >/etc/systemd/system/corosync.service.d/lab.conf
 systemctl daemon-reload
-apt-get install -y {0}/clusterd_*.deb {0}/clusterctl_*.deb
+{}
 echo 'virt_type: qemu' >>/etc/clusterd/clusterd.yaml
 echo 'min_free_space: 4MiB' >>/etc/clusterd/clusterd.yaml
 """
@@ -39,8 +40,13 @@ echo 'min_free_space: 4MiB' >>/etc/clusterd/clusterd.yaml
 
 def install(nodes, packages=hosts.PACKAGES):
     """Installs the packages in the hosts' directory `packages` on these hosts."""
+    install_with(nodes, f"apt-get install -y {packages}/cluster{{d,ctl,d-backup}}_*.deb")
+
+
+def install_with(nodes, script):
+    """Runs a script that installs clusterd on these hosts, and adapts them to the lab."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda node: node.shell(INSTALL.format(packages), 4 * DEADLINE), nodes))
+        list(pool.map(lambda node: node.shell(INSTALL.format(script), 4 * DEADLINE), nodes))
 
 
 def share_device(guest):
@@ -61,6 +67,12 @@ def start_vm(cluster, migratable=False, **hardware):
     home = cluster.node("n1")
     home.write("/root/web1.xml", hosts.domain_xml(guest))
     home.shell(f"virsh define web1.xml; virsh start {VM}")
+
+
+def match_bmc(node):
+    """Gives a host the system UUID of its BMC, as a real one has, so that a drill identifies it."""
+    node.shell(f"echo 'host_uuid = \"{configs.system_uuid(node.plan)}\"'"
+               " >>/etc/libvirt/libvirtd.conf; systemctl try-restart libvirtd.service")
 
 
 def answer_prompt(node, command, answer):
@@ -111,6 +123,7 @@ class Tutorial:
             "clusterctl status --watch": self._watch,
             "echo c > /proc/sysrq-trigger": self._crash,
             "clusterctl failover show ID": self._show_failover,
+            FENCE_DRILL: self._confirm_drill,
         }
 
     def prepare(self, migratable=False, watchdogs=False, **hardware):
@@ -127,11 +140,19 @@ class Tutorial:
             block = self._blocks.pop(0)
             if block.heading == self.skipped:
                 continue
-            self._place = ([self._place] + PLACE.findall(block.prose))[-1]
+            self._note_place(block)
             self._heed(block.prose)
             for node in self._hosts():
                 self._run(node, block)
         expect(self._blocks or not until, f"the tutorial contains {until!r}")
+
+    def skip(self, until):
+        """Omits the next blocks, up to the one whose preceding prose contains `until`."""
+        while until not in self._blocks[0].prose:
+            self._note_place(self._blocks.pop(0))
+
+    def _note_place(self, block):
+        self._place = ([self._place] + PLACE.findall(block.prose))[-1]
 
     def _hosts(self):
         """Returns the hosts on which the current block runs."""
@@ -183,6 +204,7 @@ class Tutorial:
     def _replacements(self):
         """Yields each example value of the page with the lab's value."""
         yield from example_addresses(self._cluster.topology)
+        yield "/srv/vms", hosts.SHARED
 
     def _for_lab(self, text):
         for example, value in self._replacements():
@@ -191,6 +213,9 @@ class Tutorial:
 
     def _enter_password(self, node):
         answer_prompt(node, SET_SECRET, self._cluster.topology.bmc_password)
+
+    def _confirm_drill(self, node):
+        print(node.shell(f"{FENCE_DRILL} --yes 2>&1", 10 * DEADLINE), end="", flush=True)
 
     def _watch(self, node):
         self._watcher = node.popen(["sh", "-c", "exec clusterctl status --watch >/root/watched"])

@@ -59,7 +59,7 @@ class FirstCluster(tutorial.Tutorial):
     vm = VM
 
     def _replacements(self):
-        yield from super()._replacements()
+        yield from tutorial.example_addresses(self._cluster.topology)
         key = self._cluster.node("n1").shell("cat .ssh/authorized_keys").strip()
         yield from {tutorial.VM: VM, "/srv/vms": STORAGE,
                     # QEMU emulates a machine faster if it can have only one processor.

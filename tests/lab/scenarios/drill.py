@@ -65,8 +65,7 @@ def body(scenario):
         scenario.step("the drill, with the fence of n3")
         boots = lab.boots()
         reply = lab.drill("--fence", "n3", "--spend-reserve", "--yes")
-        passed = {key for key, result in drills.results(reply).items() if result == "passed"}
-        expect(reply.returncode == 0 and STEPS <= passed, f"these steps pass: {STEPS - passed}")
+        drills.require_passed(reply, STEPS)
     scenario.require_no_duplicates(witness)
     expect([name for name, boot in lab.boots().items() if boot != boots[name]] == ["n3"],
            "only n3 has lost its power")

@@ -14,7 +14,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import configs, drills, generated_vms, outages  # noqa: E402
+from clusterlab import configs, drills, generated_vms, network, outages, view  # noqa: E402
 from clusterlab.drills import failures  # noqa: E402
 from clusterlab.guests import Guest  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
@@ -79,9 +79,9 @@ def local_storage(lab):
 def closed_ports(lab):
     """a firewall on n2 rejects the data of migrations"""
     outages.close_migration_ports(lab.cluster, "n2")
-    reply = require_failure(lab, {("migrate", "n2")}, "drill_migration_failed", node="n2")
-    errors = [one["args"]["error"] for one in reply.find("doctor_migration_unreachable")]
-    expect(any("49152" in error for error in errors), f"the cause has the port: {errors}")
+    reply = require_failure(lab, {("migrate", "n2")}, "reply_migration_failed", node="n1")
+    message = reply.final["notices"][0]["message"]
+    expect(message.count("49152") == 1, f"the cause has the port, and only once: {message}")
     outages.open_migration_ports(lab.cluster, "n2")
 
 
@@ -149,6 +149,46 @@ def interruption(lab):
     lab.require_clean()
 
 
+def _last_task(lab, kind):
+    """Returns the open task of this kind, or else the one that has ended last, or {}."""
+    tasks = lab.cluster.ctl("n1", "task", "list", "--json")["tasks"]
+    return next((task for task in tasks if task["kind"] == kind), {})
+
+
+def interrupted_drain(lab):
+    """Ctrl+C cancels a drain whose migration has stalled"""
+    cluster = lab.cluster
+    cluster.ctl("n1", "vm", "migrate", drills.VM, "n3")
+    network.stall_migrations(cluster.topology, "n1", "c")  # the node that the VM prefers
+    process = lab.begin("--fence", "n3", "--by", "bmc-n3", "--node", "n2", "n3", *FENCE)
+    lab.read(process, until="restore")
+    wait_until(lambda: lab.node("n3")["state"] == "maintenance", 90.0, "the drain begins", 0.5)
+    _signal_drill(lab, signal.SIGINT)
+    expect(lab.finish(process).has("drill_interrupted"), "the result is the interruption")
+    drain = _last_task(lab, "drain")
+    expect(drain["result"] == "cancelled", f"the drain is cancelled: {drain}")
+    network.heal(cluster.topology)
+    wait_until(lambda: _last_task(lab, "migration")["ended"], 120.0, "the migration ends", 0.5)
+    cluster.ctl("n1", "vm", "migrate", drills.VM, "n1")
+    view.wait_vms(cluster, "n1", {drills.VM: "n1"})
+    lab.require_clean()
+
+
+def interrupted_restore(lab):
+    """Ctrl+C during the restore leaves nothing behind"""
+    process = lab.begin("--node", "n1")
+    name = lab.read(process, until="create")[-1]["notices"][0]["args"]["subject"]
+    lab.read(process, until="backup")
+    wait_until(lambda: _last_task(lab, "restore").get("subject") == name, 60.0,
+               "the restore begins", 0.05)
+    _signal_drill(lab, signal.SIGINT)
+    expect(lab.finish(process).has("drill_interrupted"), "the result is the interruption")
+    # A restore that was nearly complete may have succeeded.
+    print(f"    the restore has ended as {_last_task(lab, 'restore')['result']}")
+    lab.require_clean()
+    expect(lab.repository.restic("snapshots", "--json").strip() == "[]", "no point remains")
+
+
 def killed(lab):
     """the scheduled command cleans up after a killed drill, and runs none that is not due"""
     process = lab.begin("--node", "n1")
@@ -164,7 +204,8 @@ def killed(lab):
 
 
 CASES = (swapped_devices, missing_bridge, local_storage, closed_ports, wrong_password, lost_write,
-         undeclared_domain, interruption, broken_watchdog, killed)
+         undeclared_domain, interruption, interrupted_drain, interrupted_restore, broken_watchdog,
+         killed)
 
 
 def body(scenario):

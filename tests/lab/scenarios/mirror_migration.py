@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 # ctest: full timeout=3000
-"""A VM on a mirrored disk migrates, and survives faults while both copies are primary."""
+"""A VM on a mirrored disk migrates, and survives faults while both copies are primary. A drill
+passes on mirrors."""
 
 import os
 import sys
@@ -8,9 +9,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
-from clusterlab import drbd, network  # noqa: E402
+from clusterlab import drbd, drills, network  # noqa: E402
 from clusterlab.migrations import sends_memory  # noqa: E402
-from clusterlab.mirrors import MIGRATION_LINK, MINOR, run_cases  # noqa: E402
+from clusterlab.mirrors import DEADLINE, MIGRATION_LINK, MINOR, run_cases  # noqa: E402
 from clusterlab.scenario import expect  # noqa: E402
 
 
@@ -24,6 +25,28 @@ def drain(lab):
     lab.boot(source)
     expect(lab.home is target and lab.records.boots() == boots, "the migration was live")
     lab.ctl("node", "undrain", source.name)
+
+
+def drill(lab):
+    """A drill passes on a mirror of its own, fences n2, and leaves no logical volume."""
+    cluster = lab.cluster
+
+    def volumes():
+        return [node.shell(f"lvs --noheadings -o lv_name {drbd.GROUP}").split()
+                for node in cluster.nodes.values()]
+    before = volumes()
+    lab.apply(storage={"local": {"mirrors": {"nodes": ["n1", "n2"]}}})
+    # The BMCs of emulated hosts cannot be identified, so no VM may run.
+    lab.ctl("vm", "stop", lab.vm)
+    reply = cluster.ctl_json("n1", "drill", "--fence", "n2", "--yes", "--timeout", f"{DEADLINE:g}s",
+                             timeout=3 * DEADLINE)
+    print(cluster.node("n1").shell("cat /var/lib/clusterd/drills/* || true"))
+    drills.require_passed(reply, {("fence", "n2 by bmc-n2"), *(
+        (step, node) for step in ("check", "migrate", "crash") for node in cluster.nodes)})
+    expect([mirror["name"] for mirror in lab.status()["mirrors"]] == [lab.name],
+           "the canary's mirror is deleted")
+    lab.wait(lambda: volumes() == before, "only the canary's logical volumes are removed")
+    lab.ctl("vm", "start", lab.vm)
 
 
 def storage_link(lab):
@@ -70,4 +93,4 @@ def begin_migration(lab):
 
 
 if __name__ == "__main__":
-    run_cases(drain, storage_link, source_power, target_power)
+    run_cases(drain, storage_link, source_power, target_power, drill)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-# ctest: full timeout=900
+# ctest: full timeout=1500
 """While a reader follows "Your first cluster" and then creates a repository and a VM, `health`
 reports only what the reader has caused.
 
@@ -16,18 +16,18 @@ from clusterlab import hosts, network  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
 from clusterlab.problems import NODE_FAILURE, ProblemWatch  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
-from clusterlab.tutorial import DEADLINE, Tutorial  # noqa: E402
+from clusterlab.tutorial import DEADLINE, Tutorial, match_bmc  # noqa: E402
 from clusterlab.view import status, wait_armed, wait_online  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
 
 NO_POLICY = "alarm_vm_without_backup"
+# Without n2, the cluster has no reserve. Its daemon leaves, so that its watchdog resets it.
+DRILLED_NODE = ("alarm_reserve_insufficient", "alarm_vms_unprotected", "alarm_node_daemon_down")
 BACKUPS = f"""
 repositories:
   vault:
     location: {hosts.SHARED}/vault
     secrets: {{ password: /etc/clusterd/secrets/bmc }}
-storage:
-  shared: {{ directory: {hosts.SHARED} }}
 profiles:
   daily: {{ backup: {{ repository: vault, every: 24h, quiesce: never }} }}
 """
@@ -37,6 +37,8 @@ def body(scenario):
     cluster = scenario.cluster
     n1, n2 = cluster.node("n1"), cluster.node("n2")
     tutorial = Tutorial(scenario)
+    for node in cluster.nodes.values():
+        match_bmc(node)
     tutorial.prepare(watchdogs=True)
     tutorial.follow(until="Store the BMC password")
     with ProblemWatch(scenario, n2, "alarm_vm_undeclared", "vm_defined_on_node") as watch:
@@ -48,6 +50,10 @@ def body(scenario):
         tutorial.follow(until="Pull the power cords")
         wait_recovery(cluster, watch)
         watch.expect(*NODE_FAILURE, node=n1)
+        tutorial.follow(until="Run a drill")
+        wait_recovery(cluster, watch)
+        tutorial.follow(until="prove the fencing")
+        watch.expect(*NODE_FAILURE, *DRILLED_NODE)
         tutorial.follow()
         wait_recovery(cluster, watch)
         expect({"alarm_vm_undeclared", "alarm_node_dead"} <= watch.seen,
@@ -81,5 +87,5 @@ def wait_recovery(cluster, watch):
 
 
 if __name__ == "__main__":
-    run(body, node_count=3, token_ms=1000, tier="containers",
-        programs=HOST_PROGRAMS | {"restic": "restic"})
+    run(body, node_count=3, token_ms=1000, tier="containers", shared_files=True,
+        programs=HOST_PROGRAMS | {"bindfs": "bindfs", "restic": "restic"})

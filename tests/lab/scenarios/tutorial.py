@@ -4,7 +4,8 @@
 
 The hosts boot systemd, and receive nothing of clusterd but its packages. The commands are extracted
 from the page, so the test fails if the page, the packages or their dependencies are wrong. An
-orderly reboot between the failovers depends on the order of the packaged units.
+orderly reboot between the failovers depends on the order of the packaged units. quiet_tutorial.py
+also runs the drills with which the page ends.
 """
 
 import os
@@ -52,7 +53,7 @@ def body(scenario):
         expect(not status(cluster, "n1")["cluster"]["reserve"]["power_loss"],
                "the reserve covers a loss of power")
         written = witness.records.wait_write(VM)
-        tutorial.follow()
+        tutorial.follow(until="Run a drill")
         witness.records.wait_write(VM, after=written, new_boot=True)
         witness.records.verify(VM)
         expect(not any(tutorial.watchdogs[name].resets() for name in ("n2", "n3")),

@@ -77,6 +77,17 @@ TEST_CASE("metrics collector: fences and starts after the first sync are counted
   CHECK(metrics.take() == Lines{"start web 3", "fence n3 bmc-n3 2", "fence n3 pdu 0"});
 }
 
+TEST_CASE("metrics collector: the restarts of a drill's canary are not counted") {
+  FakeMetrics metrics;
+  HistoryCounter counter(metrics);
+  ClusterState state = three_nodes();
+  state.drill.run = DrillRun{state.vms.begin()->first};
+  counter.update(state, true);
+  start(state, Cause::restart_in_place);
+  counter.update(state, true);
+  CHECK(metrics.take().empty());
+}
+
 TEST_CASE("metrics collector: a restart after failed health checks has its own cause") {
   FakeMetrics metrics;
   HistoryCounter counter(metrics);

@@ -6,6 +6,7 @@
 #include "clusterd/engine/data/backup/policy.h"
 #include "clusterd/engine/kernel/apply_context.h"
 #include "clusterd/engine/kernel/calendar.h"
+#include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/engine/kernel/plan_queries.h"
 
 namespace clusterd {
@@ -55,7 +56,7 @@ std::optional<ScheduledJob> next_vm_job(const ClusterState& state, BackupJobKind
                         window_of(state, policy.window));
   }
   // A drill deletes its point at once, and a copy of it would stay for good.
-  if (state.drill.run && state.drill.run->canary == task.vm) return std::nullopt;
+  if (task.vm && is_canary(state, *task.vm)) return std::nullopt;
   task.copy_to = copy_target(state.config, policy);
   const auto& copied = record.copy.success;
   if (kind != BackupJobKind::copy || task.copy_to.empty() ||

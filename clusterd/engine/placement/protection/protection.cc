@@ -4,6 +4,7 @@
 #include <array>
 
 #include "clusterd/engine/cluster/watchdog/lease.h"
+#include "clusterd/engine/kernel/drill_schedule.h"
 #include "clusterd/engine/placement/protection/failure_model.h"
 #include "clusterd/engine/placement/protection/readiness_report.h"
 #include "clusterd/engine/vm/storage/vm_storage.h"
@@ -82,7 +83,8 @@ std::map<Exposure, std::size_t> unprotected_vms(const ClusterState& state, bool 
   const ReadyNodes ready_nodes(state, state.time);
   for (const auto& [id, vm] : state.vms) {
     const auto host = active_on(vm);
-    if (!host || !should_run(vm)) continue;
+    // A drill may confine its canary to one node, and gives it a new mirror.
+    if (!host || !should_run(vm) || is_canary(state, id)) continue;
     const bool alone = synced - (synced_member(state, host->node) == nullptr ? 0 : 1) == 0;
     if (blocked) {
       ++counts[Exposure::blocked];

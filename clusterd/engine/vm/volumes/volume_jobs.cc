@@ -131,9 +131,17 @@ void end_volume_job(ClusterState& state, OpId id, TaskOutcome outcome, const Not
   demand_durable(state);
 }
 
+// A drill erases the LUN that is recorded for its canary, so the job must have found it blank.
+bool may_record_existing(const ClusterState& state, const VolumeJob& job) {
+  const auto& drill = state.drill.run;
+  return pool_of(state, job).luns.empty() || !drill || job.order.vm != canary_name(drill->canary);
+}
+
 Notice failure_of(const ClusterState& state, const VolumeJob& job, const VolumeJobEnded& ended) {
   const std::string volume = job.order.volume.str();
-  if (ended.outcome == VolumeOutcome::unexpected) return notice::volume_unexpected(volume);
+  if (ended.outcome == VolumeOutcome::unexpected || ended.outcome == VolumeOutcome::found) {
+    return notice::volume_unexpected(volume);
+  }
   if (ended.outcome == VolumeOutcome::missing) {
     return (job.has_existed ? notice::volume_vanished : notice::volume_missing)(volume);
   }
@@ -266,7 +274,8 @@ std::optional<Notice> on(ApplyContext& entry, const VolumeJobEnded& body) {
   const std::string volume = order.volume.str();
   const bool creates = order.action == VolumeAction::create;
   const bool is_new = body.outcome == VolumeOutcome::created;
-  if (creates && (is_new || body.outcome == VolumeOutcome::found)) {
+  const bool is_found = body.outcome == VolumeOutcome::found && may_record_existing(state, *job);
+  if (creates && (is_new || is_found)) {
     Volume exists{order.source, order.vm, body.size, state.time};
     if (is_new && !job->source_lost) exists.pristine = digest_of(to_bytes(order.content));
     state.volumes.records.insert_or_assign(order.volume, std::move(exists));

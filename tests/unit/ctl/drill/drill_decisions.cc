@@ -1,5 +1,6 @@
 // What a drill chooses, what it refuses, and how it reads its evidence.
 #include "clusterd/ctl/drill/fence_steps.h"
+#include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/notices/core.h"
 #include "clusterd/notices/ctl_drill.h"
 #include "tests/support/catch.h"
@@ -18,9 +19,8 @@ TEST_CASE("drill: the defaults are those of the VMs that may run everywhere") {
   }
   status.nodes[2].state = NodeStatus::maintenance;
   const auto plan = [&](const DrillSetup& setup) {
-    return plan_drill(config, status, setup, "n2");
+    return plan_drill(config, status, {}, setup, "n2");
   };
-  config.storage["san"].luns["a"] = "/dev/a";
   CHECK(std::get<Notice>(plan({})) == notice::drill_needs_storage);
   config.storage["empty"].directory = "/srv/a";
   config.storage["used"].directory = "/srv/b";
@@ -39,6 +39,65 @@ TEST_CASE("drill: the defaults are those of the VMs that may run everywhere") {
   CHECK(std::get<Notice>(plan({.storage = "san"})) == notice::drill_storage_unsuitable);
   CHECK(std::get<Notice>(plan({.nodes = {"n9"}})) == notice::drill_node_unusable);
   CHECK(std::get<Notice>(plan({.networks = {"br0,vlan=x"}})) == notice::drill_network_invalid);
+}
+
+struct OnlineNodes {
+  OnlineNodes() {
+    for (const char* name : {"n1", "n2", "n3"}) {
+      status.nodes.push_back({.name = name, .state = NodeStatus::online, .declared = true});
+    }
+  }
+  std::variant<DrillPlan, Notice> plan(const DrillSetup& setup) const {
+    return plan_drill(config, status, volumes, setup, "n2");
+  }
+  Notice rejection(const DrillSetup& setup) const { return std::get<Notice>(plan(setup)); }
+
+  Configuration config;
+  StatusReport status;
+  std::vector<VolumeReport> volumes;
+};
+
+TEST_CASE_METHOD(OnlineNodes, "drill: a LUN must be named, and be free") {
+  for (const std::string name : {"free", "left", "alias", "own", "backing"}) {
+    config.storage["san"].luns[name] = "/dev/" + name;
+  }
+  volumes = {{{"san", "left"}, {"/dev/before", "deleted"}}, {{"old", "a"}, {"/dev/alias", "db"}}};
+  VmDeclaration vm;
+  vm.domain.devices["disk vda"].writes = "/dev/own";
+  vm.domain.devices["disk vda"].reads = {"/dev/backing"};
+  config.vms["web"] = vm;
+  CHECK(rejection({}) == notice::drill_needs_lun("san", std::vector<std::string>{"free"}));
+  CHECK(rejection({.storage = "san/left"}) == notice::drill_lun_taken("san/left", "deleted"));
+  CHECK(rejection({.storage = "san/alias"}) == notice::drill_lun_taken("san/alias", "db"));
+  CHECK(rejection({.storage = "san/own"}) == notice::drill_lun_taken("san/own", "web"));
+  CHECK(rejection({.storage = "san/backing"}) == notice::drill_lun_taken("san/backing", "web"));
+  CHECK(rejection({.storage = "san/other"}) == notice::drill_storage_unsuitable);
+  CHECK(std::get<DrillPlan>(plan({.storage = "san/free"})).lun == "free");
+  config.storage["shared"].directory = "/srv";
+  CHECK(std::get<DrillPlan>(plan({})).storage == "shared");
+  CHECK(rejection({.storage = "shared/free"}) == notice::drill_storage_unsuitable);
+  vm.hardware.disks["vda"].storage = "san";
+  config.vms["web"] = vm;
+  CHECK(rejection({}) == notice::drill_needs_lun);
+}
+
+TEST_CASE_METHOD(OnlineNodes, "drill: a mirror confines the canary to its nodes, and needs both") {
+  config.storage["local"].mirrors = MirrorPool{{"n3", "n1"}};
+  const auto chosen = std::get<DrillPlan>(plan({}));
+  CHECK(chosen.nodes == std::vector<std::string>{"n1", "n3"});
+  CHECK(chosen.without_copy == std::vector<std::string>{"n2"});
+  CHECK(rejection({.nodes = {"n1", "n2"}}) == notice::drill_node_lacks_copy("n2", "local"));
+  status.nodes[2].state = NodeStatus::maintenance;
+  CHECK(rejection({.nodes = {"n1"}}) == notice::drill_node_unusable("n3"));
+}
+
+TEST_CASE("drill: only a name with a whole UUID is that of a canary's mirror") {
+  const VmId canary{*Uuid::parse("00112233-4455-6677-8899-aabbccddeeff")};
+  CHECK(is_canary_mirror(canary_mirror(canary)));
+  for (const std::string& name : {canary_name(canary), canary_name(canary) + "-vda-00112233",
+                                  canary_mirror(canary) + "-data", canary.str()}) {
+    CHECK_FALSE(is_canary_mirror(name));
+  }
 }
 
 TEST_CASE("drill: a device that cannot be identified needs a reserve that no option waives") {

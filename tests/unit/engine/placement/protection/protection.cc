@@ -43,6 +43,14 @@ TEST_CASE("protection: a VM is protected if its node can be fenced and another n
   CHECK(exposed(lab.state()) == 0);
 }
 
+TEST_CASE("protection: the canary of a drill never counts as unprotected") {
+  Lab lab;
+  lab.reads("n2", "pdu-b", Power::unknown);
+  const std::size_t before = exposed(lab.state());
+  lab.state().drill.run = DrillRun{lab.vm_id("b")};
+  CHECK(exposed(lab.state()) + 1 == before);
+}
+
 TEST_CASE("protection: a VM is unprotected if its node has no verified fencing level") {
   Lab lab;
   SECTION("a device does not respond") {

@@ -56,6 +56,17 @@ TEST_CASE_METHOD(Jobs, "volume jobs: a volume is recorded with its result, and o
   CHECK(rejection_of(creation_of("a")) == notice::volume_recorded);
 }
 
+TEST_CASE_METHOD(Jobs, "volume jobs: a LUN with data is never recorded for a canary") {
+  state().config.storage["san"].luns["a"] = "/dev/a";
+  state().drill.run = DrillRun{VmId{numbered_uuid(7, 7)}};
+  const bool is_canary = GENERATE(true, false);
+  const std::string vm = is_canary ? canary_name(state().drill.run->canary) : "db";
+  const OpId job = open({.volume = {"san", "a"}, .vm = vm, .source = "/dev/a"});
+  must(VolumeJobEnded{start(job, "n3"), VolumeOutcome::found, gib(2)}, n3);
+  CHECK(volumes().records.empty() == is_canary);
+  if (is_canary) check_result(job, TaskOutcome::failed, notice::volume_unexpected);
+}
+
 TEST_CASE_METHOD(Jobs, "volume jobs: the same order joins the open job, and another is rejected") {
   VolumeOrder order = creation_of("a");
   const OpId job = open(order);
