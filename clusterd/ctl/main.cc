@@ -18,6 +18,7 @@
 #include "clusterd/ctl/status/alarm.h"
 #include "clusterd/ctl/status/audit.h"
 #include "clusterd/ctl/status/health_check.h"
+#include "clusterd/ctl/status/node_bundle.h"
 #include "clusterd/ctl/storage/storage_commands.h"
 #include "clusterd/ctl/update/update.h"
 #include "clusterd/notices/ctl.h"
@@ -292,6 +293,7 @@ std::string parsed_path(const CLI::App& app) {
 int run(int argc, char** argv) {
   const std::vector<std::string> arguments(argv + std::min(argc, 1), argv + argc);
   if (const auto served = serve_remote_call(arguments)) return *served;
+  if (const auto served = serve_bundle_call(arguments, CLUSTERD_VERSION)) return *served;
   Options options;
   std::int64_t timeout_s = options.timeout.count() / 1000;
   CLI::App app{"Manage a clusterd high-availability cluster of virtual machines", "clusterctl"};

@@ -21,6 +21,7 @@ constexpr const char* kMask = "[hidden]";
 struct DiffLine {
   std::string exact;  // is compared
   std::string shown;  // is printed
+  std::vector<std::string> masked{};
 
   friend bool operator==(const DiffLine& a, const DiffLine& b) { return a.exact == b.exact; }
 };
@@ -48,6 +49,7 @@ bool mentions_credentials(std::string_view text) {
 void add_text(DiffLine& line, const std::string& text, bool hidden = false) {
   line.exact += text;
   line.shown += hidden ? kMask : text;
+  if (hidden) line.masked.push_back(text);
 }
 
 void add_attributes(DiffLine& line, const pugi::xml_node& element, bool confidential) {
@@ -116,6 +118,14 @@ std::string xml_diff(std::string_view before, std::string_view after) {
     }
   }
   return text;
+}
+
+std::vector<std::string> masked_values(std::string_view xml) {
+  std::vector<std::string> values;
+  for (const DiffLine& line : lines_of(xml)) {
+    values.insert(values.end(), line.masked.begin(), line.masked.end());
+  }
+  return values;
 }
 
 }  // namespace clusterd::domain

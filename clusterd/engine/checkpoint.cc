@@ -23,4 +23,12 @@ bool decode_checkpoint(std::string_view bytes, StepContext& context, Components&
   return reader.complete() && self.node != NodeId{} && self.incarnation != Incarnation{};
 }
 
+std::optional<std::string> decode_components(std::string_view bytes, Components& components) {
+  Reader reader(bytes, Layout::sized);
+  std::string context;  // like a string, a sized struct is a length followed by that many bytes
+  reader.read(context);
+  reader.read(components);
+  return reader.complete() ? std::optional(std::move(context)) : std::nullopt;
+}
+
 }  // namespace clusterd

@@ -3,6 +3,7 @@
 // StepContext, they form a checkpoint (Controller::checkpoint).
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -113,5 +114,9 @@ struct Components {
 // must then not be used.
 [[nodiscard]] bool decode_checkpoint(std::string_view bytes, StepContext& context,
                                      Components& components);
+// Like decode_checkpoint(), but returns the StepContext undecoded. Written as a string, it has its
+// original encoding again. Returns nullopt if the bytes do not decode.
+[[nodiscard]] std::optional<std::string> decode_components(std::string_view bytes,
+                                                           Components& components);
 
 }  // namespace clusterd

@@ -82,6 +82,16 @@ CLUSTERD_NOTICE(ctl_console_no_virsh, (error),
                 "Cannot run virsh: {error}. Install the package libvirt-clients");
 CLUSTERD_NOTICE(ctl_bundle_part_failed, (file, cause), "{file} is missing: {cause}");
 CLUSTERD_NOTICE(ctl_bundle_part_has_errors, (file), "{file} reports a problem or is incomplete");
+CLUSTERD_NOTICE(ctl_bundle_node_missing, (node, cause), "{node} is missing: {cause}");
+CLUSTERD_NOTICE(ctl_bundle_node_problem, (node, problem), "{node}: {problem}");
+CLUSTERD_NOTICE(ctl_bundle_other_version, (file, version),
+                "{file} is missing, because version {version} has recorded it");
+CLUSTERD_NOTICE(ctl_bundle_recording_too_large, (file, limit),
+                "{file} and older segments are missing, because the recording exceeds {limit}");
+CLUSTERD_NOTICE(ctl_bundle_secret_remains, (file),
+                "{file} is missing, because a secret could not be removed from it");
+CLUSTERD_NOTICE(ctl_bundle_replay_differs, (file, step),
+                "Without its secrets, {file} replays differently, first in its step {step}");
 CLUSTERD_NOTICE(ctl_bundle_written, (file),
                 "Wrote {file}. It contains names, addresses and logs, so read it before you share "
                 "it");

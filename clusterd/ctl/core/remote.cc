@@ -62,6 +62,8 @@ bool runs_on_this_host(const Command& command, const std::string& path) {
   }
   // An update reboots options.host too, and reaches all nodes by itself.
   if (path == "cluster update") return true;
+  // It needs this host's keys for the other nodes, and collects options.host over ssh too.
+  if (path == "support-bundle") return true;
   return kLocal.contains(path) || (path == "site test" && is_path_given(command, "--report")) ||
          std::ranges::count(command.arguments, "-f,--file", &Argument::name) != 0;
 }
@@ -150,6 +152,12 @@ int serve_relayed_request(const std::string& run_dir, const std::string& millise
 
 }  // namespace
 
+Options options_for_node(Options options, const std::string& node) {
+  const std::size_t user_end = options.host.rfind('@');
+  options.host = (user_end == std::string::npos ? "" : options.host.substr(0, user_end + 1)) + node;
+  return options;
+}
+
 std::optional<ControlReply> check_host_reachable(const Options& options) {
   if (options.host.empty()) return std::nullopt;
   const auto unavailable = [](const Notice& cause) {
@@ -181,9 +189,6 @@ int run_against_host(const Options& options, const Command& command, const std::
 
   // ssh has one exit status for a failed login and for a connection that is lost later.
   if (const auto failed = check_host_reachable(options)) return finish(options, *failed);
-  if (path == "support-bundle" && is_path_given(command, "-o,--output")) {
-    print_error(render(notice::remote_path_on_host("-o,--output", options.host)));
-  }
   if (path == "drill" && is_path_given(command, "--report")) {
     print_error(render(notice::remote_path_on_host("--report", options.host)));
   }

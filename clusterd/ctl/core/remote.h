@@ -14,6 +14,9 @@ namespace clusterd::ctl {
 // The hidden option with which the clusterctl on the host ignores the --host in its arguments.
 inline constexpr const char* kOnHostOption = "--ssh-command";
 
+// Returns `options` for reaching `node` over ssh, as the user that options.host names, if any.
+[[nodiscard]] Options options_for_node(Options options, const std::string& node);
+
 // Returns ReplyCode::unavailable if options.host is set and clusterctl cannot be run there.
 [[nodiscard]] std::optional<ControlReply> check_host_reachable(const Options& options);
 

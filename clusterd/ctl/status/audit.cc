@@ -13,6 +13,7 @@
 #include "clusterd/codec/json_notice.h"
 #include "clusterd/ctl/config/config_history.h"
 #include "clusterd/ctl/core/format.h"
+#include "clusterd/ctl/core/remote.h"
 #include "clusterd/notices/audit.h"
 #include "clusterd/notices/ctl.h"
 
@@ -115,12 +116,11 @@ std::variant<NodeTrail, ControlReply> fetch_trail(const Options& options, GetAud
 }
 
 // Reads the trail of another node over ssh, as the user that --host names, if any.
-std::variant<NodeTrail, ControlReply> fetch_remote_trail(Options options, const GetAudit& query,
-                                                         bool with_reads, const std::string& node) {
-  const std::size_t user_end = options.host.rfind('@');
-  options.host = (user_end == std::string::npos ? "" : options.host.substr(0, user_end + 1)) + node;
+std::variant<NodeTrail, ControlReply> fetch_remote_trail(const Options& options,
+                                                         const GetAudit& query, bool with_reads,
+                                                         const std::string& node) {
   try {
-    auto fetched = fetch_trail(options, query, with_reads);
+    auto fetched = fetch_trail(options_for_node(options, node), query, with_reads);
     const auto* trail = std::get_if<NodeTrail>(&fetched);
     if (trail == nullptr || trail->node == node) return fetched;
     return ControlReply{ReplyCode::unavailable, {notice::audit_other_node_replied(trail->node)}};

@@ -223,13 +223,14 @@ def honours_no_color(cluster):
 def bundles(cluster):
     def bundle(name, *words):
         path = os.path.join(scratch(cluster), name)
-        made = cluster.ctl_result("n1", "support-bundle", "-o", path, *words, timeout=130)
+        made = cluster.ctl_result("n1", "support-bundle", "--local", "-o", path, *words,
+                                  timeout=130)
         expect(made.returncode == 0 and "host.txt" in made.stderr, f"it reports progress: {made}")
         expect(os.stat(path).st_mode & 0o077 == 0, "the archive is private")
         fails(cluster, 1, "ctl_write_failed", "support-bundle", "-o", path)
         with tarfile.open(path) as archive:
             return {os.path.basename(file.name): archive.extractfile(file).read().decode()
-                    for file in archive if file.isfile()}
+                    for file in archive if file.isfile() and not file.name.endswith(".rec")}
 
     files = bundle("full.tar.gz")
     password = cluster.node("n1").run(["cat", SECRET_FILE]).stdout.strip()

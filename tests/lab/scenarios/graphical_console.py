@@ -24,8 +24,8 @@ from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.view import initialize_and_wait  # noqa: E402
 from clusterlab.wait import wait_until  # noqa: E402
+from clusterlab.workstation import Workstation  # noqa: E402
 from roles import CLUSTERCTL, add_users, declaration  # noqa: E402
-from scripts_and_ssh import Workstation  # noqa: E402
 
 DEADLINE = 120.0
 PROGRAMS = {"remote-viewer": "virt-viewer", "Xvfb": "xvfb", "xdotool": "xdotool",

@@ -99,8 +99,8 @@ def credentials_are_replicated(scenario, cluster):
     found = node.run(["grep", "-rlF", "-D", "skip", "-e", token, "-e", PASSWORD,
                       "/var/lib/clusterd", "/var/log"], check=False)
     expect(found.returncode == 1, f"no file has a secret: {found}")
-    cluster.ctl("n1", "support-bundle", "-o", "/run/bundle.tar.gz", timeout=DEADLINE)
-    shown = node.run(["tar", "-xOf", "/run/bundle.tar.gz"]).stdout
+    cluster.ctl("n1", "support-bundle", "--local", "-o", "/run/bundle.tar.gz", timeout=DEADLINE)
+    shown = node.run(["sh", "-c", "tar -xOf /run/bundle.tar.gz | tr -cd '[:print:]'"]).stdout
     shown += json.dumps(cluster.ctl("n1", "audit", "--reads", "--json"))
     expect("credential_created" in shown, "the creation is recorded")
     expect(hashlib.sha256(token.encode()).hexdigest() not in shown and "$y$" not in shown,

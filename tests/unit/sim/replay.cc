@@ -1,9 +1,16 @@
-// Replays recordings of simulated clusters, and checks that differences are detected.
+// Replays recordings of simulated clusters, also without their secrets, and checks that differences
+// are detected.
 #include "tests/sim/replay.h"
+
+#include <fmt/core.h>
 
 #include <algorithm>
 
 #include "clusterd/codec/recording.h"
+#include "clusterd/ctl/status/known_secrets.h"
+#include "clusterd/ctl/status/redacted_recording.h"
+#include "clusterd/engine/controller.h"
+#include "clusterd/notices/ctl_operator.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/run.h"
 #include "tests/support/catch.h"
@@ -47,6 +54,83 @@ std::string timeline_of(const std::vector<RecordedFile>& files, ReplayOptions op
   const Replayed done = replay(files, options);
   CHECK(done.problem.empty());
   return text;
+}
+
+std::map<std::string, std::string> by_name(const std::vector<std::string>& segments) {
+  std::map<std::string, std::string> named;
+  for (const std::string& bytes : segments)
+    named.emplace(fmt::format("{:08}", named.size()), bytes);
+  return named;
+}
+
+ctl::RedactedRecording redacted(const std::vector<std::string>& segments) {
+  return ctl::redact_recording(by_name(segments), product_version());
+}
+
+std::vector<RecordedFile> files_of(const ctl::RedactedRecording& recording) {
+  std::vector<std::string> segments;
+  for (const auto& [name, bytes] : recording.segments) segments.push_back(bytes);
+  return files_of(segments);
+}
+
+// Returns the bytes of the files, and the decompressed domain XML of their checkpoints.
+std::string content_of(const std::vector<RecordedFile>& files) {
+  std::string content;
+  for (const RecordedFile& file : files) {
+    content += file.bytes;
+    const auto controller =
+        Controller::restore(std::get<Segment>(parse_segment(file.bytes)).head.checkpoint);
+    for (const auto& [digest, xml] : controller->state().config.domain_xml) content += xml.text();
+  }
+  return content;
+}
+
+void set_xml(Declarations& all, const std::string& vm, const std::string& elements) {
+  const std::string xml = "<domain><name>" + vm + "</name>" + elements + "</domain>";
+  all.domain_xml.erase(all.vms[vm].domain.xml);
+  all.vms[vm].domain.xml = digest_of(xml);
+  all.domain_xml[digest_of(xml)] = xml;
+}
+
+void inject_secrets(Declarations& all) {
+  set_xml(all, "vm1", "<graphics passwd='INJECTED-vnc'/>");
+  // This one is long enough to be compressed.
+  set_xml(all, "vm2",
+          "<description>INJECTED-description" + std::string(999, '.') + "</description>");
+  HealthPolicy& health = all.profiles["checked"].health.emplace();
+  health.repair = {"/bin/repair", "INJECTED-repair"};
+  health.probes = {
+      {.name = "web", .kind = ProbeKind::http, .port = 80, .path = "/INJECTED-path"},
+      {.name = "db", .kind = ProbeKind::exec, .command = {"/bin/db", "INJECTED-exec"}}};
+  all.resources["dummy"] = {.agent = "ocf:heartbeat:Dummy", .parameters = {{"a", "INJECTED-ocf"}}};
+  all.fence_devices.begin()->second.options["ssh_options"] = "INJECTED-fence";
+}
+
+// Returns n2's recording of a failover in a cluster with each kind of secret.
+std::vector<std::string> failover_with_secrets() {
+  SimOptions options = recorded();
+  options.adjust = inject_secrets;
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  const CredentialCommand token{"ci", {.hash = "INJECTED-hash"}};
+  REQUIRE(cluster.request(NodeId(2), token).code == ReplyCode::done);
+  // Rejected requests are recorded too.
+  ApplyConfiguration apply;
+  apply.upsert.vms["seeded"].hardware.cloud_init = {.user_data = "INJECTED-user-data",
+                                                    .network_config = "INJECTED-network"};
+  cluster.request(NodeId(2), apply);
+  VolumeCommand create{{.volume = {"shared", "seed"}, .vm = "seeded", .source = "/shared/seed"}};
+  create.order.content.seed["user-data"] = "INJECTED-seed";
+  cluster.request(NodeId(2), create);
+  const PairSite pair{"other", SiteCredentials{{"ca", "pem", Ciphertext("INJECTED-key"), {}, {}}}};
+  cluster.request(NodeId(2), pair);
+  // Nothing marks this field, so only the search for known values finds the password.
+  const ClusterCommand disarm{.kind = ClusterCommandKind::disarm, .reason = "try INJECTED-vnc"};
+  REQUIRE(cluster.request(NodeId(2), disarm).code == ReplyCode::done);
+  cluster.request(NodeId(2), ClusterCommand{.kind = ClusterCommandKind::arm});
+  cluster.power_cut(1);
+  REQUIRE(cluster.run_until([&] { return cluster.all_run(); }, minutes(2)));
+  return cluster.node(2).recording().segments();
 }
 
 }  // namespace
@@ -184,6 +268,101 @@ TEST_CASE("replay: an incomplete last record is ignored") {
   CHECK(done.equal());
   REQUIRE(done.warnings.size() == 1);
   CHECK(done.warnings[0].find("incomplete") != std::string::npos);
+}
+
+TEST_CASE("redaction: no secret remains, and the replay has the same timeline") {
+  const auto segments = failover_with_secrets();
+  const std::string before = content_of(files_of(segments));
+  for (const char* kind : {"vnc", "description", "user-data", "network", "repair", "path", "exec",
+                           "ocf", "fence", "hash", "key", "seed"}) {
+    INFO(kind);
+    CHECK(before.find(std::string("INJECTED-") + kind) != before.npos);
+  }
+  const ctl::RedactedRecording recording = redacted(segments);
+  CHECK(recording.problems.empty());
+  REQUIRE(recording.segments.size() == segments.size());
+  const auto files = files_of(recording);
+  CHECK(content_of(files).find("INJECTED") == std::string::npos);
+  CHECK(recording.secrets.contains("INJECTED-vnc"));
+  const Replayed done = replay(files, {});
+  CHECK(done.equal());
+  CHECK(done.warnings.empty());
+  CHECK(timeline_of(files, {}) ==
+        ctl::KnownSecrets({"INJECTED-vnc"}).hide_in(timeline_of(files_of(segments), {})));
+}
+
+TEST_CASE("redaction: the decisions of random runs stay the same") {
+  RunOptions options;
+  options.seed = 7;
+  options.sites = GENERATE(1U, 2U);
+  options.duration = minutes(2);
+  options.record = true;
+  for (const auto& [node, segments] : run_seed(options).recordings) {
+    INFO(options.sites << " " << node);
+    // The second half begins with a checkpoint that has digests of the secrets.
+    for (const auto from : {segments.begin(), segments.begin() + std::ssize(segments) / 2}) {
+      const std::vector<std::string> part(from, segments.end());
+      const ctl::RedactedRecording recording = redacted(part);
+      CHECK(recording.problems.empty());
+      CHECK(recording.segments.size() == part.size());
+      CHECK(replay(files_of(recording), {}).equal());
+    }
+  }
+}
+
+TEST_CASE("redaction: a step that did not replay as recorded still does not") {
+  const auto files = failover();
+  const auto segment =
+      std::get<Segment>(parse_segment(std::ranges::max(files, {}, [](const RecordedFile& file) {
+                                        return file.bytes.size();
+                                      }).bytes));
+  SegmentWriter writer;
+  std::string forged = writer.begin(segment.head);
+  std::size_t with_effects = 0;
+  for (const RecordedStep& step : segment.steps) {
+    forged += writer.add(step.input);
+    if (!step.effects) continue;
+    forged += writer.add(RecordedEffects{++with_effects == 1 ? Digest(1) : *step.effects});
+  }
+  CHECK(replay(files_of(redacted({forged})), {}).differences.size() == 1);
+}
+
+TEST_CASE("redaction: a segment in which a secret remains is omitted") {
+  SimOptions options = recorded();
+  options.adjust = [](Declarations& all) {
+    inject_secrets(all);
+    set_xml(all, "vm1", "<graphics passwd='hidden'/>");  // every replacement contains it
+  };
+  SimCluster cluster(options);
+  REQUIRE(cluster.bootstrap() == "");
+  const ctl::RedactedRecording recording = redacted(cluster.node(2).recording().segments());
+  REQUIRE_FALSE(recording.problems.empty());
+  CHECK(recording.problems.back() == notice::ctl_bundle_secret_remains);
+  CHECK(content_of(files_of(recording)).find("hidden") == std::string::npos);
+}
+
+TEST_CASE("redaction: a damaged segment, or one of another version, is omitted") {
+  const auto files = failover();
+  RecordingHead head = std::get<Segment>(parse_segment(files[0].bytes)).head;
+  head.product = "9.9.9";
+  const ctl::RedactedRecording recording =
+      redacted({"damaged", SegmentWriter().begin(head),
+                SegmentWriter().begin({product_version(), 0, "no checkpoint"}), files[1].bytes});
+  REQUIRE(recording.problems.size() == 3);
+  CHECK(recording.problems[0] == notice::ctl_bundle_part_failed);
+  CHECK(recording.problems[1] == notice::ctl_bundle_other_version);
+  CHECK(recording.problems[2] == notice::ctl_bundle_part_failed);
+  REQUIRE(recording.segments.size() == 1);
+  CHECK(replay(files_of(recording), {}).equal());
+}
+
+TEST_CASE("redaction: a text loses the known values, even overlapping ones, and passwords") {
+  const ctl::KnownSecrets secrets({"abcdef", "abcdefgh", "efghijkl", "short"});
+  CHECK(secrets.hide_in("1 abcdefghijkl 2 abcdef") == "1 [hidden] 2 [hidden]");
+  CHECK(secrets.hide_in("short abcde") == "short abcde");
+  CHECK(secrets.hide_in("Token=x https://me:y@host") == "Token=[hidden] https://me:[hidden]@host");
+  CHECK(secrets.occur_in("-abcdef"));
+  CHECK_FALSE(secrets.occur_in("short abcde"));
 }
 
 }  // namespace replay_test

@@ -1,0 +1,158 @@
+// The effects contain secrets too, so their digests must be computed again. Two controllers run
+// side by side for that: one on the original inputs, and one on the redacted ones.
+#include "clusterd/ctl/status/redacted_recording.h"
+
+#include <memory>
+
+#include "clusterd/base/result.h"
+#include "clusterd/ctl/status/redactor.h"
+#include "clusterd/engine/controller.h"
+#include "clusterd/notices/ctl_operator.h"
+
+namespace clusterd::ctl {
+namespace {
+
+class SegmentRedactor {
+ public:
+  SegmentRedactor(Redactor& redactor, std::vector<Notice>& problems)
+      : redactor_(redactor), problems_(problems) {}
+
+  // Returns the redacted segment, or nullopt after it has added a problem.
+  std::optional<std::string> redact(const std::string& file, const Segment& segment);
+
+ private:
+  struct Inputs {
+    RecordedEvent original;
+    RecordedEvent redacted;
+  };
+  struct Outcome {
+    std::optional<Digest> effects;  // to record
+    bool is_same = true;            // both controllers have made the same decisions
+  };
+
+  bool continues_at(const RecordingHead& head);
+  bool restore(const std::string& checkpoint);
+  Outcome step(const RecordedStep& recorded, const RecordedEvent& redacted);
+  Result<std::string> encode(const std::string& file, const Segment& segment);
+
+  Redactor& redactor_;
+  std::vector<Notice>& problems_;
+  std::unique_ptr<Controller> original_;
+  std::unique_ptr<Controller> redacted_;
+  std::uint64_t steps_ = 0;  // as in RecordingHead
+  // The last step of the previous segment, if it has no effects. It may have crashed the daemon, so
+  // it runs only if the same daemon has begun another segment.
+  std::optional<Inputs> postponed_;
+};
+
+// Returns whether the controllers have reached the checkpoint by themselves.
+bool SegmentRedactor::continues_at(const RecordingHead& head) {
+  const auto postponed = std::exchange(postponed_, std::nullopt);
+  if (!original_ || head.steps != steps_) return false;
+  const auto recorded = Controller::restore(head.checkpoint);
+  if (!recorded || recorded->self().incarnation != original_->self().incarnation) return false;
+  if (postponed) step({postponed->original, std::nullopt}, postponed->redacted);
+  return original_->checkpoint() == recorded->checkpoint();
+}
+
+bool SegmentRedactor::restore(const std::string& checkpoint) {
+  original_ = Controller::restore(checkpoint);
+  const auto restore_redacted = [&] {
+    const auto redacted = redactor_.redact_checkpoint(checkpoint);
+    redacted_ = redacted ? Controller::restore(*redacted) : nullptr;
+    return redacted_ != nullptr;
+  };
+  if (!original_ || !restore_redacted()) return false;
+  // The checkpoint has digests of the secrets, which the engine compares with new ones.
+  const NodeBoot host{original_->self().node, original_->self().boot};
+  const bool has_plans = redactor_.learn_plan_digests(original_->state(), redacted_->state());
+  const bool has_assignment =
+      redactor_.learn_assignment_digest(original_->state(), redacted_->state(), host);
+  return !(has_plans || has_assignment) || restore_redacted();
+}
+
+SegmentRedactor::Outcome SegmentRedactor::step(const RecordedStep& recorded,
+                                               const RecordedEvent& redacted) {
+  const Position before = original_->state().position;
+  const Effects& expected = original_->step(recorded.input.now, recorded.input.event);
+  const Effects& effects = redacted_->step(redacted.now, redacted.event);
+  if (original_->state().position != before) {
+    redactor_.learn_plan_digests(original_->state(), redacted_->state());
+  }
+  const Digest expected_digest = digest_of(expected);
+  const Digest digest = digest_of(effects);
+  const bool is_same = digest == expected_digest || redactor_.are_same_decisions(expected, effects);
+  const bool is_reproduced =
+      recorded.effects ? *recorded.effects == expected_digest : expected.empty();
+  // A wrong digest makes the replay report the difference.
+  if (!is_same || !is_reproduced) return {digest.next(), is_same};
+  return {effects.empty() ? std::nullopt : std::optional(digest)};
+}
+
+Result<std::string> SegmentRedactor::encode(const std::string& file, const Segment& segment) {
+  const RecordingHead& head = segment.head;
+  if (!continues_at(head) && !restore(head.checkpoint)) {
+    return Error{"its checkpoint does not decode"};
+  }
+  steps_ = head.steps + segment.steps.size();
+  SegmentWriter writer;
+  std::string bytes = writer.begin({head.product, head.steps, redacted_->checkpoint()});
+  if (bytes.empty()) return Error{"its checkpoint is too large"};
+  bool has_differed = false;
+  for (std::size_t number = 1; number <= segment.steps.size(); ++number) {
+    const RecordedStep& recorded = segment.steps[number - 1];
+    auto redacted = redactor_.redact(recorded.input);
+    const std::string frame = redacted ? writer.add(*redacted) : "";
+    if (frame.empty()) return Error{"an event cannot be encoded without its secrets"};
+    bytes += frame;
+    if (number == segment.steps.size() && !recorded.effects) {
+      postponed_ = Inputs{recorded.input, std::move(*redacted)};
+      break;
+    }
+    const Outcome outcome = step(recorded, *redacted);
+    if (outcome.effects) bytes += writer.add(RecordedEffects{*outcome.effects});
+    if (!outcome.is_same && !std::exchange(has_differed, true)) {
+      problems_.push_back(notice::ctl_bundle_replay_differs(file, number));
+    }
+  }
+  return bytes;
+}
+
+std::optional<std::string> SegmentRedactor::redact(const std::string& file,
+                                                   const Segment& segment) {
+  auto bytes = encode(file, segment);
+  if (bytes && !redactor_.has_secret(bytes.value())) return std::move(bytes).value();
+  problems_.push_back(bytes ? notice::ctl_bundle_secret_remains(file)
+                            : notice::ctl_bundle_part_failed(file, bytes.error().message));
+  original_.reset();
+  return std::nullopt;
+}
+
+}  // namespace
+
+RedactedRecording redact_recording(const std::map<std::string, std::string>& segments,
+                                   std::string_view product) {
+  // Each segment is parsed twice, because it is much larger in memory than on disk.
+  Redactor redactor;
+  for (const auto& [file, bytes] : segments) {
+    const auto parsed = parse_segment(bytes);
+    if (const auto* segment = std::get_if<Segment>(&parsed)) redactor.learn(*segment);
+  }
+  RedactedRecording result{.secrets = redactor.finish_learning()};
+  SegmentRedactor segment_redactor(redactor, result.problems);
+  for (const auto& [file, bytes] : segments) {
+    const auto parsed = parse_segment(bytes);
+    const auto* segment = std::get_if<Segment>(&parsed);
+    if (segment == nullptr) {
+      result.problems.push_back(
+          notice::ctl_bundle_part_failed(file, std::get<std::string>(parsed)));
+    } else if (segment->head.product != product) {
+      result.problems.push_back(notice::ctl_bundle_other_version(file, segment->head.product));
+    } else if (auto redacted = segment_redactor.redact(file, *segment)) {
+      result.segments[file] = std::move(*redacted);
+    }
+  }
+  return result;
+}
+
+}  // namespace clusterd::ctl

@@ -1,0 +1,54 @@
+// Redactor encodes the values of a recording without their secrets (decision 0152).
+//
+// A secret is replaced by a stand-in. Equal secrets get equal stand-ins and different secrets get
+// different ones, so the engine's comparisons have the same results. redactor.cc lists the secrets.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "clusterd/codec/recording.h"
+#include "clusterd/ctl/status/known_secrets.h"
+
+namespace clusterd::ctl {
+
+class Redactor {
+ public:
+  // Collects the secrets of a segment. Call it for all segments before finish_learning().
+  void learn(const Segment& segment);
+  // Returns the secrets that no text may contain. From now on they are hidden wherever they occur.
+  [[nodiscard]] std::set<std::string> finish_learning();
+  // Makes later results contain the digests that the engine computes for the recovery plans of
+  // `redacted`, in place of those for `original`. Returns whether any of them was unknown.
+  bool learn_plan_digests(const ClusterState& original, const ClusterState& redacted);
+  // The same for the digest by which the node `host` notices a change of its replication work.
+  bool learn_assignment_digest(const ClusterState& original, const ClusterState& redacted,
+                               const NodeBoot& host);
+
+  // Both return nullopt if the checkpoint, or the result, does not decode.
+  [[nodiscard]] std::optional<std::string> redact_checkpoint(std::string_view checkpoint);
+  [[nodiscard]] std::optional<RecordedEvent> redact(const RecordedEvent& input);
+
+  // Returns whether the effects differ only in secrets, stand-ins and digests.
+  [[nodiscard]] bool are_same_decisions(const Effects& original, const Effects& redacted);
+  // Returns whether `bytes` contains one of the results of finish_learning().
+  [[nodiscard]] bool has_secret(std::string_view bytes) const { return known_.occur_in(bytes); }
+
+  class Sink;
+
+ private:
+  bool is_learning_ = true;
+  std::set<std::string> secrets_;  // candidates for known_
+  std::set<std::string> names_;    // the keys of maps and the elements of sets
+  std::set<Digest> seen_xml_;
+  KnownSecrets known_;
+  std::map<std::string, std::string> stand_ins_;  // by secret
+  std::set<std::string> issued_;                  // the values of stand_ins_
+  std::map<Digest, Digest> digest_stand_ins_;
+  std::map<Digest, Digest> recomputed_;  // digests that the engine derives from secrets
+};
+
+}  // namespace clusterd::ctl
