@@ -10,6 +10,7 @@
 // gains members declares how many of them each feature level has (model/feature_level.h):
 //     static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 7 : 8; }
 // A LevelSink omits the newer members, and a Reader of that level leaves them at their defaults.
+// A Hasher omits those that have their defaults, so a value keeps its digest in later versions.
 //
 // Recordings must be readable by later versions. A SizedSink therefore writes the length before
 // each struct, and a Reader with Layout::sized skips unknown members and leaves missing ones at
@@ -110,6 +111,12 @@ concept has_level = requires(Sink sink) {
   sink.level();
 };
 
+// A sink whose input is never decoded.
+template <class Sink>
+concept only_hashes = requires(Sink sink) {
+  sink.digest();
+};
+
 template <class T>
 concept is_text = std::is_base_of_v<std::string, T>;
 
@@ -127,6 +134,15 @@ template <class Sink>
 concept shortens = requires(Sink sink) {
   sink.shorten(std::string_view());
 };
+
+// Calls `visit` with each member of a struct, and with the default of that member.
+template <class T, class Visit>
+void visit_with_defaults(const T& value, const Visit& visit) {
+  const T fresh{};
+  T::fields(value, [&](const auto&... members) {
+    T::fields(fresh, [&](const auto&... initial) { (visit(members, initial), ...); });
+  });
+}
 }  // namespace serialize_detail
 
 // Writes a container, a variant, a pair or a struct.
@@ -212,9 +228,14 @@ void write_parts(Sink& sink, const T& value) {
       --left;
       write(sink, member);
     };
-    const T fresh{};
-    T::fields(value, [&](const auto&... members) {
-      T::fields(fresh, [&](const auto&... initial) { (add(members, initial), ...); });
+    visit_with_defaults(value, add);
+  } else if constexpr (only_hashes<Sink> && has_grown<T>) {
+    std::uint32_t position = 0;
+    visit_with_defaults(value, [&](const auto& member, const auto& initial) {
+      const bool is_newer = ++position > T::known_at(1);
+      if (is_newer && member == initial) return;
+      if (is_newer) write(sink, position);
+      write(sink, member);
     });
   } else {
     T::fields(value, [&](const auto&... members) { (write(sink, members), ...); });

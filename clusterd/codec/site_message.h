@@ -8,6 +8,7 @@
 #include "clusterd/base/fields.h"
 #include "clusterd/base/result.h"
 #include "clusterd/model/data/site.h"
+#include "clusterd/model/feature_level.h"
 
 namespace clusterd {
 
@@ -18,11 +19,13 @@ struct SiteMessage {
   CLUSTERD_FIELDS(s.view, s.offers);
 };
 
-// Cannot fail.
+// Uses the lowest feature level that can represent the message. A site with an older release thus
+// understands it, unless a VM of a plan has a newer setting. Cannot fail.
 [[nodiscard]] std::string encode(const SiteMessage& message);
 
 // Accepts any input. Validates everything but the content of an offer, which is for
-// domain::receive_offers() to examine.
-[[nodiscard]] Result<SiteMessage> decode_site_message(std::string_view bytes);
+// domain::receive_offers() to examine. Fails if the message needs a level above `known`.
+[[nodiscard]] Result<SiteMessage> decode_site_message(std::string_view bytes,
+                                                      std::uint32_t known = kFeatureLevel);
 
 }  // namespace clusterd

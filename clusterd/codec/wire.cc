@@ -9,36 +9,6 @@ namespace {
 
 using namespace codec_detail;
 
-template <class T>
-std::string encode_as(std::string_view magic, const T& value) {
-  for (std::uint32_t level = 1;; ++level) {
-    StringSink bytes;
-    write_header(bytes, magic, level);
-    LevelSink sink(bytes, level);
-    write(sink, value);
-    if (sink.lossless()) return std::move(bytes).take();
-  }
-}
-
-template <class T>
-std::optional<WireError> read_as(std::string_view magic, std::string_view bytes,
-                                 std::uint32_t known, T& value) {
-  if (bytes.size() < kHeaderSize) return WireError{WireFault::too_short, ""};
-  if (bytes.size() > limits::kMessage) return WireError{WireFault::too_long, ""};
-  if (bytes.substr(0, magic.size()) != magic) return WireError{WireFault::bad_magic, ""};
-  const std::uint32_t level = header_level(bytes);
-  if (level == 0) return WireError{WireFault::malformed, "level 0"};
-  if (level > known) return WireError{WireFault::version, std::to_string(level)};
-  Reader reader(bytes.substr(kHeaderSize), level);
-  reader.read(value);
-  if (!reader.complete()) return WireError{WireFault::malformed, ""};
-  // Accept only the canonical encoding, which uses the lowest possible level.
-  if (level > 1 && header_level(encode_as(magic, value)) != level) {
-    return WireError{WireFault::malformed, "wrong feature level"};
-  }
-  return std::nullopt;
-}
-
 // Decodes directly into the result, to avoid moving a large message.
 template <class T>
 std::variant<T, WireError> decode_as(std::string_view magic, std::string_view bytes,

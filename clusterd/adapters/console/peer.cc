@@ -22,7 +22,6 @@ constexpr Duration kResponseTimeout{12'000};  // also includes the calls to libv
 constexpr const char* kPurpose = "clusterd console 1";
 constexpr const char* kPriorities = "NORMAL:-VERS-ALL:+VERS-TLS1.3:-KX-ALL:+ECDHE-PSK";
 
-using PeerRequest = std::variant<ScreenRequest, LoadQuery>;
 
 Error tls_error(ssize_t code) {
   return {std::string("TLS has failed (") + gnutls_strerror(static_cast<int>(code)) + ")"};

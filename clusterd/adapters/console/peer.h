@@ -22,6 +22,8 @@ struct ScreenRequest {
   CLUSTERD_FIELDS(s.vm, s.privileged);
 };
 
+using PeerRequest = std::variant<ScreenRequest, LoadQuery>;
+
 // A channel to a screen, or why there is none.
 using Opened = std::variant<std::unique_ptr<Channel>, Notice>;
 using OpenScreen = std::function<Opened(const ScreenRequest&, const Wakeup& cancel)>;

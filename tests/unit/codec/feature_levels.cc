@@ -1,5 +1,7 @@
 // Tests what daemons of different feature levels encode and accept (R29).
 
+#include "clusterd/base/serialize.h"
+#include "clusterd/codec/site_message.h"
 #include "clusterd/codec/snapshot.h"
 #include "clusterd/codec/wire.h"
 #include "clusterd/model/state_digest.h"
@@ -37,7 +39,47 @@ WireFault fault(const std::variant<T, WireError>& decoded) {
   return std::get<WireError>(decoded).fault;
 }
 
+// One struct in three releases.
+struct First {
+  int a = 0;
+  CLUSTERD_FIELDS(s.a);
+};
+struct Second {
+  int a = 0, b = 7;
+  CLUSTERD_FIELDS(s.a, s.b);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 2 ? 1 : 2; }
+};
+struct Third {
+  int a = 0, b = 7, c = 7;
+  CLUSTERD_FIELDS(s.a, s.b, s.c);
+  static constexpr std::size_t known_at(std::uint32_t level) { return level < 3 ? level : 3; }
+};
+
+template <class T>
+Digest hashed(const T& value) {
+  Hasher hasher;
+  write(hasher, value);
+  return hasher.digest();
+}
+
 }  // namespace
+
+TEST_CASE("feature levels: a value keeps its digest when its struct gains a member") {
+  CHECK(hashed(First{1}) == hashed(Third{1}));
+  CHECK(hashed(Second{1, 2}) == hashed(Third{1, 2}));
+  CHECK(hashed(Third{1, 2}) != hashed(Third{1}));
+  CHECK(hashed(Third{1, 2, 7}) != hashed(Third{1, 7, 2}));
+}
+
+TEST_CASE("feature levels: an older site reads every message without a newer setting") {
+  SiteMessage message;
+  auto& health = message.offers.offer.emplace().declarations.vms["web"].policy.health.emplace();
+  CHECK(decode_site_message(encode(message), 1).ok());
+  health.memory_dump = Duration(2000);
+  CHECK_FALSE(decode_site_message(encode(message), 1).ok());
+  CHECK(decode_site_message(encode(message), 2).value().offers.offer->declarations ==
+        message.offers.offer->declarations);
+}
 
 TEST_CASE("feature levels: a snapshot and its digest cover only the fields of the level in use") {
   ClusterState old = sample(1);

@@ -1,11 +1,14 @@
 // Compares the names, types and positions in each binary format with those of earlier releases.
 
+#include "clusterd/adapters/console/peer.h"
 #include "clusterd/adapters/control/protocol.h"
+#include "clusterd/adapters/corosync/path_meter.h"
 #include "clusterd/codec/site_message.h"
 #include "clusterd/codec/wire.h"
 #include "clusterd/model/api/report.h"
 #include "clusterd/model/api/storage_report.h"
 #include "clusterd/model/state.h"
+#include "clusterd/runtime/bridge_probe.h"
 #include "fencing/storage/heartbeat_protocol.h"
 #include "fencing/storage/slots.h"
 #include "resource-agents/block/capture/capture_record.h"
@@ -34,11 +37,13 @@ SampleLines layout_of(Growth growth) {
 
 TEST_CASE("formats: messages and the state grow only with a new feature level") {
   check_kept("layout-cluster.txt", layout_of<Message, ClusterState>(Growth::by_level));
+  check_kept("layout-site.txt", layout_of<SiteMessage>(Growth::by_level));
 }
 
 TEST_CASE("formats: structs without a level, a length or a version never change") {
   check_kept("layout-fixed.txt",
-             layout_of<Fragment, Slot, site::DeltaPart, block::CaptureRecord>(Growth::never));
+             layout_of<Fragment, Slot, site::DeltaPart, block::CaptureRecord, corosync::LinkProbe,
+                       BridgeFrame, console::PeerRequest, LoadCurves>(Growth::never));
 }
 
 TEST_CASE("formats: the records of a journal grow only at their end") {
@@ -51,9 +56,6 @@ TEST_CASE("formats: a protocol changes only together with its version") {
              layout_of<ControlRequest, ControlReply, StatusReport, TaskListReport, StorageReport,
                        SnapshotListReport>(Growth::never),
              "version " + std::to_string(control::kVersion));
-  const std::string message = encode(SiteMessage{});  // its magic is followed by a zero byte
-  check_kept("layout-site.txt", layout_of<SiteMessage>(Growth::never),
-             "version " + message.substr(0, message.find('\0')));
   check_kept("layout-delta.txt", layout_of<site::DataRequest, site::DataReply>(Growth::never),
              std::string("version ") + site::kDataPath);
   check_kept("layout-heartbeat.txt", layout_of<HeartbeatRequest, HeartbeatReply>(Growth::never),

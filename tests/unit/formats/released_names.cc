@@ -3,6 +3,7 @@
 
 #include "clusterd/codec/json_report.h"
 #include "clusterd/model/state.h"
+#include "clusterd/notices/alarms.h"
 #include "clusterd/notices/render.h"
 #include "resource-agents/backup/mover/catalog.h"
 #include "tests/support/catch.h"
@@ -29,6 +30,17 @@ void add_values(const std::string& path, const nlohmann::json& json, SampleLines
   }
 }
 
+// Returns the words in the last code block of the page about notices.
+SampleLines documented_rejections() {
+  std::ifstream page(source_file("docs/reference/notices.md"));
+  SampleLines codes;
+  for (std::string word; page >> word;) {
+    if (word == "```text") codes.clear();
+    if (!word.starts_with("```")) codes.insert(word);
+  }
+  return codes;
+}
+
 }  // namespace
 
 TEST_CASE("formats: JSON documents keep their keys, types, units and values") {
@@ -50,10 +62,17 @@ TEST_CASE("formats: JSON documents keep their keys, types, units and values") {
   check_kept("json.txt", lines);
 }
 
-TEST_CASE("formats: notices keep their codes and arguments") {
+TEST_CASE("formats: alarms and rejections keep their codes and arguments") {
+  SampleLines codes = documented_rejections();
+  REQUIRE(codes.contains("unknown_vm"));
   SampleLines lines;
-  for (const NoticeDefinition& definition : notice_catalog()) {
-    const std::string code(definition.code);
+  for (const AlarmType& alarm : alarm_types()) {
+    if (find_notice(alarm.code) != nullptr) codes.emplace(alarm.code);  // others are not notices
+  }
+  for (const std::string& code : codes) {
+    CAPTURE(code);
+    REQUIRE(find_notice(code) != nullptr);
+    const NoticeDefinition& definition = *find_notice(code);
     lines.insert(code);
     // A stored notice has its arguments by position.
     for (std::size_t i = 0; i < definition.parameters.size(); ++i) {
