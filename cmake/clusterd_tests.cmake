@@ -102,8 +102,9 @@ function(clusterd_ctl_tests)
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   add_test(NAME ctl.import_pacemaker COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/import_pacemaker.py
     ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+  add_test(NAME ctl.setup_host COMMAND ${CMAKE_SOURCE_DIR}/tests/ctl/setup_host.py)
   set_tests_properties(ctl.transcripts ctl.fence_contract ctl.config_schema ctl.import_pacemaker
-    PROPERTIES LABELS ctl TIMEOUT 300)
+    ctl.setup_host PROPERTIES LABELS ctl TIMEOUT 300)
 endfunction()
 
 # The benchmarks are built only on request. tests/bench/README.md describes them.
@@ -152,7 +153,8 @@ function(clusterd_lint_tests)
   add_test(NAME lint.mutants COMMAND ${CMAKE_SOURCE_DIR}/tests/mutants/run --fits)
   add_test(NAME lint.report COMMAND ${CMAKE_SOURCE_DIR}/tests/report --check)
   add_test(NAME lint.build_progress COMMAND ${CMAKE_SOURCE_DIR}/tests/build_progress --selftest)
-  set_tests_properties(lint.mutants lint.report lint.build_progress
+  add_test(NAME lint.next_version COMMAND ${CMAKE_SOURCE_DIR}/tests/lab/build-next-version --check)
+  set_tests_properties(lint.mutants lint.report lint.build_progress lint.next_version
     PROPERTIES LABELS lint TIMEOUT 60)
 endfunction()
 
