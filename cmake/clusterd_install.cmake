@@ -15,21 +15,31 @@ install(CODE [[
 
 include(GNUInstallDirs)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME clusterd)
-set(components clusterd clusterctl clusterd-sim)
 set(packaging ${CMAKE_SOURCE_DIR}/packaging)
 set(documents ${CMAKE_BINARY_DIR}/documents)
+
+# Sets `result` to the package that has a program and its manual.
+function(package_of program result)
+  set(clusterctl clusterctl)
+  set(clusterd-launcher clusterctl) # the daemon and the mover need it, and depend on clusterctl
+  set(clusterd-mover clusterd-backup)
+  set(clusterd-sim clusterd-sim)
+  set(fence_clusterd fence-agents-clusterd)
+  if(DEFINED ${program})
+    set(${result} ${${program}} PARENT_SCOPE)
+  else()
+    set(${result} clusterd PARENT_SCOPE)
+  endif()
+endfunction()
 
 # --- The daemon -----------------------------------------------------------------------------------
 
 foreach(program clusterd clusterd-watchdog clusterd-heartbeat clusterd-ocf clusterd-qemu-hook
                 clusterd-launcher clusterd-mover clusterd-rbd clusterd-receiver clusterd-replicator)
-  if(TARGET ${program})
-    install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR})
-  endif()
+  package_of(${program} component)
+  install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_SBINDIR} COMPONENT ${component})
 endforeach()
-if(TARGET nbdkit-clusterd-plugin)
-  install(TARGETS nbdkit-clusterd-plugin clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
-endif()
+install(TARGETS clusterd-dhcp-preload LIBRARY DESTINATION lib/clusterd)
 if(TARGET canary)
   install(FILES ${canary_image} DESTINATION lib/clusterd)
 endif()
@@ -63,13 +73,20 @@ install(FILES etc/drbd.d/clusterd.res DESTINATION /etc/drbd.d)
 install(FILES etc/clusterd/clusterd.yaml DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(DIRECTORY etc/corosync etc/prometheus etc/grafana etc/notify etc/automation
   etc/examples/
-  DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS PATTERN generate.py EXCLUDE)
+  DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples USE_SOURCE_PERMISSIONS
+  PATTERN generate.py EXCLUDE PATTERN backup-server EXCLUDE)
 install(PROGRAMS etc/setup/setup-host etc/setup/libvirt-filter etc/setup/mirror-filter
   etc/examples/migration-certificates DESTINATION share/clusterd)
 install(PROGRAMS fencing/contract/fence-contract DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples)
 install(CODE "
   execute_process(COMMAND \"${packaging}/install-docs\"
     \"\$ENV{DESTDIR}/usr/${CMAKE_INSTALL_DOCDIR}\" COMMAND_ERROR_IS_FATAL ANY)")
+
+# --- Backups --------------------------------------------------------------------------------------
+
+install(TARGETS nbdkit-clusterd-plugin LIBRARY DESTINATION lib/clusterd COMPONENT clusterd-backup)
+install(DIRECTORY etc/examples/backup-server
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/clusterd-backup/examples COMPONENT clusterd-backup)
 
 # --- clusterctl and the simulator -----------------------------------------------------------------
 
@@ -103,16 +120,10 @@ foreach(source ${sources})
   string(REGEX MATCH "^(.*)\\.([0-9])$" whole ${manual})
   set(program ${CMAKE_MATCH_1})
   set(section ${CMAKE_MATCH_2})
-  set(component clusterd)
-  set(built clusterd)
-  if(program IN_LIST components)
-    set(component ${program})
+  package_of(${program} component)
+  set(built "")
+  if(TARGET ${program})
     set(built ${program})
-  elseif(program STREQUAL fence_clusterd)
-    set(component fence-agents-clusterd)
-    set(built "")
-  elseif(NOT TARGET ${program} AND NOT section EQUAL 5)
-    continue() # The program is not part of this build.
   endif()
   set(page ${documents}/${manual}.gz)
   add_custom_command(OUTPUT ${page}

@@ -1,5 +1,7 @@
 #include "resource-agents/backup/protocol/mover_process.h"
 
+#include <unistd.h>
+
 namespace clusterd::mover {
 namespace {
 
@@ -18,17 +20,20 @@ helper::HelperOptions helper_options(const Request& request, MoverOptions option
           .on_progress = std::move(options.on_progress)};
 }
 
-FailureCode code_of(helper::NoResult::Cause cause) {
-  switch (cause) {
+Failure failure_of(const helper::NoResult& missing) {
+  switch (missing.cause) {
     case helper::NoResult::Cause::not_started:
-      return FailureCode::internal;
+      return {FailureCode::internal,
+              ::access(mover_program().c_str(), F_OK) == 0
+                  ? missing.message
+                  : "clusterd-mover is missing. Install the package clusterd-backup"};
     case helper::NoResult::Cause::killed:
-      return FailureCode::cancelled;
+      return {FailureCode::cancelled, missing.message};
     case helper::NoResult::Cause::died:
     case helper::NoResult::Cause::stalled:
       break;
   }
-  return FailureCode::died;
+  return {FailureCode::died, missing.message};
 }
 
 }  // namespace
@@ -44,7 +49,7 @@ std::optional<Reply> MoverProcess::wait(Duration timeout) {
         reply ? std::move(reply).value() : Failure{FailureCode::internal, reply.error().message};
   }
   if (!ended) return std::nullopt;
-  if (!reply_) reply_ = Failure{code_of(process_.no_result().cause), process_.no_result().message};
+  if (!reply_) reply_ = failure_of(process_.no_result());
   return reply_;
 }
 

@@ -142,10 +142,11 @@ def make_older(packages, folder):
     os.mkdir(folder)
     current = version_of(packages)
     older = re.sub("[0-9]", "0", current)  # the same length, because it is patched into the binary
-    for package in ("clusterd", "clusterctl"):
+    for package in ("clusterd", "clusterctl", "clusterd-backup"):
         root = f"{folder}/{package}"
         system.run(["dpkg-deb", "-R", *glob.glob(f"{packages}/{package}_*.deb"), root])
         replace(f"{root}/DEBIAN/control", f"\nVersion: {current}", f"\nVersion: {older}")
+        replace(f"{root}/DEBIAN/control", f"clusterctl (= {current})", f"clusterctl (= {older})")
         if package == "clusterd":
             replace(f"{root}/usr/sbin/clusterd", f"\0{current}\0", f"\0{older}\0")
         system.run(["dpkg-deb", "-Znone", "-b", root, folder])
