@@ -181,6 +181,8 @@ class Container(Host):
             os.makedirs(os.path.join(self.directory, folder))
         _write_common_files(self.topology, self.disk(""))
         os.makedirs(self.disk(TEST_ROOT))  # hides the machine's watchdogs
+        # Backups need this device, which systemd-nspawn omits.
+        write_file(self.disk("/etc/tmpfiles.d/fuse.conf"), "c /dev/fuse 666 - - - 10:229\n")
         write_file(self.disk("/etc/hostname"), f"{self.name}\n")
         write_file(self.disk("/etc/machine-id"), f"{uuid.uuid4().hex}\n")
 

@@ -37,7 +37,6 @@ def body(scenario):
         return re.search(f"`({start}[^`]*)`", block.prose)[1]
 
     for node in cluster.nodes.values():
-        node.shell("[ -e /dev/fuse ] || mknod -m 666 /dev/fuse c 10 229")  # nspawn omits it
         node.shell(f"mkdir -p /mnt/backup {hosts.SHARED}/backup;"
                    f" mount --bind {hosts.SHARED}/backup /mnt/backup")
     tutorial = Tutorial(scenario)

@@ -42,9 +42,6 @@ repositories:
     check_every: 0s
     scan_every: 0s
 """
-# Backups need this device, which nspawn omits.
-ADD_FUSE = """echo 'c /dev/fuse 666 - - - 10:229' >/etc/tmpfiles.d/fuse.conf
-systemd-tmpfiles --create fuse.conf"""
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 RESULT = "/run/cloud-init/result.json"
 ROOT_BYTES = "findmnt -nbo SIZE /"
@@ -138,8 +135,6 @@ class Steps:
         """the tutorial's file becomes a protected VM"""
         self.n1.shell(f"mkdir vms {STORAGE}")
         shutil.copyfile(bootable.database_cloud_image(), self.n1.live_path(IMAGE))
-        for node in self.home.nodes.values():
-            node.shell(ADD_FUSE)
         tutorial.install(self.home.nodes.values())
         FirstCluster(self.scenario).follow(until="Test the failover")
         self.wait_booted()

@@ -69,8 +69,6 @@ def set_up(scenario):
     n1, shared = cluster.node("n1"), cluster.topology.shared_directory
     install(scenario.sites.nodes.values())
     wrap_ssh(n1)
-    for node in cluster.nodes.values():
-        node.shell("[ -e /dev/fuse ] || mknod -m 666 /dev/fuse c 10 229")  # nspawn omits it
     cluster.ctl("n1", "cluster", "setup", "prod", *(linked(cluster, n) for n in cluster.nodes),
                 "--token", cluster.topology.token_ms, timeout=DEADLINE)
     for name, value in (("bmc", cluster.topology.bmc_password), ("vault", "first")):

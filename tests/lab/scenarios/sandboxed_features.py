@@ -63,8 +63,6 @@ vms:
 def body(scenario):
     cluster = scenario.cluster
     tutorial = Tutorial(scenario)
-    for node in cluster.nodes.values():
-        node.shell("[ -e /dev/fuse ] || mknod -m 666 /dev/fuse c 10 229")  # nspawn omits it
     tutorial.prepare()
     tutorial.follow(until="Test the failover")
     back_up_and_restore(scenario)  # the witness would report a restore as a loss of writes
