@@ -56,6 +56,9 @@ CLUSTERD_NOTICE(
     config_volume_unknown, (volume),
     "the volume {volume} has not been created. Use `clusterctl apply`, which does that");
 CLUSTERD_NOTICE(config_volume_deleting, (volume), "the volume {volume} is being deleted");
+CLUSTERD_NOTICE(config_volume_of_drill, (volume),
+                "a drill will erase the volume {volume}. Wait for its end, or run `clusterctl "
+                "drill --clean-up` if it was killed");
 CLUSTERD_NOTICE(
     config_volume_outdated, (volume),
     "an earlier `apply` has created {volume} with other content, and no VM has used it. "

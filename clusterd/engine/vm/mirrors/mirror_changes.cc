@@ -10,6 +10,7 @@
 #include "clusterd/engine/vm/mirrors/mirrors.h"
 #include "clusterd/model/config/mirror_queries.h"
 #include "clusterd/notices/core.h"
+#include "clusterd/model/vm/canary_mirror.h"
 #include "clusterd/notices/mirror_config.h"
 #include "clusterd/notices/mirrors.h"
 
@@ -44,7 +45,7 @@ class MirrorChangeChecker {
     for (const auto& [name, before] : state_.config.mirrors) {
       if (next_.mirrors.contains(name)) {
         check_changed(name, before, next_.mirrors.at(name));
-      } else {
+      } else if (!is_canary_mirror(name)) {
         warn(name, notice::config_mirror_volumes_kept(name, before.nodes));
       }
     }

@@ -87,17 +87,41 @@ void check_removed_storage(const ClusterState& state, const Configuration& next,
 }
 
 // The XML of any VM may name a volume by its path.
+bool names_disk(const VmDeclaration& vm, const std::string& source) {
+  const auto is_it = [&](const std::string& other) { return is_same_disk(other, source); };
+  return std::ranges::any_of(vm.domain.devices, [&](const auto& device) {
+    return is_it(device.second.writes) || std::ranges::any_of(device.second.reads, is_it);
+  });
+}
+
 void check_deletions_unused(const ClusterState& state, const Declarations& upsert,
                             std::vector<Finding>& findings) {
   for (const auto& [id, job] : state.volumes.jobs) {
     if (job.order.action != VolumeAction::remove) continue;
-    const std::string& source = job.order.source;
-    const auto is_it = [&](const std::string& other) { return is_same_disk(other, source); };
     for (const auto& [name, vm] : upsert.vms) {
-      for (const auto& [key, device] : vm.domain.devices) {
-        if (!is_it(device.writes) && std::ranges::none_of(device.reads, is_it)) continue;
-        findings.push_back({"vms." + name, notice::config_volume_deleting(job.order.volume.str())});
-      }
+      if (!names_disk(vm, job.order.source)) continue;
+      findings.push_back({"vms." + name, notice::config_volume_deleting(job.order.volume.str())});
+    }
+  }
+}
+
+// The clean-up of a drill erases the canary's volume without a confirmation, possibly much later.
+// Until then, its name must keep its meaning, and no other VM may put data there.
+void check_canary_volumes(const ClusterState& state, const Configuration& next,
+                          const Declarations& upsert, std::vector<Finding>& findings) {
+  if (!state.drill.run) return;
+  const std::string canary = canary_name(state.drill.run->canary);
+  for (const auto& [volume, record] : state.volumes.records) {
+    if (record.vm != canary) continue;
+    const Notice reserved = notice::config_volume_of_drill(volume.str());
+    const auto pool = next.storage.find(volume.storage);
+    if (pool != next.storage.end() &&
+        is_moved(volume.name, state.config.storage.at(volume.storage), pool->second)) {
+      findings.push_back({"storage." + volume.storage, reserved});
+    }
+    for (const auto& [name, vm] : upsert.vms) {
+      if (name == canary || !names_disk(vm, record.source)) continue;
+      findings.push_back({"vms." + name, reserved});
     }
   }
 }
@@ -211,6 +235,7 @@ std::vector<Finding> check_volumes(const ClusterState& state, const ChangeConfig
   check_jobs_unaffected(state, next, findings);
   check_removed_storage(state, next, findings);
   check_deletions_unused(state, change.upsert, findings);
+  check_canary_volumes(state, next, change.upsert, findings);
   const bool is_dry_run = !change.confirmed_removals;
   for (const auto& [name, vm] : change.upsert.vms) {
     for (const DeclaredVolume& volume : declared_volumes(vm)) {

@@ -79,6 +79,24 @@ TEST_CASE_METHOD(Recorded, "volumes: no VM may get a volume that is being delete
   expect("vms.db", notice::config_volume_deleting);
 }
 
+TEST_CASE_METHOD(Recorded, "volumes: a drill's volume is neither reused nor moved before its end") {
+  state().drill.run = DrillRun{VmId{numbered_uuid(7, 7)}};
+  Volume record = state().volumes.records.at({"nfs", "a"});
+  record.vm = canary_name(state().drill.run->canary);
+  state().volumes.records.insert_or_assign({"nfs", "a"}, record);
+  SECTION("another VM") {
+    body.upsert.vms["db"].domain.devices["disk/vda"] = {"/srv/a"};
+    expect("vms.db", notice::config_volume_of_drill);
+  }
+  SECTION("another place") {
+    body.upsert.storage["nfs"] = {.directory = "/other"};
+    CHECK(std::ranges::any_of(findings(), [](const Finding& finding) {
+      return finding.notice == notice::config_volume_of_drill &&
+             finding.severity == Severity::error;
+    }));
+  }
+}
+
 TEST_CASE_METHOD(Recorded, "volumes: a storage with a job keeps all but its description") {
   open_volume_job(*this, creation_of("b"));
   body.upsert.storage["nfs"] = {.directory = "/srv", .description = "the filer"};
