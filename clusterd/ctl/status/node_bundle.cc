@@ -178,6 +178,10 @@ NodeBundle collect_local_bundle(const Options& options) {
 
 // The other host may be compromised, and this one writes the files as root.
 bool is_safe_bundle(const NodeBundle& bundle) {
+  constexpr std::size_t kMaxItems = 1024;  // of files, of nodes and of problems
+  if (std::max({bundle.files.size(), bundle.nodes.size(), bundle.problems.size()}) > kMaxItems) {
+    return false;
+  }
   std::uint64_t size = 0;
   for (const auto& [path, content] : bundle.files) {
     const std::size_t folder = path.starts_with(kRecordingFolder) ? kRecordingFolder.size() : 0;
@@ -205,6 +209,12 @@ std::variant<NodeBundle, Notice> collect_node_bundle(const Options& options) {
   }
   auto bundle = from_bytes<NodeBundle>(ran.value().output);
   if (!bundle || !is_safe_bundle(*bundle)) return notice::remote_shell_prints(options.host);
+  for (Notice& problem : bundle->problems) {  // they are printed on a terminal
+    for (NoticePart& part : problem.parts) {
+      part.code = sanitize_line(part.code);
+      part.text = sanitize_line(part.text);
+    }
+  }
   return std::move(*bundle);
 }
 
