@@ -7,13 +7,13 @@ replaces them. By default, that is this tree with tests/lab/next-version.patch, 
 checks the new field and the new message of that patch.
 """
 
+import json
 import os
 import pathlib
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
@@ -138,11 +138,9 @@ def mixed_sites(lab):
         sites.wait_protected(sites.other(owner))
 
 
-def exported(site):
-    """Returns the YAML of a site's configuration."""
-    with tempfile.TemporaryDirectory(dir=site.topology.directory) as folder:
-        site.ctl("n1", "config", "export", "--to", folder)
-        return pathlib.Path(folder, "cluster.yaml").read_text(encoding="utf-8")
+def has_new_field(site):
+    config = site.ctl("n1", "get", "config", "--json")
+    return '"test_delay": "7s"' in json.dumps(config)
 
 
 def body(scenario):
@@ -178,7 +176,7 @@ def body(scenario):
         lab.upgrade(recovery, "n1")
         lab.require_protection()
         if IS_PATCHED:
-            wait_until(lambda: "test_delay: 7s" in exported(recovery), DEADLINE,
+            wait_until(lambda: has_new_field(recovery), DEADLINE,
                        "the standby VMs have the new field", 0.5)
         for site in (home, recovery):
             demoted = select(view.events(site, "n1"), "node_demoted")
