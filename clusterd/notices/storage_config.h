@@ -21,7 +21,8 @@ CLUSTERD_NOTICE(config_storage_busy, (volume, task),
                 "it cannot change while task {task} works on {volume}");
 CLUSTERD_NOTICE(config_storage_moved, (count),
                 "clusterd does not move its {count:% volume|% volumes}. {count:It|They} must be in "
-                "the new place before the next start of a VM");
+                "the new place before the next start of a VM. clusterd forgets a volume that no VM "
+                "declares, and keeps its data");
 
 // ---- Disks ----
 

@@ -265,9 +265,18 @@ void follow_declared_volumes(ClusterState& state, const Configuration& before) {
   for_each_difference(before.vms, config.vms, follow);
   std::erase_if(volumes.access, [&](const auto& one) { return !state.nodes.contains(one.first); });
   if (before.storage == config.storage && before.mirrors == config.mirrors) return;
+  std::set<VolumeName> declared;
+  for (const auto& [name, vm] : config.vms) {
+    for (const DeclaredVolume& volume : declared_volumes(vm)) declared.insert(volume.name);
+  }
   erase_if(volumes.records, [&](const auto& record) {
     const auto pool = config.storage.find(record.first.storage);
     if (pool == config.storage.end()) return true;
+    // Nothing is known about the data in the new place, or its users, so it must not be deleted.
+    if (!declared.contains(record.first) &&
+        is_moved(record.first.name, before.storage.at(pool->first), pool->second)) {
+      return true;
+    }
     if (pool->second.mirrors) return !config.mirrors.contains(record.first.name);
     return !pool->second.luns.empty() && !pool->second.luns.contains(record.first.name);
   });

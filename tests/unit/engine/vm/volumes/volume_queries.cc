@@ -138,6 +138,24 @@ TEST_CASE_METHOD(Recorded, "volumes: a record follows its VM, and outlives that 
   CHECK(state().volumes.records.at({"nfs", "a"}) == declared);
 }
 
+TEST_CASE_METHOD(Recorded, "volumes: a deletion never reaches the new place of an unused volume") {
+  create_test_volume(*this, "b");
+  state().config.vms["mail"] = vm_with("b");
+  state().config.storage["san"].luns = {{"moved", "/dev/a"}, {"same", "/dev/b"}};
+  state().volumes.records.insert_or_assign({"san", "moved"}, Volume{"/dev/a"});
+  state().volumes.records.insert_or_assign({"san", "same"}, Volume{"/dev/b"});
+  const Configuration before = state().config;
+  state().config.storage["nfs"].directory = "/other";
+  state().config.storage["san"].luns["moved"] = "/dev/c";
+  follow_declared_volumes(state(), before);
+  for (const VolumeName& volume : {VolumeName{"nfs", "a"}, VolumeName{"san", "moved"}}) {
+    CHECK(deliver(VolumeCommandEntry{{VolumeAction::remove, volume}, 1}).rejection ==
+          notice::volume_unknown);
+  }
+  CHECK(state().volumes.records.contains({"nfs", "b"}));
+  CHECK(state().volumes.records.contains({"san", "same"}));
+}
+
 TEST_CASE_METHOD(Recorded, "volumes: the records and checks of a storage are removed with it") {
   must(PoolChecked{"nfs"});
   body.deletions = {{ConfigSection::storage, "nfs"}};
