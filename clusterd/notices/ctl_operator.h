@@ -90,6 +90,9 @@ CLUSTERD_NOTICE(ctl_bundle_recording_too_large, (file, limit),
                 "{file} and older segments are missing, because the recording exceeds {limit}");
 CLUSTERD_NOTICE(ctl_bundle_secret_remains, (file),
                 "{file} is missing, because a secret could not be removed from it");
+CLUSTERD_NOTICE(ctl_bundle_secrets_unknown, (),
+                "Without the recording, the logs were not searched for this cluster's passwords. "
+                "Check them before you share the bundle");
 CLUSTERD_NOTICE(ctl_bundle_replay_differs, (file, step),
                 "Without its secrets, {file} replays differently, first in its step {step}");
 CLUSTERD_NOTICE(ctl_bundle_written, (file),

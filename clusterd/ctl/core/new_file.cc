@@ -9,8 +9,6 @@
 #include <cstring>
 #include <filesystem>
 
-#include "clusterd/os/descriptor.h"
-
 namespace clusterd::ctl {
 
 Status create_private_directory(const std::string& path) {
@@ -22,14 +20,21 @@ Status create_private_directory(const std::string& path) {
   return ok_status();
 }
 
-Status write_new_file(const std::string& path, std::string_view content) {
-  const Descriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+Result<Descriptor> open_new_file(const std::string& path) {
+  Descriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
   if (!file && errno == EEXIST) {
     return Error{path + " already exists and was not overwritten. Choose another directory"};
   }
   if (!file) return Error{fmt::format("Cannot create {}: {}", path, std::strerror(errno))};
-  if (::write(file.get(), content.data(), content.size()) == std::ssize(content))
+  return file;
+}
+
+Status write_new_file(const std::string& path, std::string_view content) {
+  const auto file = open_new_file(path);
+  if (!file) return file.error();
+  if (::write(file.value().get(), content.data(), content.size()) == std::ssize(content)) {
     return ok_status();
+  }
   Error error{fmt::format("Cannot write {}: {}", path, std::strerror(errno))};
   ::unlink(path.c_str());
   return error;

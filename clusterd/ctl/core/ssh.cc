@@ -39,6 +39,25 @@ Error ssh_failure(const std::string& host, std::string_view cause) {
   return Error{fmt::format("ssh to {} failed: {}", host, cause)};
 }
 
+// Returns a file for the standard error of ssh, or nothing if memory or descriptors are lacking.
+// It cannot grow, so a hostile host cannot exhaust the memory. ssh discards what does not fit.
+Descriptor ssh_error_file() {
+  Descriptor file{::memfd_create("errors", MFD_CLOEXEC | MFD_ALLOW_SEALING)};
+  if (file && (::ftruncate(file.get(), kMaxSshErrors) != 0 ||
+               ::fcntl(file.get(), F_ADD_SEALS, F_SEAL_GROW) != 0)) {
+    file.reset();
+  }
+  return file;
+}
+
+// ssh shares the offset of the file, which therefore is the size of what it has written.
+std::string ssh_errors_in(const Descriptor& file) {
+  std::string errors = end_of_file(file, kMaxSshErrors);
+  errors.resize(static_cast<std::size_t>(
+      std::clamp<off_t>(::lseek(file.get(), 0, SEEK_CUR), 0, std::ssize(errors))));
+  return errors;
+}
+
 Result<ChildProcess> spawn_ssh(const std::string& host, const std::vector<std::string>& command,
                                const Descriptor& input, const Descriptor& errors) {
   auto line = ssh_command_line(host, command);
@@ -83,7 +102,7 @@ Result<std::vector<std::string>> ssh_command_line(const std::string& host,
 
 Result<SshResult> run_over_ssh(const std::string& host, const std::vector<std::string>& command,
                                Duration timeout, std::string_view input) {
-  const Descriptor error_file = file_in_memory("");
+  const Descriptor error_file = ssh_error_file();
   auto spawned = spawn_ssh(host, command, file_in_memory(input), error_file);
   if (!spawned) return spawned.error();
   ChildProcess ssh = std::move(spawned).value();
@@ -93,9 +112,7 @@ Result<SshResult> run_over_ssh(const std::string& host, const std::vector<std::s
   });
   if (!ended) return ssh_failure(host, "no result after " + format_duration(timeout));
   if (result.output.size() > kMaxSshOutput) return ssh_failure(host, "the output is too large");
-  result.errors.resize(kMaxSshErrors);
-  const ssize_t size = ::pread(error_file.get(), result.errors.data(), kMaxSshErrors, 0);
-  result.errors.resize(static_cast<std::size_t>(std::max<ssize_t>(size, 0)));
+  result.errors = ssh_errors_in(error_file);
   if (ended->by_signal)
     return ssh_failure(host, fmt::format("it was ended by signal {}", ended->code));
   if (ended->code == kSshFailed) return ssh_failure(host, last_lines(result.errors, 500));
@@ -114,7 +131,7 @@ Result<SshSession> open_ssh_session(const std::string& host,
   if (::write(write_end.get(), input.data(), input.size()) != std::ssize(input)) {
     return ssh_failure(host, "cannot write its input");
   }
-  const Descriptor error_file = file_in_memory("");
+  const Descriptor error_file = ssh_error_file();
   auto spawned = spawn_ssh(host, command, read_end, error_file);
   if (!spawned) return spawned.error();
   SshSession session{std::move(spawned).value(), std::move(write_end)};
@@ -123,7 +140,7 @@ Result<SshSession> open_ssh_session(const std::string& host,
     const auto ended = session.ssh.wait(kPollInterval, [&](std::string_view more) {
       if (output.size() <= kMaxSshOutput) output += more;
     });
-    if (ended) return Error{last_lines(end_of_file(error_file, kMaxSshErrors), 500)};
+    if (ended) return Error{last_lines(ssh_errors_in(error_file), 500)};
     if (output.find(ready) != output.npos) return session;
   }
   return ssh_failure(host, "no result after " + format_duration(timeout));

@@ -165,6 +165,7 @@ NodeBundle collect_local_bundle(const Options& options) {
   const RedactedRecording recording = fetched ? std::move(fetched).value() : RedactedRecording{};
   bundle.problems.insert(bundle.problems.end(), recording.problems.begin(),
                          recording.problems.end());
+  if (recording.segments.empty()) bundle.problems.push_back(notice::ctl_bundle_secrets_unknown());
   for (const auto& [file, bytes] : recording.segments) bundle.files[file] = bytes;
   const KnownSecrets secrets(recording.secrets);
   for (const auto& [file, text] : texts) bundle.files[file] = secrets.hide_in(text);

@@ -207,7 +207,11 @@ class Redactor::Sink : public SizedSink {
     for (std::string& word : words) hide(word);
   }
   void hide(std::map<std::string, std::string>& values) {
-    for (auto& [key, value] : values) hide(value);
+    for (auto& [key, value] : values) {
+      // Several words may be a command line. A single one, such as an address, is needed in logs.
+      if (value.find(' ') != value.npos || is_secret_option(key, value)) learn_secret(value);
+      hide(value);
+    }
   }
   void hide(std::map<std::string, std::vector<std::string>>& commands) {
     for (auto& [key, command] : commands) hide(command);

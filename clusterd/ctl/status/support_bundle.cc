@@ -43,7 +43,7 @@ void collect_other_bundles(const Options& options, const std::set<std::string>& 
 }
 
 Status pack_bundles(const Options& options, const NodeBundles& bundles,
-                    const std::vector<Notice>& problems, const std::string& archive) {
+                    const std::vector<Notice>& problems, const Descriptor& archive) {
   const std::string top = "clusterd-support";
   TemporaryDirectory directory;
   std::string listed;
@@ -55,14 +55,16 @@ Status pack_bundles(const Options& options, const NodeBundles& bundles,
       if (!added) return added;
     }
   }
-  const auto packed = run_tool({"tar", "-czf", archive, "-C", directory.path(), top},
-                               options.timeout * std::ssize(bundles), ToolStderr::captured);
+  // Another user may have replaced the name of the archive with a link by now.
+  const auto packed =
+      run_tool({"tar", "-czf", "/proc/self/fd/3", "-C", directory.path(), top},
+               options.timeout * std::ssize(bundles), ToolStderr::captured, {archive.get()});
   if (!packed) return packed.error();
   if (!packed.value().succeeded) return Error{last_lines(packed.value().output, 512)};
   return ok_status();
 }
 
-ControlReply fill_support_bundle(const Options& options, const std::string& path, bool is_local) {
+ControlReply fill_support_bundle(const Options& options, const Descriptor& archive, bool is_local) {
   auto first = collect_node_bundle(options);
   if (const auto* cause = std::get_if<Notice>(&first)) return {ReplyCode::unavailable, {*cause}};
   const NodeBundle& own = std::get<NodeBundle>(first);
@@ -74,21 +76,21 @@ ControlReply fill_support_bundle(const Options& options, const std::string& path
       result.notices.push_back(notice::ctl_bundle_node_problem(node, problem));
     }
   }
-  const Status packed =
-      pack_bundles(options, bundles, result.notices, std::filesystem::absolute(path));
+  const Status packed = pack_bundles(options, bundles, result.notices, archive);
   if (!packed) return {ReplyCode::rejected, {notice::ctl_write_failed(packed.error().message)}};
-  result.notices.push_back(notice::ctl_bundle_written(path));
   return result;
 }
 
 int write_support_bundle(const Options& options, const std::string& path, bool is_local) {
-  // tar keeps the mode of an existing file.
-  if (const Status created = write_new_file(path, ""); !created) {
-    return reject(options, notice::ctl_write_failed(created.error().message));
-  }
-  ControlReply result = fill_support_bundle(options, path, is_local);
+  const auto archive = open_new_file(path);
+  if (!archive) return reject(options, notice::ctl_write_failed(archive.error().message));
+  ControlReply result = fill_support_bundle(options, archive.value(), is_local);
   std::error_code error;
-  if (result.code != ReplyCode::done) std::filesystem::remove(path, error);
+  if (result.code == ReplyCode::done) {
+    result.notices.push_back(notice::ctl_bundle_written(path));
+  } else {
+    std::filesystem::remove(path, error);
+  }
   if (error) result.notices.push_back(notice::ctl_write_failed(path + ": " + error.message()));
   return finish(options, result);
 }

@@ -182,9 +182,11 @@ def collects_one_node(scenario, secrets):
                        "TMPDIR=/run/user-files", "/run/clusterctl", "--json", "support-bundle",
                        "--local", "-o", "/run/user-files/bundle"], timeout=DEADLINE)
     listing = node.run(["tar", "-tf", "/run/user-files/bundle"]).stdout
-    expect(has(json.loads(result.stdout.splitlines()[-1]), "ctl_bundle_part_failed",
-               file="recording/") and ".rec" not in listing and "status.json" in listing,
-           f"another user gets the rest: {result} {listing}")
+    final = json.loads(result.stdout.splitlines()[-1])
+    expect(has(final, "ctl_bundle_part_failed", file="recording/") and ".rec" not in listing
+           and "status.json" in listing, f"another user gets the rest: {result} {listing}")
+    expect(has(final, "ctl_bundle_secrets_unknown") and not reply.has("ctl_bundle_secrets_unknown"),
+           f"only that user is warned about the logs: {final}")
 
 
 def body(scenario):

@@ -3,7 +3,9 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "clusterd/base/serialize.h"
 #include "clusterd/ctl/core/ssh.h"
+#include "clusterd/ctl/status/node_bundle.h"
 #include "tests/support/temporary_folder.h"
 
 namespace remote_test {
@@ -62,6 +64,37 @@ TEST_CASE("remote: a session keeps its program running until it is destroyed") {
     CHECK_FALSE(lock("0\n"));
   }
   CHECK(lock("30\n"));
+}
+
+TEST_CASE("remote: the error output of a host is limited, and a short one is exact") {
+  const std::size_t size = GENERATE(0U, 5U, 10'000'000U);
+  const FakeSsh ssh("head -c $(cat) /dev/zero >&2; stat -L -c %s /proc/self/fd/2");
+  const auto ran = run_over_ssh("n1", {"true"}, Duration(60'000), std::to_string(size));
+  REQUIRE(ran);
+  CHECK(ran.value().errors.size() == std::min<std::size_t>(size, 64 << 10));
+  CHECK(std::stoul(ran.value().output) <= 64 << 10);
+}
+
+TEST_CASE("remote: the bundle of a host cannot name a file outside its directory") {
+  const FakeSsh ssh("cat reply");
+  NodeBundle bundle{.name = "n1", .nodes = {"n1", "n2"}};
+  bundle.files["recording/1.rec"] = std::string("steps");
+  const auto is_accepted = [&] {
+    std::ofstream(ssh.file("reply")) << to_bytes(bundle);
+    return std::holds_alternative<NodeBundle>(collect_node_bundle({.host = "n1"}));
+  };
+  REQUIRE(is_accepted());
+  const std::string path = GENERATE("..", "../a", "/etc/a", "recording/../../a");
+  SECTION("as a file") {
+    bundle.files[path] = std::string("text");
+  }
+  SECTION("as its own name") {
+    bundle.name = path;
+  }
+  SECTION("as another node") {
+    bundle.nodes.insert(path);
+  }
+  CHECK_FALSE(is_accepted());
 }
 
 }  // namespace remote_test

@@ -102,7 +102,8 @@ void inject_secrets(Declarations& all) {
   health.probes = {
       {.name = "web", .kind = ProbeKind::http, .port = 80, .path = "/INJECTED-path"},
       {.name = "db", .kind = ProbeKind::exec, .command = {"/bin/db", "INJECTED-exec"}}};
-  all.resources["dummy"] = {.agent = "ocf:heartbeat:Dummy", .parameters = {{"a", "INJECTED-ocf"}}};
+  all.resources["dummy"] = {.agent = "ocf:heartbeat:Dummy",
+                            .parameters = {{"a", "INJECTED-ocf"}, {"b", "-p INJECTED-b"}}};
   all.fence_devices.begin()->second.options["ssh_options"] = "INJECTED-fence";
 }
 
@@ -284,6 +285,7 @@ TEST_CASE("redaction: no secret remains, and the replay has the same timeline") 
   const auto files = files_of(recording);
   CHECK(content_of(files).find("INJECTED") == std::string::npos);
   CHECK(recording.secrets.contains("INJECTED-vnc"));
+  CHECK(recording.secrets.contains("-p INJECTED-b"));
   const Replayed done = replay(files, {});
   CHECK(done.equal());
   CHECK(done.warnings.empty());
