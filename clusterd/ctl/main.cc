@@ -301,7 +301,7 @@ int run(int argc, char** argv) {
   app.set_version_flag("--version", "clusterctl " CLUSTERD_VERSION);
   app.add_flag("--json", options.json, "Print JSON instead of text");
   app.add_flag("-y,--yes", options.yes,
-               "Confirm without a prompt, except that a node or a site is powered off");
+               "Answer yes to prompts. Declaring a node or a site dead still needs its name");
   app.add_flag("-q,--quiet", options.quiet, "Do not report progress");
   app.add_flag("-v,--verbose", options.verbose, "Also print internal details and passed checks");
   app.add_option("--host", options.host, "Run the command against this [USER@]HOST over ssh")

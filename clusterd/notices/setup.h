@@ -100,8 +100,9 @@ CLUSTERD_NOTICE(setup_nothing_changed, (), "No host was changed");
 // ---- Watchdogs (decision 0124) ----
 
 CLUSTERD_NOTICE(setup_watchdog_missing, (node),
-                "{node} has no hardware watchdog; softdog does not count. Enable one in the "
-                "firmware, load its driver through /etc/modules-load.d, and repeat the command");
+                "{node} has no hardware watchdog; softdog and ipmi_watchdog do not count. Enable "
+                "one in the firmware, load its driver through /etc/modules-load.d, and repeat the "
+                "command");
 CLUSTERD_NOTICE(setup_watchdog_virtual, (node),
                 "{node} is a virtual machine or a container, so no watchdog can reliably reset it");
 CLUSTERD_NOTICE(setup_watchdog_busy, (node, holder),
