@@ -108,8 +108,11 @@ std::optional<ClusterTime> Coordinator::balance(StepContext& context, const Load
 void Coordinator::advance_time(StepContext& context, Instant last_advanced) {
   constexpr Duration kTickInterval{30000};
   if (!context.synced() || !context.index().coordinates) return;
-  if (context.now() - last_advanced >= kTickInterval) context.propose(Tick{});
-  context.wake_at(last_advanced + kTickInterval);
+  if (context.now() - last_advanced >= kTickInterval) {
+    context.propose(Tick{});
+  } else {
+    context.wake_at(last_advanced + kTickInterval);
+  }
 }
 
 }  // namespace clusterd

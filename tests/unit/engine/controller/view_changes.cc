@@ -17,6 +17,18 @@ TEST_CASE_METHOD(ControllerBench,
   CHECK(state(n3).position.index < state().position.index);
 }
 
+TEST_CASE_METHOD(ControllerBench, "controller: a stalled ring does not keep the coordinator busy") {
+  const std::size_t before = count<Tick>(n1);
+  int steps = 0;
+  // Without settle(), no message is delivered.
+  for (const Instant end = now + 2min; now < end; ++steps) {
+    step(n1, InputsDrained{});
+    now = std::max(at(n1).next_deadline(), now + 1ms);
+  }
+  CHECK(count<Tick>(n1) > before + 1);
+  CHECK(steps < 1000);
+}
+
 TEST_CASE_METHOD(ControllerBench, "controller: an Ack from an earlier daemon does not count") {
   nodes[n3].busy = true;
   const ControlReply& reply = request(VmCommand{"web", VmCommandKind::unmanage});
