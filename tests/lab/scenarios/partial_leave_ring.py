@@ -65,7 +65,9 @@ def stays_for_quorum(scenario, cluster, seconds):
     holds_for(lambda: not has_left(cluster), seconds, f"{BAD} does not leave", 1.0)
     expect(has(status(cluster, BAD)["alarms"], "alarm_link_degraded"), f"{BAD} reports its links")
     cluster.heal()
-    wait_online(cluster, set(cluster.nodes) - {"n2", "n3"}, DEADLINE)
+    # Corosync 3.1.7 may by now have completed a new ring on only some of its members. It detects
+    # that after 2,500 rotations of the token (fail_recv_const), which took over four minutes.
+    wait_online(cluster, set(cluster.nodes) - {"n2", "n3"}, 2 * DEADLINE)
 
 
 def break_links(cluster):
