@@ -80,12 +80,14 @@ namespace clusterd::hook {
 
 // Returns whether the log of a domain ends as it does after the guest has powered itself off.
 // libvirt gives the reason "shutdown" also if another process has terminated QEMU. After a shutdown
-// of the guest, it is `libvirtd` that does so.
+// of the guest, it is `libvirtd` that does so. QEMU does not log that signal if it arrives while
+// QEMU is still reporting the shutdown, which happens on a busy host.
 [[nodiscard]] inline bool ends_with_guest_shutdown(std::string_view log, pid_t libvirtd) {
   if (!log.ends_with(": shutting down, reason=shutdown\n")) return false;
   const std::size_t signal = log.rfind(": terminating on signal ");
   const std::size_t start = log.rfind(": starting up ");
-  if (signal == log.npos || (start != log.npos && signal < start)) return false;
+  if (start != log.npos && (signal == log.npos || signal < start)) return true;
+  if (signal == log.npos) return false;  // the signal may be in a rotated log
   return log.substr(signal).starts_with(": terminating on signal 15 from pid " +
                                         std::to_string(libvirtd) + " ");
 }

@@ -118,12 +118,13 @@ TEST_CASE_METHOD(StoppingHost, "end of a run: only a guest's own shutdown is rep
                 .ok());
     return libvirt::observe_vm(session, agents, kVm).value().observation.cause;
   };
+  CHECK(cause_after("stopped", shutdown) == StopCause::none);
   CHECK(cause_after("stopped", start + by_libvirtd + shutdown) == StopCause::guest_shutdown);
   const auto listing = libvirt::list_domains(session, agents, {{1, {kVm}}, {}, "test"});
   CHECK(listing.reply.domains.at(0).cause == StopCause::guest_shutdown);
   CHECK(cause_after("prepare", "") == StopCause::none);
-  CHECK(cause_after("stopped", start + shutdown) == StopCause::none);
   CHECK(cause_after("stopped", start + by_other + shutdown) == StopCause::none);
+  CHECK(cause_after("stopped", start + shutdown) == StopCause::guest_shutdown);
   CHECK(cause_after("stopped", start + by_libvirtd + "TIME: shutting down, reason=destroyed\n") ==
         StopCause::none);
 }
