@@ -5,6 +5,7 @@ root directory from tests/packaging/chroot, and are plugged into the same switch
 other Node. Control their services with systemctl: the service methods of Node do not apply.
 """
 
+import contextlib
 import glob
 import os
 import shlex
@@ -147,11 +148,17 @@ class Host(Node):
             return boot != previous and state in ("running", "degraded")
         wait_until(booted, self.boot_timeout, f"{self.name} has booted", 0.5)
 
+    @contextlib.contextmanager
+    def rebooting(self):
+        """Waits until the host has booted again, after a block that makes it reboot."""
+        previous = self.boot_id
+        yield
+        self.wait_booted(previous)
+
     def reboot(self):
         """Runs `systemctl reboot`, and waits until the host has booted again."""
-        previous = self.boot_id
-        self.run(["systemctl", "reboot"], check=False)  # the shutdown may end the command
-        self.wait_booted(previous)
+        with self.rebooting():
+            self.run(["systemctl", "reboot"], check=False)  # the shutdown may end the command
 
     def shell(self, script, timeout=120.0):
         """Runs a script with `bash -e` in /root, and returns its output; see Node.run."""
@@ -186,14 +193,15 @@ class Container(Host):
         write_file(self.disk("/etc/hostname"), f"{self.name}\n")
         write_file(self.disk("/etc/machine-id"), f"{uuid.uuid4().hex}\n")
 
-    def reboot(self):
+    @contextlib.contextmanager
+    def rebooting(self):
         # No command may run at the end of the shutdown, when systemd stops all processes. Its
         # nsenter would then stop too, and the zombie that remains would keep the container alive.
-        previous, systemd = self.boot_id, self._require_init()
-        self.run(["systemctl", "reboot"], check=False)
-        if not systemd.wait_gone(self.boot_timeout):
-            raise LabError(f"{self.name} has not shut down; see {self.init_log}")
-        self.wait_booted(previous)
+        with super().rebooting():
+            systemd = self._require_init()
+            yield
+            if not systemd.wait_gone(self.boot_timeout):
+                raise LabError(f"{self.name} has not shut down; see {self.init_log}")
 
     def _launcher(self):
         return _script(

@@ -140,10 +140,10 @@ def reboot_all(scenario):
     scenario.step("n1 installs the packages on all hosts and reboots them, itself last")
     cluster = scenario.cluster
     before = boots(cluster)
-    reply = update(cluster, "n1", "--run", INSTALL)
-    expect_result(reply, 4, n2="done", n3="done", n1="updated")
-    expect(reply.has("update_continues_after_boot", node="n1"), f"n1 continues later: {reply}")
-    cluster.node("n1").wait_booted(before["n1"])
+    with cluster.node("n1").rebooting():
+        reply = update(cluster, "n1", "--run", INSTALL)
+        expect_result(reply, 4, n2="done", n3="done", n1="updated")
+        expect(reply.has("update_continues_after_boot", node="n1"), f"n1 continues later: {reply}")
     scenario.step("n1 undrains itself after its boot, and its VM returns")
     wait_vms(cluster, "n2", {VM: "n1"}, DEADLINE / 2)
     expect_result(update(cluster, "n2", "--resume"), 0, n1="done", n3="done", n2="done")
