@@ -21,6 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 from clusterlab import document, hosts, system, view  # noqa: E402
 from clusterlab.capabilities import HOST_PROGRAMS  # noqa: E402
+from clusterlab.notices import find  # noqa: E402
 from clusterlab.scenario import expect, run  # noqa: E402
 from clusterlab.topology import REPOSITORY  # noqa: E402
 from clusterlab.tutorial import (  # noqa: E402
@@ -75,7 +76,7 @@ def install(scenario):
     expect(n1.run(["bash", "-ec", script], check=False).returncode != 0, "the installation fails")
     n1.shell("test -s /etc/apt/sources.list.d/clusterd.sources; test ! -e /usr/sbin/clusterd")
     release.write_text(signed)
-    n1.shell("rm /var/lib/apt/lists/partial/*")  # this server would let APT resume the old file
+    n1.shell("rm -f /var/lib/apt/lists/partial/*")  # this server would let APT resume the old file
 
     scenario.step("the hosts follow the installation guide")
     install_with(cluster.nodes.values(), script)
@@ -110,9 +111,18 @@ def add_backups(scenario):
     reply = cluster.ctl_json("n1", "backup", "init", "vault")
     expect(reply.returncode == 1 and "clusterd-backup" in json.dumps(reply.final),
            f"the error names the package: {reply}")
-    for node in cluster.nodes.values():
-        node.shell("apt install clusterd-backup")
+    n1.shell("apt install clusterd-backup")
     cluster.ctl("n1", "backup", "init", "vault")
+
+    scenario.step("each node that lacks the package raises an alarm before it needs it")
+    alarms = find(view.doctor(cluster, "n1")[1], "alarm_repository_unusable")
+    expect({alarm["args"]["node"] for alarm in alarms} == {"n2", "n3"}
+           and all("clusterd-backup" in alarm["args"]["detail"] for alarm in alarms),
+           f"the alarms name the nodes and the package: {alarms}")
+    for name in ("n2", "n3"):
+        cluster.node(name).shell("apt install clusterd-backup")
+    checks = view.doctor(cluster, "n1")[1]
+    expect(not find(checks, "alarm_repository_unusable"), f"the alarms end: {checks}")
     print(n1.shell("clusterctl drill --repository vault 2>&1", 5 * DEADLINE))
 
 
