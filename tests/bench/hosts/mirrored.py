@@ -38,7 +38,9 @@ def mirror_split(lab, trial):
     stale, wait = lab.cluster.node("n1"), trial.watchdog_wait()
     # The kernel runs DRBD's polling handlers outside all slices. On one emulated processor, each
     # would get as much time as all services together, and starve the daemon for which it waits.
-    lab.cluster.node("n2").shell("systemctl set-property --runtime system.slice CPUWeight=1000")
+    # The guest keeps its share, or the queries of this benchmark would delay its writes.
+    for unit in ("system.slice", "machine.slice"):
+        lab.cluster.node("n2").shell(f"systemctl set-property --runtime {unit} CPUWeight=1000")
     with trial.observed():
         trial.faulty.add(stale.name)
         stale.run(["nft", DROP_DRBD])
