@@ -120,15 +120,15 @@ def daemon_dies(scenario, cluster):
 
 def libvirtd_dies(scenario, cluster):
     scenario.step("the source's libvirtd dies after the copy, before the target has replied")
-    limit_bandwidth(cluster, 12)
     source = start_migration(cluster, "vm1", "n1")
     before = processes(cluster)
     node = cluster.node(source)
     address = cluster.node("n1").plan.address("c")
     wait_until(lambda: sends_memory(node, address), DEADLINE, "the copy begins")
-    wait_until(lambda: remaining_memory(node, "vm1") < 8, DEADLINE, "nearly all memory is copied",
-               0.02)
+    # Empty pages take no time, so a lower limit could be passed between two queries.
+    wait_until(lambda: remaining_memory(node, "vm1") < 56, DEADLINE, "half the memory is copied")
     cluster.node("n1").kill_service("libvirtd", signal.SIGSTOP)  # QEMU continues to copy
+    node.run(["virsh", "migrate-setspeed", "vm1", "1000"])
     state = ["virsh", "domstate", "--reason", "vm1"]
     wait_until(lambda: not sends_memory(node, address), DEADLINE, "the copy is complete", 0.05)
     time.sleep(0.8)  # for libvirt to call the target; its keepalive would expire after 5 s
@@ -139,7 +139,6 @@ def libvirtd_dies(scenario, cluster):
     wait_until(lambda: "running (unpaused)" in node.run(state, check=False).stdout, DEADLINE,
                "clusterd has resumed the guest")
     expect(processes(cluster) <= before, "no guest was restarted")
-    limit_bandwidth(cluster, 4)
 
 
 def target_dies(scenario, cluster):
