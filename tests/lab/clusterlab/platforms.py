@@ -13,7 +13,7 @@ from .system import run
 from .topology import REPOSITORY
 
 RELEASES = {"debian12": "bookworm", "debian13": "trixie", "debian13-backports": "trixie-backports"}
-OPTIONAL_PACKAGES = ("swtpm", "swtpm-tools", "ovmf", "qemu-block-extra", "virtinst")
+OPTIONAL_PACKAGES = ("swtpm", "swtpm-tools", "ovmf", "qemu-block-extra", "virtinst", "curl")
 LIBRARIES = "lib/x86_64-linux-gnu"
 
 # Runs in the node's mount namespace. The arguments are the root, the directory with the added
