@@ -181,8 +181,7 @@ def test_serve(binaries, folder):
         write_file(lease, "")
         job = store.start("serve", vm=VM, point="p1", directory=folder, owner=1, lease_file=lease)
         try:
-            reply = json.loads(job.process.stdout.readline())
-            expect(reply["kind"] == "point_content", reply)
+            job.wait_serving()
             status = os.stat(f"{folder}/vda.sock")
             expect((status.st_uid, status.st_mode & 0o777) == (1, 0o600), "others can connect")
             return run(["nbdcopy", "--request-size=2097152",
@@ -195,7 +194,7 @@ def test_serve(binaries, folder):
     write_file(lease, "")
     job = store.start("serve", vm=VM, point="p1", directory=folder, lease_file=lease,
                       exclusive=True)
-    job.process.stdout.readline()
+    job.wait_serving()
     uri = f"nbd+unix:///?socket={folder}/vda.sock"
     # qemu-io prompts when it is connected, and stays so until its input ends.
     with subprocess.Popen(["qemu-io", "-r", "-f", "raw", uri], text=True, stdin=subprocess.PIPE,
@@ -254,7 +253,7 @@ def test_holes(binaries, folder):
 
     job = store.start("serve", vm=VM, point="p2", directory=folder)
     try:
-        job.process.stdout.readline()
+        job.wait_serving()
         uri = f"nbd+unix:///?socket={folder}/vda.sock"
         extents = json.loads(run(["nbdinfo", "--map", "--json", uri]).stdout)
         expect([each["offset"] for each in extents if each["type"] == 0] == [0, far], extents)

@@ -106,6 +106,13 @@ class Job:
                 return
         raise LabError("the mover has ended before it read data")
 
+    def wait_serving(self):
+        """Waits until the sockets of a `serve` request are ready. Raises LabError if it fails."""
+        messages = map(json.loads, self.process.stdout)
+        reply = next((one for one in messages if one["kind"] != "progress"), None)
+        if not reply or reply["kind"] != "point_content":
+            raise LabError(f"the mover does not serve the point: {reply}")
+
     def children(self):
         """Returns the process ids of the mover's programs."""
         pid = self.process.pid
