@@ -37,8 +37,13 @@ void fuzz_one(std::string_view input) {
   input = input.substr(0, console::Channel::kChunk);
   CLUSTERD_ASSERT(unframed(input, 0) == unframed(input, input.size() / 2));
   if (const auto accept = http::web_socket_accept(input)) CLUSTERD_ASSERT(accept->size() == 28);
-  if (const auto request = from_bytes<console::ScreenRequest>(input)) {
+  if (const auto request = from_bytes<console::PeerRequest>(input)) {
     CLUSTERD_ASSERT(to_bytes(*request) == input);
+  }
+  if (const auto remote = from_bytes<LoadCurves>(input)) {
+    LoadCurves own;
+    own.merge(*remote);
+    CLUSTERD_ASSERT(own.curves.size() == kLoadMetrics && own.curves[0].size() == kGraphSteps);
   }
   if (const auto rejection = from_bytes<std::optional<Notice>>(input)) (void)render(*rejection);
   if (const auto screen = domain::find_screen(input)) CLUSTERD_ASSERT(screen->index < input.size());

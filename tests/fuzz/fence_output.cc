@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "clusterd/base/assert.h"
+#include "fencing/agent/bmc_sensors.h"
 #include "fencing/agent/call_runner.h"
 #include "fencing/agent/fence_test.h"
 #include "fencing/agent/plug_list.h"
@@ -95,6 +96,7 @@ void fuzz_one(std::string_view input) {
       output.append(kind >= 128 ? 64 : 1, c);  // long outputs from short inputs
     }
   }
+  for (const auto& [sensor, fault] : parse_sensors(output)) CLUSTERD_ASSERT(!sensor.empty());
   CallResult result;
   result.end = Exited{code};
   if (kind % 8 == 1) result.end = Crashed{code};
