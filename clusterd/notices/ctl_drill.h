@@ -6,7 +6,9 @@
 namespace clusterd::notice {
 
 // Why a drill does not begin.
-CLUSTERD_NOTICE(drill_needs_host, (), "Run the drill as root on an online node that can run VMs");
+CLUSTERD_NOTICE(drill_needs_host, (),
+                "Run the drill as root on a node that is declared in the section `nodes`, is "
+                "online, and can run VMs");
 CLUSTERD_NOTICE(drill_needs_image, (path),
                 "The canary's image {path} is missing. It is in the package clusterd for amd64");
 CLUSTERD_NOTICE(drill_cluster_blocked, (reason), "The drill cannot begin: {reason}");
@@ -43,8 +45,8 @@ CLUSTERD_NOTICE(drill_node_drained, (), "it is drained. Undrain it first");
 CLUSTERD_NOTICE(drill_vm_stays, (vm, reason), "{vm} cannot leave it{reason:?: %}");
 CLUSTERD_NOTICE(drill_drain_stops_vms, (vms), "its drain would stop or restart {vms}");
 CLUSTERD_NOTICE(drill_spends_reserve, (limit),
-                "without it, the VMs would lack their reserve: {limit}. Add --spend-reserve to "
-                "accept that, as for other maintenance");
+                "while it is down, the VMs would lack their reserve for a further failure "
+                "({limit}). Add --spend-reserve to accept that, as for other maintenance");
 CLUSTERD_NOTICE(drill_identity_needs_reserve, (devices, limit),
                 "{devices} cannot be identified, and may power off another node. The cluster would "
                 "not recover from that: {limit}. Stop the VMs for this drill");
