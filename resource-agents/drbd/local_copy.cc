@@ -276,7 +276,8 @@ Status LocalCopy::stamp_volumes() {
   return data_stamp_.poll({paths.data, end.value(), *volume_id_}, Clock::now());
 }
 
-// Two nodes that connect agree on the lower limit, and one with a larger device refuses that.
+// Two nodes that connect agree on the lower limit, and one with a larger device refuses that. The
+// device must grow at once, because a primary without a disk also refuses a smaller device.
 Status LocalCopy::follow_peer_size() const {
   if (setup_.peer_size == 0) return ok_status();
   const auto device = read_device();
@@ -284,11 +285,16 @@ Status LocalCopy::follow_peer_size() const {
   const auto& [settings, state] = device.value();
   const std::uint64_t limit = size_limit_of(settings);
   if (state.is_connected() || limit == 0 || limit >= setup_.peer_size) return ok_status();
+  if (state.primary && state.suspended) return ok_status();  // DRBD would await the held writes
   const auto capacity = volume_->capacity();
   if (!capacity) return capacity.error();
-  if (capacity.value() < setup_.peer_size) return ok_status();  // it is extended first
+  // drbdadm may have enlarged the peer's device over the block of the stamp. A volume that is about
+  // to be extended keeps that block.
+  const bool gives_up_stamp = setup_.local.device.empty() && capacity.value() >= setup_.size;
+  if (capacity.value() + (gives_up_stamp ? kStampSize : 0) < setup_.peer_size) return ok_status();
   return call_kernel(Operation::resize, setup_.minor,
-                     {{Attribute::new_size_limit, sectors_value(setup_.peer_size)}});
+                     {{Attribute::new_size_limit, sectors_value(setup_.peer_size)},
+                      {Attribute::assume_peer_has_space, binary_value(true)}});
 }
 
 // A limit below the last size would truncate the device, and one above it could enlarge the device

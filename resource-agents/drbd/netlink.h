@@ -79,6 +79,7 @@ enum class Attribute : std::uint16_t {
 
   force_primary = 0x601,
   new_size_limit = 0x701,
+  assume_peer_has_space = 0x702,
   assume_clean = 0x703,
   verify_start = 0x901,
   verify_stop = 0x902,

@@ -101,6 +101,7 @@ def returned_disk(lab):
     home.shell("systemctl stop clusterd")
     home.data_disk.repair()
     # The daemon reaches this state if it attaches the disk before DRBD has detected the cut.
+    # drbdadm also lifts the size limit, so this device becomes larger than that of the peer.
     home.shell(f"drbdadm disconnect --force {MIRROR}; drbdadm attach {MIRROR}")
     expect("ds:Consistent" in drbd.state(home, MINOR), "the disk is attached")
     lab.cluster.heal()
