@@ -238,8 +238,7 @@ bool CorosyncGroup::poll() {
   for (const Source& source : Source::kAll) {
     if (connection_ && !drain(source, FdEvent::readable)) all = false;
   }
-  // This cannot stay false for long: on_agreement_timeout() reports an outdated view as not
-  // quorate.
+  // on_agreement_timeout() limits how long a view stays outdated.
   return all && (!pairing_ || leaving_ || !pairing_->outdated());
 }
 
@@ -351,11 +350,13 @@ void CorosyncGroup::watch_agreement() {
 void CorosyncGroup::on_agreement_timeout() {
   disagreed_ += options_.disagreement_limit;
   // A ring change is legitimately incomplete while votequorum waits for a quorum device. The quorum
-  // of the previous ring must not be used during that time.
+  // of the previous ring must not be used during that time, which poll() ensures.
   const Duration allowed =
       options_.disagreement_limit + (votes_ ? votes_->device_sync_timeout : Duration(0));
   if (disagreed_ < allowed) {
-    pairing_->quorum_lost();
+    // One of two nodes keeps waiting. The other cannot act before this one is confirmed dead, and a
+    // loss of quorum would leave the state untrusted (R10).
+    if (votes_->facts.votes.size() > 2) pairing_->quorum_lost();
     return flush();
   }
   lose("Corosync's services do not agree: " + pairing_->position() +
