@@ -278,7 +278,7 @@ Status LocalCopy::stamp_volumes() {
 
 // Two nodes that connect agree on the lower limit, and one with a larger device refuses that. The
 // device must grow at once, because a primary without a disk also refuses a smaller device.
-Status LocalCopy::follow_peer_size() const {
+Status LocalCopy::follow_peer_size() {
   if (setup_.peer_size == 0) return ok_status();
   const auto device = read_device();
   if (!device) return ok_status();  // inspect() reports this
@@ -292,6 +292,10 @@ Status LocalCopy::follow_peer_size() const {
   // to be extended keeps that block.
   const bool gives_up_stamp = setup_.local.device.empty() && capacity.value() >= setup_.size;
   if (capacity.value() + (gives_up_stamp ? kStampSize : 0) < setup_.peer_size) return ok_status();
+  if (capacity.value() < setup_.peer_size) {
+    // This also ends a write of the stamp, which could otherwise land in the guest's data.
+    if (Status forgotten = data_stamp_.forget(); !forgotten) return forgotten;
+  }
   return call_kernel(Operation::resize, setup_.minor,
                      {{Attribute::new_size_limit, sectors_value(setup_.peer_size)},
                       {Attribute::assume_peer_has_space, binary_value(true)}});

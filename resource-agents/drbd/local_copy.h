@@ -82,7 +82,7 @@ class LocalCopy {
   [[nodiscard]] Result<VolumeId> identify_detached();
   [[nodiscard]] Result<StampCheck> check_stamps(VolumeId id) const;
   [[nodiscard]] Status stamp_volumes();
-  [[nodiscard]] Status follow_peer_size() const;
+  [[nodiscard]] Status follow_peer_size();
   [[nodiscard]] Result<std::uint64_t> initial_limit() const;
   [[nodiscard]] Status probe_disk();
   [[nodiscard]] Status revive_handler();
