@@ -171,7 +171,7 @@ def former_disk(lab):
         lab.wait_alarm("alarm_mirror_diverged", mirror=name, node=other.name)
         lab.ctl("mirror", "resync", name, other.name, "--yes")
         lab.wait_state("healthy", name)
-    expect(drbd.resyncs(other, MINOR)[-1] == SIZE, "the rebuild has begun again")
+    expect(drbd.resyncs(other, MINOR)[-1] == lab.mirror()["size"], "the rebuild has begun again")
 
 
 def cluster_links(lab):
