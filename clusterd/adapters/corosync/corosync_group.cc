@@ -350,12 +350,12 @@ void CorosyncGroup::watch_agreement() {
 void CorosyncGroup::on_agreement_timeout() {
   disagreed_ += options_.disagreement_limit;
   // A ring change is legitimately incomplete while votequorum waits for a quorum device. The quorum
-  // of the previous ring must not be used during that time, which poll() ensures.
+  // of the previous ring must not be used for a new operation, so poll() returns false meanwhile.
   const Duration allowed =
       options_.disagreement_limit + (votes_ ? votes_->device_sync_timeout : Duration(0));
   if (disagreed_ < allowed) {
-    // One of two nodes keeps waiting. The other cannot act before this one is confirmed dead, and a
-    // loss of quorum would leave the state untrusted (R10).
+    // In a cluster of two nodes, the daemon keeps waiting. The peer cannot act before this node is
+    // confirmed dead, and a loss of quorum would leave the state untrusted (R10).
     if (votes_->facts.votes.size() > 2) pairing_->quorum_lost();
     return flush();
   }

@@ -255,7 +255,7 @@ class MirrorLab:
         """Waits until the guest writes to a healthy mirror. Fails unless the copies are identical
         and pass SectorRecords.check."""
         self.wait_state("healthy")
-        # Until then, the next case could not move the VM to the other copy.
+        # The next case may move the VM, which is rejected while the other copy is unverified.
         self.wait(lambda: not notices.find(self.status()["alarms"], "alarm_mirror_uncompared"),
                   "a copy of unknown history is verified")
         self.wait_write()
