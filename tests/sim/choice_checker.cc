@@ -137,7 +137,8 @@ bool reports_no_journal(const ClusterState& state, NodeId node) {
   });
 }
 
-// Only a VM that is tied to another one on a drained node may start there.
+// Only a VM that is tied to another one on a drained node may start there. A wrong proposal breaks
+// no safety rule, because the log may still reject it.
 std::optional<Violation> check_drained_start(const ClusterState& state, const StartVm& start) {
   if (!state.nodes.at(start.on.node).maintenance) return std::nullopt;
   const auto is_tied_vm = [&](const VmState& vm) {
@@ -147,7 +148,7 @@ std::optional<Violation> check_drained_start(const ClusterState& state, const St
   for (const auto& [id, vm] : state.vms.on(start.on.node)) {
     if (id != start.vm && is_tied_vm(vm) && is_tied_vm(state.vms.at(start.vm))) return std::nullopt;
   }
-  return Violation{"S4", name_of(start.vm) + " starts on the drained " + name_of(start.on.node)};
+  return Violation{"R6", name_of(start.vm) + " starts on the drained " + name_of(start.on.node)};
 }
 
 Violation wrong_choice(const std::string& role, const std::string& subject, NodeId chosen,
