@@ -22,6 +22,7 @@
 #include <thread>
 
 #include "clusterd/ports/sink.h"
+#include "resource-agents/libvirt/files/hook_probe.h"
 #include "resource-agents/libvirt/hypervisor/libvirt_hypervisor.h"
 #include "resource-agents/libvirt/inventory/process_scan.h"
 
@@ -192,6 +193,7 @@ class Walkthrough {
     return events_.next<DomainChanged>(
         timeout, [=](const auto& e) { return e.vm == id && e.cause == cause; });
   }
+  bool admits_migration() { return hypervisor_->admit({next_op(), vm(30), {}}).ok(); }
   // Creates a domain without clusterd. Returns libvirt's error message, which is empty on success.
   std::string create_by_hand(VmId id) {
     const auto connection = virConnectOpen("qemu:///system");
@@ -208,6 +210,7 @@ class Walkthrough {
   void daemon_ends_during_a_stop();
   void paused_and_signalled();
   void hook_rejects();
+  void hook_is_checked_once();
   void create_hangs_after_the_hook();
   void create_hangs_before_the_hook();
   void libvirtd_hangs();
@@ -228,6 +231,7 @@ void Walkthrough::reconnect() {
   libvirt::LibvirtOptions options;
   options.virt_type = "qemu";
   options.log = [](const std::string& line) { std::printf("     log: %s\n", line.c_str()); };
+  options.hook = libvirt::kHookPath;
   options.query_timeout = 2s;
   const auto begun = Clock::now();
   hypervisor_ = std::make_unique<libvirt::LibvirtHypervisor>(options, events_);
@@ -355,6 +359,21 @@ void Walkthrough::hook_rejects() {
   check(ended_with(op, Outcome::failed_without_effect), "a revoked start fails");
 }
 
+void Walkthrough::hook_is_checked_once() {
+  reconnect();
+  // Listings overlap if one times out while libvirt is starting.
+  constexpr int kListings = 3;
+  for (int n = 0; n < kListings; ++n) hypervisor_->list({++query_id_, {}});
+  for (int n = 0; n < kListings; ++n) {
+    const auto listed = events_.next<DomainsListed>(30s, [](const auto&) { return true; });
+    check(listed && listed->ok && listed->facts.problem.empty(),
+          "one of several concurrent listings finds no problem");
+  }
+  check(events_.next<HypervisorConnection>(90s, [](const auto& e) { return e.up; }).has_value(),
+        "the connection is reported a second time");
+  check(admits_migration(), "a migration is admitted before the next listing");
+}
+
 // The start hangs after it has passed the hook, so the domain must never be reported as absent.
 void Walkthrough::create_hangs_after_the_hook() {
   const std::string stall = "/run/hook-stall.zz." + name_of(vm(5)) + ".start";
@@ -450,6 +469,7 @@ void Walkthrough::libvirtd_restarts() {
   check(events_.next<HypervisorConnection>(20s, [](const auto& e) { return e.up; }).has_value(),
         "the connection comes back");
   print_time("start of libvirtd to up", seconds_since(begun));
+  check(!admits_migration(), "the hook of the new libvirtd needs a check");
   const auto seen = query(vm(9));
   check(is(seen, DomainState::running) && seen->started_by == op && qemu_pid(vm(9)) == qemu,
         "the protected VM was adopted without a grant, by its operation");
@@ -505,6 +525,7 @@ bool Walkthrough::run() {
   create_hangs_after_the_hook();
   create_hangs_before_the_hook();
   guest_with_agent();
+  hook_is_checked_once();
   libvirtd_restarts();
   libvirtd_hangs();
   for (const auto& [call, count] : hypervisor_->calls()) {

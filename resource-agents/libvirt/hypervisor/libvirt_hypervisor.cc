@@ -42,7 +42,9 @@ void LibvirtHypervisor::Core::connect() {
   EventHandlers handlers;
   handlers.up = [this] {
     killer.on_connected();
-    hook.on_reconnect();
+    // `up` is repeated on the same connection. A new check of the hook would then reject the
+    // migrations that arrive meanwhile. Only this thread writes `receives_events`.
+    if (!receives_events) hook.on_reconnect();
     stops.all_may_have_changed();
     if (options.change_carrier) options.change_carrier->on_event_connection(true);
     set_event_connection({true, ""});

@@ -10,6 +10,9 @@
 namespace clusterd::libvirt {
 
 Status HookCheck::run(Session& session) {
+  // All probes of the daemon have the same domain name, so one would make another fail.
+  static std::mutex probe_mutex;
+  const std::lock_guard only_probe(probe_mutex);
   if (!is_due()) return ok_status();
   const std::string before = circumstances();
   {
