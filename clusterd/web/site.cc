@@ -70,10 +70,10 @@ nlohmann::ordered_json openapi_operation(const Action& action) {
   const auto all = std::exchange(schema["properties"], nlohmann::ordered_json::object());
   for (const char* key : action.route.parameters) schema["properties"][key] = all.at(key);
   for (const char* key : {"snapshot", "repository", "point", "confirm"}) {
-    if (!schema["properties"].contains(key)) continue;
-    schema["required"].push_back(key);
-    operation["requestBody"]["required"] = true;
+    if (schema["properties"].contains(key)) schema["required"].push_back(key);
   }
+  // This must come last, because a new key invalidates the references into its object.
+  if (schema.contains("required")) operation["requestBody"]["required"] = true;
   return operation;
 }
 

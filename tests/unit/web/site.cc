@@ -212,6 +212,14 @@ TEST_CASE("web: openapi.json describes every action and the keys of its body") {
   }
 }
 
+TEST_CASE("web: openapi.json lists every key that an action requires") {
+  const Json paths = description().at("paths");
+  const Json& body = paths.at("/api/v1/vms/{name}/restore").at("post").at("requestBody");
+  CHECK(body.at("required") == true);
+  CHECK(body.at("content").at("application/json").at("schema").at("required") ==
+        Json::array({"repository", "point", "confirm"}));
+}
+
 TEST_CASE("web: every operation of openapi.json has its own id") {
   const Json paths = description().at("paths");
   std::set<std::string> ids;
